@@ -35,7 +35,7 @@ pub(super) struct EventFilter {
 impl EventFilter {
     /// Skips all events recorded so far, so that they cause no notifications.
     pub(super) fn skip(&mut self, events: &Events) {
-        self.last_id = events.latest(1).first().map_or(0, |event| event.id);
+        self.last_id = events.last_id();
     }
 
     /// Returns the new events, each with whether it deserves a notification. Repeated events do not, nor does the end of a problem whose

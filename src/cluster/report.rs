@@ -111,28 +111,15 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether both reports have the same quorum, nodes, owners and errors. Ignores all that changes in an idle cluster, such as counters
-    /// of announcements and of lost datagrams.
-    pub(crate) fn has_same_state(&self, other: &Self) -> bool {
-        let [one, other] = [self, other].map(|report| {
-            let view = &report.view;
-            let cluster =
-                (view.quorate, view.voters, view.document.digest(), view.missing, view.format_level);
-            let errors = (report.duplicates, &report.storage_error, &report.enforcement_error);
-            let nodes = view.nodes.iter().map(|it| (it.member, it.state, &it.status, it.lease, it.document));
-            let links = view.nodes.iter().flat_map(|it| &it.links).map(|it| it.up);
-            let vips = view.vips.iter().map(|it| (it.owner, it.reserved_for, it.unmanaged));
-            ((cluster, errors), nodes, links, vips)
-        });
-        one.0 == other.0 && one.1.eq(other.1) && one.2.eq(other.2) && one.3.eq(other.3)
-    }
-
-    /// Clears the timestamps and counters that every heartbeat changes, so that reports can be compared.
+    /// Clears the timestamps and counters that change in an idle cluster, or that any host on the link can raise. The receivers of reports
+    /// are notified only if the rest has changed.
     pub(super) fn steady(mut self) -> Self {
         self.at = BootTime::default();
+        (self.rejections, self.unknown_senders) = Default::default();
+        self.announced.iter_mut().for_each(|(_, progress)| *progress = Announced::default());
         for node in &mut self.view.nodes {
             node.silence = None;
-            node.links.iter_mut().for_each(|link| link.received = 0);
+            node.links.iter_mut().for_each(|link| (link.received, link.lost) = (0, 0));
         }
         for vip in &mut self.view.vips {
             if let LeaseState::Held { until, .. } = &mut vip.lease
@@ -154,4 +141,33 @@ pub struct Announced {
     pub asked: Vec<IpAddr>,
     /// The neighbours that replied to ARP requests from the VIP, and so know the VIP's new location.
     pub confirmed: Vec<IpAddr>,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use failover::core::LinkView;
+
+    use super::*;
+    use crate::cluster::cib::sample::{TEXT, cluster_state};
+
+    #[test]
+    fn a_failed_link_is_a_change_but_counters_are_not() {
+        let steady = |up, count| {
+            let state = cluster_state(TEXT, |view| {
+                view.nodes[1].silence = Some(Duration::from_millis(count));
+                view.nodes[1].links = vec![LinkView { up, received: count, lost: count }];
+            });
+            let report = Report {
+                announced: vec![(VipId::of("web"), Announced { times: count, ..Announced::default() })],
+                rejections: vec![("overrun", count)],
+                unknown_senders: count,
+                ..Report::clone(&state.report)
+            };
+            report.steady()
+        };
+        assert_eq!(steady(true, 1), steady(true, 2));
+        assert_ne!(steady(true, 1), steady(false, 1));
+    }
 }

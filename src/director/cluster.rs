@@ -9,6 +9,7 @@ mod recovery;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, Shutdown};
@@ -22,7 +23,7 @@ use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::{Call, PeerReport, Topic};
-use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, Tense, now};
+use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, Report, Tense, now};
 use crate::config::{Config, Node, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
@@ -70,6 +71,8 @@ pub(super) struct ClusterMember {
     awaits_document: Option<Instant>,
     /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
+    /// Has an unseen value if the cluster has changed since a status was last scheduled.
+    pub(super) status_changes: watch::Receiver<Arc<Report>>,
     pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
     usage_calls: mpsc::Receiver<Call>,
     events: Events,
@@ -142,6 +145,7 @@ impl ClusterMember {
     pub(super) fn new(handle: Handle, node: &str, events: Events) -> Self {
         Self {
             me: handle.names.node_named(node),
+            status_changes: handle.report.clone(),
             peer_reports: handle.sync.summaries.reports(),
             usage_calls: handle.sync.calls.incoming(Topic::Usage),
             handle,

@@ -123,13 +123,10 @@ struct Readings {
 impl Director {
     /// Schedules a new status for the other directors if the problems may have changed.
     pub(super) fn schedule_status(&mut self) {
-        let Some(member) = self.cluster.as_ref().filter(|it| !it.handle.witness) else { return };
-        let causes = Causes {
-            last_event: self.events.latest(1).first().map(|event| event.id),
-            rollout_changed_at: self.loader.rollout.0,
-            report: Arc::clone(&member.handle.report.borrow()),
-        };
-        self.status.refresh.observe(causes, Instant::now());
+        let Some(member) = self.cluster.as_mut().filter(|it| !it.handle.witness) else { return };
+        let causes = Causes { last_event: self.events.last_id(), rollout_changed_at: self.loader.rollout.0 };
+        let has_cluster_changed = member.status_changes.borrow_and_update().has_changed();
+        self.status.refresh.observe(causes, has_cluster_changed, Instant::now());
     }
 
     /// Publishes the scheduled status.

@@ -141,7 +141,7 @@ impl Events {
             _ => tracing::info!(kind = kind.into_str(), object = object.to_string(), cause, "{what}"),
         }
         let mut log = self.log();
-        let id = *self.last_id.borrow() + 1;
+        let id = self.last_id() + 1;
         *log.totals.entry(kind).or_default() += 1;
         let former_kind = kind.former_name().map(ToOwned::to_owned);
         let (at, cause) = (Timestamp::now(), cause.to_owned());
@@ -193,6 +193,12 @@ impl Events {
         let log = self.log();
         let total = |&kind| (kind, log.totals.get(&kind).copied().unwrap_or_default());
         Kind::VARIANTS.iter().map(total).collect()
+    }
+
+    /// The ID of the latest event, or 0 without events.
+    #[must_use]
+    pub fn last_id(&self) -> u64 {
+        *self.last_id.borrow()
     }
 
     /// Waits until an event with an ID greater than `id` is recorded.

@@ -2,12 +2,9 @@
 //!
 //! Only a build finds the problems, so this module watches their usual causes. The regular sample for the charts finds all other changes.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-
-use crate::cluster::Report;
 
 /// The time from a change to the build. Related changes share the build.
 const DELAY: Duration = Duration::from_millis(500);
@@ -17,11 +14,11 @@ const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a build, in multiples of its duration. Unrequested builds therefore take less than 5 % of the director's time.
 const PAUSE_FACTOR: u32 = 20;
 
-/// The values that change when most problems begin or end.
+/// The values that change when most local problems begin or end.
+#[derive(PartialEq, Eq)]
 pub(super) struct Causes {
-    pub(super) last_event: Option<u64>,
+    pub(super) last_event: u64,
     pub(super) rollout_changed_at: Timestamp,
-    pub(super) report: Arc<Report>,
 }
 
 #[derive(Default)]
@@ -33,12 +30,8 @@ pub(super) struct Refresh {
 }
 
 impl Refresh {
-    pub(super) fn observe(&mut self, causes: Causes, now: Instant) {
-        let is_same = self.causes.as_ref().is_some_and(|known| {
-            (known.last_event, known.rollout_changed_at) == (causes.last_event, causes.rollout_changed_at)
-                && known.report.has_same_state(&causes.report)
-        });
-        if !is_same {
+    pub(super) fn observe(&mut self, causes: Causes, has_cluster_changed: bool, now: Instant) {
+        if has_cluster_changed || self.causes.as_ref() != Some(&causes) {
             self.causes = Some(causes);
             self.due.get_or_insert(now + DELAY);
             self.recheck = Some(now + RECHECK);
@@ -60,25 +53,15 @@ impl Refresh {
 
 #[cfg(test)]
 mod tests {
-    use failover::core::LinkView;
-
     use super::*;
-    use crate::cluster::cib::sample::{TEXT, cluster_state};
 
-    /// When builds start during 10 s of heartbeats, with events until `events_end`. All times are in milliseconds.
+    /// When builds start during 10 s, with events until `events_end`. All times are in milliseconds.
     fn builds(events_end: u64, duration: u64, has_problems: bool) -> Vec<u64> {
         let (start, mut refresh, mut builds) = (Instant::now(), Refresh::default(), Vec::new());
         for time in (0..10_000).step_by(250) {
             let now = start + Duration::from_millis(time);
-            let state = cluster_state(TEXT, |view| {
-                view.nodes[1].silence = Some(Duration::from_micros(time));
-                view.nodes[1].links = vec![LinkView { up: true, received: time, lost: time }];
-            });
-            let last_event = Some(time.min(events_end));
-            refresh.observe(
-                Causes { last_event, rollout_changed_at: Timestamp::MIN, report: state.report },
-                now,
-            );
+            let causes = Causes { last_event: time.min(events_end), rollout_changed_at: Timestamp::MIN };
+            refresh.observe(causes, false, now);
             if refresh.next_timeout().is_some_and(|due| due <= now) {
                 refresh.on_built(now, Duration::from_millis(duration), has_problems);
                 builds.push(time);
