@@ -461,11 +461,15 @@ impl Context {
     }
 
     /// Adds conntrack entries of another director to the kernel.
-    async fn add_service_flows(&self, flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
+    async fn add_service_flows(&self, mut flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
         let vips = self.settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
         if !flows.iter().all(|flow| flow.is_valid(&vips)) {
             return Err(PeerError::Malformed);
         }
+        // After a handover that timed out, a new connection may already use the port of a closed flow, and must keep its entry.
+        let served = self.settings.addresses(&self.owned());
+        let is_served = |it: &ServiceFlow| [it.service, it.source].iter().any(|it| served.contains(&it.ip()));
+        flows.retain(|it| !(it.only_reserves_port() && is_served(it)));
         let added = tokio::task::spawn_blocking(move || transfer::add(&flows)).await;
         if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
             tracing::warn!(%error, "cannot add the conntrack entries of services with source_nat");

@@ -349,6 +349,29 @@ impl Sender<'_> {
         self.writer.send(&Message::Owned { total: self.total().all, vips }).await
     }
 
+    async fn send_flows(&mut self, flows: &[ServiceFlow], vips: &BTreeSet<VipId>) -> Result<(), PeerError> {
+        let (detailed, mut plain): (Vec<ServiceFlow>, Vec<_>) =
+            flows.iter().partition(|it| it.is_closed || it.ftp.is_some());
+        if self.can_compare {
+            for flows in detailed.chunks(MAX_FLOWS) {
+                self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
+            }
+        } else {
+            // Earlier releases get the flows without details. A firewall may have assigned the helper for FTP.
+            let addresses = self.context.settings.addresses(vips);
+            plain.extend(
+                detailed
+                    .into_iter()
+                    .map(|it| ServiceFlow { ftp: None, ..it })
+                    .filter(|it| it.is_valid(&addresses)),
+            );
+        }
+        for flows in plain.chunks(MAX_FLOWS) {
+            self.writer.send(&Message::Flows(flows.to_vec())).await?;
+        }
+        Ok(())
+    }
+
     /// Sends the connections of VIPs that this node does not serve any more.
     async fn hand_over(
         &mut self,
@@ -363,25 +386,9 @@ impl Sender<'_> {
         let vips = handovers.iter().map(|handover| handover.vip).collect();
         let (flushed, flows) = tokio::join!(self.context.flush(), self.context.service_flows(&vips));
         let is_flushed = flushed.map_err(PeerError::Backup)?;
-        let (detailed, mut flows): (Vec<_>, Vec<_>) =
-            flows.into_iter().partition(|it| it.is_closed || it.ftp.is_some());
-        if self.can_compare {
-            for flows in detailed.chunks(MAX_FLOWS) {
-                self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
-            }
-        } else {
-            // Earlier releases get the flows without details. A firewall may have assigned the helper for FTP.
-            let addresses = self.context.settings.addresses(&vips);
-            flows.extend(
-                detailed
-                    .iter()
-                    .map(|it| ServiceFlow { ftp: None, ..*it })
-                    .filter(|it| it.is_valid(&addresses)),
-            );
-        }
-        for flows in flows.chunks(MAX_FLOWS) {
-            self.writer.send(&Message::Flows(flows.to_vec())).await?;
-        }
+        // Closed flows outnumber the others, and only reserve ports. They go last, so that open connections survive a handover that times out.
+        let (closed, open): (Vec<_>, Vec<_>) = flows.into_iter().partition(ServiceFlow::only_reserves_port);
+        self.send_flows(&open, &vips).await?;
         loop {
             match self.updates.try_recv() {
                 Ok(update) => self.on_update(Ok(update)).await?,
@@ -389,6 +396,7 @@ impl Sender<'_> {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
+        self.send_flows(&closed, &vips).await?;
         for handover in handovers {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
             self.pending.insert(handover.vip, handover);
@@ -402,7 +410,7 @@ impl Sender<'_> {
         let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
         self.moved.extend(&vips);
         self.unsent.extend(&vips);
-        self.transferred.add(flows.iter().chain(&detailed));
+        self.transferred.add(open.iter());
         (self.remaining, self.inventory) = (None, None);
         self.postponed = Some((Instant::now() + SCAN_DELAY, selection));
         // Without a comparison, a stopping daemon does not wait for the scan. After a failed flush, established connections depend on it.

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::NodeId;
@@ -16,6 +17,7 @@ use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::harness::client::Connection;
+use crate::harness::network::Node;
 use crate::harness::realserver::Forward;
 use crate::harness::responder::Responder;
 use crate::harness::three_directors::{
@@ -436,6 +438,50 @@ fn connections_with_source_nat_survive_planned_moves() {
             connections.assert_alive(COUNT, what);
         }
     }
+}
+
+/// A busy service has far more closed connections than open ones, and their transfer can outlast the handover.
+#[test]
+fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let _servers =
+        [0, 1].map(|index| Server::start(&cluster.realservers[index], &["0.0.0.0:1080".to_owned()]));
+    // The transfer takes the link that becomes slow. Heartbeats also have the other link.
+    drop_packets(&cluster.nodes[0], "input", "iifname eth0 tcp dport 694");
+    cluster.start_with(&(with_witness() + VIPS + SOURCE_NAT));
+    cluster.until_settled();
+    let address = |host: &str, port| SocketAddr::new(host.parse().unwrap(), port);
+    let closed = |port| transfer::ServiceFlow {
+        protocol: 6,
+        client: address("192.168.4.100", port),
+        service: address(VIP, 1080),
+        realserver: address("192.168.71.220", 1080),
+        source: address(VIP, port + 2000),
+        timeout: 120,
+        is_closed: true,
+        ftp: None,
+    };
+    cluster.nodes[0].enter(|| transfer::add(&(20_000..21_000).map(closed).collect::<Vec<_>>())).unwrap();
+    let open = |client: &Node, ports| {
+        client.set_sysctl("ipv4/ip_local_port_range", ports);
+        Connections::open(client, &format!("{VIP}:1080"), 10)
+    };
+    // Both clients use the same ports, so the next owner cannot guess the translations.
+    let mut before = [&cluster.client, &cluster.station].map(|client| open(client, "40000 40009"));
+    cluster.nodes[0].run("tc qdisc add dev eth1 root netem rate 400kbit".split(' '));
+    let mut after = thread::scope(|scope| {
+        let command = scope.spawn(|| cluster.run(0, ["vip", "move", "web", NAMES[1]]));
+        until("the next owner has the VIP", || cluster.has_event(1, "vip_acquired", ""));
+        for connections in &mut before {
+            connections.assert_alive(10, "the takeover");
+        }
+        let reusing_ports = open(&cluster.client, "20000 20999");
+        command.join().unwrap();
+        reusing_ports
+    });
+    until("the transfer has ended", || cluster.has_event(1, "connections_moved", ""));
+    assert!(cluster.has_event(0, "sync_failed", "not confirmed in time"));
+    after.assert_alive(10, "the transfer");
 }
 
 /// After a handover that timed out, the flows arrive while the next owner forwards. A packet that finds no entry ends its connection.

@@ -91,6 +91,11 @@ impl ServiceFlow {
             && is_of_service
     }
 
+    /// Whether no open connection needs this flow. A transfer of FTP can outlast its control connection.
+    pub(crate) const fn only_reserves_port(&self) -> bool {
+        self.is_closed && !matches!(self.ftp, Some(FtpFlow::Control(_)))
+    }
+
     /// For a transfer of FTP, the client and the service of its control connection.
     const fn control_connection(&self) -> Option<(SocketAddr, SocketAddr)> {
         match self.ftp {
