@@ -101,7 +101,7 @@ note_results() {
             printf '%4d s  %s\n' $((SECONDS - start)) "${BASH_REMATCH[2]}" >>"$results/durations"
             start=$SECONDS
         elif [[ $previous =~ ' panicked at '(.*) ]]; then
-            printf '%s %.300s\n' "${BASH_REMATCH[1]}" "${line#    }" >>"$results/failures"
+            printf '%s %.600s\n' "${BASH_REMATCH[1]}" "${line#    }" >>"$results/failures"
         elif [[ $line =~ ^(failed|flaky): ]]; then
             printf '%s\n' "$line" >>"$results/failures"
         fi
