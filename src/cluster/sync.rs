@@ -469,7 +469,7 @@ impl Context {
         // After a handover that timed out, a new connection may already use the port of a closed flow, and must keep its entry.
         let served = self.settings.addresses(&self.owned());
         let is_served = |it: &ServiceFlow| [it.service, it.source].iter().any(|it| served.contains(&it.ip()));
-        flows.retain(|it| !(it.only_reserves_port() && is_served(it)));
+        flows.retain(|it| !(it.is_closed && is_served(it)));
         let added = tokio::task::spawn_blocking(move || transfer::add(&flows)).await;
         if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
             tracing::warn!(%error, "cannot add the conntrack entries of services with source_nat");

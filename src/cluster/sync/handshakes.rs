@@ -17,9 +17,9 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 pub(super) struct TransferredFlows(HashSet<(SocketAddr, SocketAddr)>);
 
 impl TransferredFlows {
-    pub(super) fn add<'a>(&mut self, flows: impl Iterator<Item = &'a ServiceFlow>) {
-        let open = flows.filter(|it| it.protocol == IpProtocol::Tcp.number() && !it.is_closed);
-        self.0.extend(open.filter(|it| it.source != it.client).map(|it| (it.client, it.service)));
+    pub(super) fn add(&mut self, open: &[ServiceFlow]) {
+        let tcp = open.iter().filter(|it| it.protocol == IpProtocol::Tcp.number());
+        self.0.extend(tcp.filter(|it| it.source != it.client).map(|it| (it.client, it.service)));
     }
 
     /// Returns the scanned records, changed so that the handshakes of transferred flows overrule the next owner's choice. Other handshakes

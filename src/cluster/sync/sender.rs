@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::iter;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -379,16 +380,22 @@ impl Sender<'_> {
         requests: &mut mpsc::Receiver<Handover>,
     ) -> Result<(), PeerError> {
         self.can_compare = first.format_level >= COMPARE_LEVEL;
-        let mut handovers = vec![first];
-        while let Ok(handover) = requests.try_recv() {
-            handovers.push(handover);
+        let mut handovers = Vec::new();
+        let (mut closed, mut is_flushed, mut next) = (Vec::new(), true, Some(first));
+        // Closed flows outnumber the others, and only reserve ports. They go last, so that open connections survive a handover that times
+        // out. They also wait for the open flows of VIPs that have begun to move meanwhile.
+        while let Some(handover) = next {
+            let batch: Vec<_> =
+                iter::once(handover).chain(iter::from_fn(|| requests.try_recv().ok())).collect();
+            let new = batch.iter().map(|it| it.vip).collect();
+            handovers.extend(batch);
+            let (flushed, mut flows) = tokio::join!(self.context.flush(), self.context.service_flows(&new));
+            is_flushed &= flushed.map_err(PeerError::Backup)?;
+            closed.extend(flows.extract_if(.., |it| it.is_closed));
+            self.send_flows(&flows, &new).await?;
+            self.transferred.add(&flows);
+            next = if closed.is_empty() { None } else { requests.try_recv().ok() };
         }
-        let vips = handovers.iter().map(|handover| handover.vip).collect();
-        let (flushed, flows) = tokio::join!(self.context.flush(), self.context.service_flows(&vips));
-        let is_flushed = flushed.map_err(PeerError::Backup)?;
-        // Closed flows outnumber the others, and only reserve ports. They go last, so that open connections survive a handover that times out.
-        let (closed, open): (Vec<_>, Vec<_>) = flows.into_iter().partition(ServiceFlow::only_reserves_port);
-        self.send_flows(&open, &vips).await?;
         loop {
             match self.updates.try_recv() {
                 Ok(update) => self.on_update(Ok(update)).await?,
@@ -396,6 +403,7 @@ impl Sender<'_> {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
+        let vips = handovers.iter().map(|it| it.vip).collect();
         self.send_flows(&closed, &vips).await?;
         for handover in handovers {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
@@ -410,7 +418,6 @@ impl Sender<'_> {
         let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
         self.moved.extend(&vips);
         self.unsent.extend(&vips);
-        self.transferred.add(open.iter());
         (self.remaining, self.inventory) = (None, None);
         self.postponed = Some((Instant::now() + SCAN_DELAY, selection));
         // Without a comparison, a stopping daemon does not wait for the scan. After a failed flush, established connections depend on it.

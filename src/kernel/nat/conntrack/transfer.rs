@@ -91,11 +91,6 @@ impl ServiceFlow {
             && is_of_service
     }
 
-    /// Whether no open connection needs this flow. A transfer of FTP can outlast its control connection.
-    pub(crate) const fn only_reserves_port(&self) -> bool {
-        self.is_closed && !matches!(self.ftp, Some(FtpFlow::Control(_)))
-    }
-
     /// For a transfer of FTP, the client and the service of its control connection.
     const fn control_connection(&self) -> Option<(SocketAddr, SocketAddr)> {
         match self.ftp {
@@ -204,6 +199,12 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
     let controls = flows.iter().filter(|it| matches!(it.ftp, Some(FtpFlow::Control(_))));
     let controls: BTreeSet<_> = controls.map(|it| (it.client, it.service)).collect();
     flows.retain(|it| it.control_connection().is_none_or(|control| controls.contains(&control)));
+    // Closed flows are sent last or not at all, but the kernel adds a transfer only after its control connection.
+    let needed: BTreeSet<_> =
+        flows.iter().filter(|it| !it.is_closed).filter_map(ServiceFlow::control_connection).collect();
+    for flow in &mut flows {
+        flow.is_closed &= !needed.contains(&(flow.client, flow.service));
+    }
     flows.sort_by_key(|it| it.control_connection().is_some());
     Ok(flows)
 }
