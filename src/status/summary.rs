@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::Sum;
 use std::ops::Add;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use rustc_hash::FxHashSet;
@@ -140,6 +141,13 @@ impl Summary {
         self.received_at?.checked_sub(age.unwrap_or_default()).ok()
     }
 
+    /// How much longer the sending director distrusts a node at `now`, by the receiving director's clock.
+    pub(crate) fn distrust_left(&self, node: &str, now: Timestamp) -> Option<Duration> {
+        // The age is negative if the clock was set back.
+        let age = Duration::try_from(now.duration_since(self.received_at?)).unwrap_or_default();
+        Duration::from_secs(*self.distrusts.get(node)?).checked_sub(age)
+    }
+
     /// The director's traffic, summed over all services.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
@@ -205,6 +213,17 @@ mod tests {
         for field in ["broken_paths", "own_servers"] {
             assert_eq!(summary[field], fields[field]);
         }
+    }
+
+    #[test]
+    fn a_distrust_ends_without_a_newer_summary() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let distrusts = [("lb1".to_owned(), 8)].into();
+        let summary = Summary { received_at: Some(at(100)), distrusts, ..Summary::default() };
+        for (now, left) in [(100, Some(8)), (105, Some(3)), (109, None), (50, Some(8))] {
+            assert_eq!(summary.distrust_left("lb1", at(now)), left.map(Duration::from_secs), "{now}");
+        }
+        assert_eq!(summary.distrust_left("lb2", at(100)), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use failover::cib::{Document, Version};
 use failover::core::ProposalError;
+use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::{Cause, ClusterMember, Names};
@@ -56,10 +57,9 @@ impl ClusterMember {
         let mut report = Arc::clone(&self.handle.report.borrow());
         let dc = report.view.leader.filter(|dc| Some(*dc) != self.me);
         if let Some(summary) = dc.and_then(|dc| self.summary(dc)) {
-            let now = now();
+            let (now, wall_clock) = (now(), Timestamp::now());
             for node in &mut Arc::make_mut(&mut report).view.nodes {
-                let left = summary.distrusts.get(&node.name);
-                node.distrusted_until = left.map(|left| now + Duration::from_secs(*left));
+                node.distrusted_until = summary.distrust_left(&node.name, wall_clock).map(|left| now + left);
             }
         }
         report

@@ -10,7 +10,9 @@ use super::sync::raise_file_limit;
 use crate::harness::constant_rate::ConstantRateClient;
 use crate::harness::director::Director;
 use crate::harness::held::{Connections, Server};
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, accept_all, config, drop_packets};
+use crate::harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, accept_all, config, drop_packets,
+};
 use crate::harness::wait::{throughout, until};
 
 const MAIL: &str = "192.168.71.206";
@@ -103,7 +105,8 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
             [VIP, MAIL].map(|vip| Connections::open(&cluster.client, &format!("{vip}:1080"), 100));
         let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
         (case.return_)(&mut cluster);
-        until("the VIPs are back", || cluster.has_vip(0) && cluster.has_address(0, MAIL));
+        let what = format!("the VIPs are back after {}", case.name);
+        until(&what, || cluster.has_vip(0) && cluster.has_address(0, MAIL));
         for connections in &mut connections {
             connections.assert_alive(100, case.name);
         }
@@ -111,6 +114,8 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
         println!("{}: {} answers", case.name, results.answered);
         assert!(results.failures.is_empty(), "{}: {:?}", case.name, results.failures);
         cluster.until_settled();
+        // Flap damping would delay the next return by 30 s or more, and hide a return that comes too early.
+        cluster.run(1, ["vip", "cleanup", "web", NAMES[0]]);
     }
 }
 
@@ -158,8 +163,13 @@ fn a_director_that_fails_repeatedly_moves_the_vip_three_times() {
     assert!((1..=3).contains(&moves), "{moves} moves");
     // 1.3 times the deadtime, and the timeout of a request that was lost.
     assert!(results.longest_gap() < Duration::from_millis(1_600), "{:?}", results.longest_gap());
-    let until = cluster.status(1).cluster.unwrap().nodes[0].distrusted_until;
-    assert!(until.is_some(), "the status shows until when the director is distrusted");
+    let end = |index: usize| cluster.status(index).cluster.unwrap().nodes[0].distrusted_until.unwrap();
+    // The DC is asked only once, since each request makes it send a new summary. Summaries have whole seconds.
+    let dc = cluster.until_dc(&[0, 1, 2]);
+    let expected = end(dc);
+    throughout(Duration::from_secs(8), "another director shows the same end of the distrust", || {
+        end((dc + 1) % 3).duration_since(expected).unsigned_abs() < Duration::from_secs(2)
+    });
 }
 
 /// Returns the cluster with both VIPs at the first director, and the servers of the held connections.
