@@ -80,7 +80,7 @@ impl Checks {
                     report();
                     let mut outcome = prober.check(address, &monitor, held).await;
                     outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
-                        && Box::pin(drops.occurred_within(monitor.timeout, address.ip())).await;
+                        && Box::pin(drops.occurred_during(&monitor, outcome.took, address.ip())).await;
                     report();
                     if !outcome.is_inconclusive {
                         threads::lock(&passes).record(&configured, outcome.code.passed());

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use healthcheck::{Check, Hosts, Monitor};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep_until, timeout};
 
@@ -14,6 +15,8 @@ use crate::support::threads;
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long failed checks wait for a reading of the neighbour tables, which other programs can block for seconds.
 const MAX_READING: Duration = Duration::from_millis(100);
+/// Covers the time between the end of a check and the search for drops.
+const MARGIN: Duration = Duration::from_millis(10);
 
 /// The overflows of the kernel's tables. Failed checks and the status both contribute readings.
 #[derive(Default)]
@@ -38,9 +41,9 @@ impl LocalDrops {
         overflows.clone()
     }
 
-    /// Whether a full table may have dropped packets to this address in the last `period`.
-    pub(super) async fn occurred_within(&self, period: Duration, to: IpAddr) -> bool {
-        let end = Instant::now();
+    /// Whether a full table may have dropped packets of a check that has just ended.
+    pub(super) async fn occurred_during(&self, monitor: &Monitor, took: Duration, to: IpAddr) -> bool {
+        let (end, period) = (Instant::now(), look_back(monitor, took));
         let mut reading = self.reading.lock().await;
         if reading.start.is_none_or(|start| start < end) {
             self.record(&reading.repeat().await);
@@ -67,5 +70,46 @@ impl Reading {
             }
         }
         tables::conntrack().into_iter().collect()
+    }
+}
+
+/// How long before the end of a check a dropped packet can explain the failure.
+fn look_back(monitor: &Monitor, took: Duration) -> Duration {
+    let cycle = monitor.pace.interval + monitor.timeout;
+    match &monitor.check {
+        // The result can stem from a shared run that has ended up to an interval before the check.
+        Check::Exec(exec) if matches!(exec.hosts, Hosts::All(_)) => took + cycle,
+        // An idle connection lasts for days.
+        Check::Idle => cycle,
+        // A check ends a little after its timeout, and may have sent its only packet at the start.
+        _ => took.max(monitor.timeout) + MARGIN,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn a_drop_counts_from_the_first_packet_that_the_result_depends_on() {
+        let shared = "type = 'exec', command = ['/bin/true'], append_host = 'all'";
+        // The duration of the check and the age of the drop are in milliseconds.
+        for (keys, took, age, counts) in [
+            ("type = 'tcp'", 1050, 1049, true),
+            ("type = 'tcp'", 1050, 1500, false),
+            (shared, 0, 5500, true),
+            (shared, 0, 6500, false),
+            ("type = 'idle'", 1050, 1049, true),
+            ("type = 'idle'", 3_600_000, 60_000, false),
+        ] {
+            let text = format!(
+                "[[service]]\nname = 'web'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nrealservers = ['10.0.0.1']\n\
+                 monitor = {{ {keys}, interval = '5s', timeout = '1s' }}"
+            );
+            let config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
+            let period = look_back(&config.services[0].monitors[0], Duration::from_millis(took));
+            assert_eq!(Duration::from_millis(age) <= period, counts, "{keys}: {age} ms");
+        }
     }
 }

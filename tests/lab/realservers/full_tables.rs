@@ -36,7 +36,7 @@ fn survives_failed_checks(director: &Director, table: &str) -> String {
         ["L4TOUT", "L4CON"].iter().filter_map(|code| made.get(*code)).sum::<u64>() >= 12
     });
     let status = status(director);
-    assert_eq!(states(&status), [RealserverState::Up; 2]);
+    assert_eq!(states(&status), [RealserverState::Up; 2], "{:?}", status.services[0].realservers);
     let [problem] = &status.problems[..] else { panic!("{:?}", status.problems) };
     assert!(problem.what.contains(&format!("the {table} table is full")), "{problem:?}");
     problem.command.clone()
