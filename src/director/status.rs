@@ -91,17 +91,17 @@ impl StatusPublisher {
             && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
-    /// Whether the last status is recent and has the current CIB and the latest move: commands read it right after these change.
+    /// Whether the last status is recent and has the current CIB, the latest move and the states of the connection streams: commands wait
+    /// for these to change, and the status is read right afterwards.
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
         let published = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
         let current = cluster.map(|it| it.handle.report.borrow().view.document.digest());
         let same = published == current.map(|digest| digest.to_string()).as_deref();
-        let moved =
-            cluster.and_then(|it| it.handle.sync.report.borrow().moved.values().map(|moved| moved.at).max());
-        let has_move = moved.is_none_or(|at| at.elapsed() > age.unsigned_abs());
-        last.snapshot > 0 && has_move && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
+        let changed = cluster.and_then(|it| it.handle.sync.report.borrow().last_change());
+        let has_sync = changed.is_none_or(|at| at.elapsed() > age.unsigned_abs());
+        last.snapshot > 0 && has_sync && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
     }
 
     #[cfg(test)]

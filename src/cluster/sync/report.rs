@@ -32,6 +32,13 @@ pub struct Report {
 }
 
 impl Report {
+    /// When a VIP last moved or a stream last changed its state.
+    #[must_use]
+    pub fn last_change(&self) -> Option<Instant> {
+        let streams = self.peers.values().flat_map(|peer| [peer.sending.since, peer.receiving.since]);
+        streams.chain(self.moved.values().map(|moved| moved.at)).max()
+    }
+
     /// Whether the next owner of a VIP may still need connections from this director.
     #[must_use]
     pub fn is_handing_over(&self) -> bool {

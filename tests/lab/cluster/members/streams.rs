@@ -1,6 +1,6 @@
 //! The directors that stay keep their streams while other nodes join and leave.
 
-use std::fs;
+use std::{fs, thread};
 
 use ipvs::{ConnectionEntry, Forward};
 use lvsd::status::Status;
@@ -59,7 +59,16 @@ fn a_change_of_members_copies_no_connections_between_the_others() {
     assert_eq!(since().duration_since(before).as_secs(), 0, "the stream has started again");
 
     add_connections(&cluster);
-    let answer = cluster.directors[1].expect_exit(0, "cluster rotate-key");
+    let standby = &cluster.directors[1];
+    let answer = thread::scope(|scope| {
+        let command = scope.spawn(|| standby.expect_exit(0, "cluster rotate-key"));
+        // Like an open status page, these requests leave a recent status from before the end of the copy.
+        until("the command has ended", || {
+            cluster.status(1);
+            command.is_finished()
+        });
+        command.join().unwrap()
+    });
     assert!(has_connections_of(NAMES[0], cluster.status(1)), "the command has not waited for the new copy");
     assert!(established(&cluster, 1).len() > 2000);
     assert_eq!(answer.lines().count(), 1, "{answer}");
