@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::client::{Daemon, TIMEOUT, converse, within};
+use super::client::{Daemon, converse, within};
 use super::doctor::examine;
 use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
 use crate::config::{Interface, Purpose};
@@ -27,6 +27,8 @@ use crate::support::format::{printable, printable_json};
 
 /// The timeout for a command to the daemon, which answers a VIP move within about 15 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two requests for a current status.
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -233,7 +235,7 @@ async fn move_vip(
     let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned), dry_run: false };
     let moved = async {
         command(daemon, "/v1/vip/move", &query).await?;
-        let status = within(TIMEOUT, daemon.get("/v1/status", &())).await?;
+        let status = within(COMMAND_TIMEOUT, current_status(daemon)).await?;
         let vip = find(&status, vip)?;
         // The document does not keep the move of a VIP with required monitors.
         let owner = vip.owner.clone().filter(|_| vip.monitors.iter().any(|it| it.required));
@@ -246,6 +248,20 @@ async fn move_vip(
     let (all, all_lost) =
         counted.map(|it| (it.connections_total, it.connections_total.saturating_sub(it.connections))).unzip();
     Ok(Move { from: from.to_owned(), to, losses, all, all_lost })
+}
+
+/// Waits for a status that is built after this call. A busy daemon answers with its previous status.
+async fn current_status(daemon: &Daemon) -> anyhow::Result<Status> {
+    let mut since = Timestamp::now();
+    loop {
+        let status: Status = daemon.get("/v1/status", &()).await?;
+        if status.generated_at >= since {
+            return Ok(status);
+        }
+        tokio::time::sleep(STATUS_INTERVAL).await;
+        // The clock can be set back meanwhile.
+        since = since.min(Timestamp::now());
+    }
 }
 
 async fn command(daemon: &Daemon, path: &str, query: &impl Serialize) -> anyhow::Result<()> {

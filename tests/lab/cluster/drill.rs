@@ -1,5 +1,8 @@
 //! `lvsd vip drill`.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixListener;
+use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -57,6 +60,40 @@ fn a_drill_moves_a_vip_away_and_back_and_leaves_nothing() {
     until("the third director owns the VIP", || cluster.status(2).vips[0].mine);
     guarantee_lossless(drill(&cluster, 2, ""), [2, 0]);
     assert_eq!(cluster.status(2).vips[0].moved_to.as_deref(), Some("litsha23"));
+}
+
+/// A proxy stands in for a busy daemon: after each command, the first status is the previous one.
+#[test]
+fn a_drill_ignores_a_status_from_before_its_move() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let director = &cluster.directors[0];
+    let path = director.socket().with_extension("proxy");
+    let proxy = UnixListener::bind(&path).unwrap();
+    proxy.set_nonblocking(true).unwrap();
+    let (mut previous, mut outdated_answers) = (None, 0);
+    thread::scope(|scope| {
+        let command =
+            scope.spawn(|| drill(&cluster, 0, &format!("litsha22 --force --socket {}", path.display())));
+        until("the drill has ended", || {
+            let Ok((mut stream, _)) = proxy.accept() else { return command.is_finished() };
+            let head: Vec<_> =
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
+            let words: Vec<_> = head[0].split(' ').collect();
+            let outdated = if words[0] == "POST" {
+                previous = director.request("GET", "/v1/status").ok();
+                None
+            } else {
+                previous.take().inspect(|_| outdated_answers += 1)
+            };
+            let (code, body) = outdated.unwrap_or_else(|| director.request(words[0], words[1]).unwrap());
+            write!(stream, "HTTP/1.0 {code} -\r\n\r\n{body}").unwrap();
+            false
+        });
+        guarantee_lossless(command.join().unwrap(), [0, 1]);
+    });
+    assert_eq!(outdated_answers, 2);
 }
 
 #[test]
