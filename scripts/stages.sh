@@ -49,10 +49,22 @@ finish_background() {
     background=()
 }
 
+# note_failed_checks SCRIPT: runs a test that uses scripts/guest/checks.sh. For the summary, it notes each failed check with the start of its
+# output, or else the last lines of the test.
+note_failed_checks() {
+    local log=$results/checks.$BASHPID
+    "$1" 2>&1 | tee "$log" && return
+    {
+        { grep -a -A 6 '^FAILED ' "$log" || tail -n 6 "$log"; } | cut -c 1-200
+        echo "failed; repeat it with: $1"
+    } >>"$results/failures"
+    return 1
+}
+
 has_failed() { grep -q '^FAILED' "$results/summary"; }
 
 # summary [MINUTES]: prints the packet tests that took longest, all results, the time of the run beside this budget, and the failed and
-# flaky packet tests. Fails if a stage failed, and never because of time.
+# flaky tests. Fails if a stage failed, and never because of time.
 summary() {
     finish_background
     if [ -s "$results/durations" ]; then
@@ -65,7 +77,7 @@ summary() {
     cat "$results/summary"
     printf 'in all %d min %d s%s\n' $((SECONDS / 60)) $((SECONDS % 60)) "${1:+; the budget is $1 min on a new machine with two processors}"
     if [ -s "$results/failures" ]; then
-        say "failures of packet tests"
+        say "failures"
         # nextest prints each message twice.
         awk '!seen[$0]++' "$results/failures"
     fi
