@@ -74,6 +74,8 @@ choose_machine() {
     elif [ -n "${LVSD_LAB_DISK:-}" ]; then
         # Installing packages keeps one processor busy. Another would mostly wait for it, which also takes this machine's time.
         MACHINE=(-accel tcg,thread=single -smp 1 "${emulated[@]}")
+        # Idle time is not skipped, since the guest also waits for its disk.
+        [ "${LVSD_LAB_CLOCK:-}" != icount ] || MACHINE+=(-icount shift=0,sleep=on)
     else
         MACHINE=(-accel tcg,thread=multi -smp 2 "${emulated[@]}")
     fi
@@ -100,8 +102,8 @@ boot() {
     parameters+=" cryptomgr.notests init_on_alloc=0 cgroup_disable=memory"
     # Debian also enables TOMOYO and the hooks of BPF. Without a policy, they and the other features only lengthen system calls.
     parameters+=" lsm=landlock,lockdown,yama,apparmor audit=0 psi=0 nowatchdog hardened_usercopy=off randomize_kstack_offset=off"
-    # Calibrating the timer of the local APIC takes four seconds with a virtual clock.
-    [ "${LVSD_LAB_CLOCK:-}" != virtual ] || parameters+=" nolapic_timer"
+    # Calibrating the timer of the local APIC takes four seconds with a clock that counts instructions.
+    [[ ${MACHINE[*]} != *-icount* ]] || parameters+=" nolapic_timer"
     rm -f "$directory"/{out,err,status,console,pid}
     mkfifo "$directory/out" "$directory/err"
     cat "$directory/out" & readers+=($!)

@@ -12,6 +12,14 @@ all_have() {
     cmp "$1" "$lb1/etc/lvsd/lvsd.toml" && cmp "$1" "$lb2/etc/lvsd/lvsd.toml" && status_has witness "$(sha256sum <"$1" | cut -c1-64)"
 }
 
+# both_show TEXT: whether the status of each director has this text.
+both_show() {
+    local name
+    for name in lb1 lb2; do
+        { in_machine $name lvsd status || :; } | grep -cF "$1" || return 1
+    done
+}
+
 first_director() {
     install -D -t "$lb1/root/target/package" "${packages:?}/lvsd_1.0.0-1_amd64.deb"
     files | sort >"${work:?}/before"
@@ -41,7 +49,7 @@ pair_with_witness() {
     wait_for "all three nodes vote" status_has lb1 '"votes": ?3'
     check_load "init and the joins"
     follow_guide "Try a failure"
-    check "lb2 has the VIP" has_vip lb2
+    wait_for "lb2 has the VIP" has_vip lb2
     stop_machine lb2
     wait_for "lb1 takes the VIP over" has_vip lb1
     follow_guide "Bring the director back"
@@ -68,14 +76,20 @@ daily_changes() {
 cd "/srv/$1" && mv index.html away && sleep 1 && mv away index.html
 END
     open_guide docs/guides/daily-changes.md
+    wait_for "both directors hear all nodes" both_show "3 of 3 voters heard"
+    wait_for "both directors use both realservers" both_show "2/2 serving"
     start_load 0.5
     follow_guide "Change a setting"
     wait_for "web3 gets clients" answers web3
+    wait_for "both directors use web3" both_show "3/3 serving"
     cp "$lb1/root/new.toml" "$work/old.toml"
     follow_guide Undo
     wait_for "all nodes have the new file" all_have "$lb1/root/new.toml"
     check "the units can store a new key" in_machine lb1 lvsd cluster rotate-key
-    in_machine witness systemctl restart lvsd-witness
+    in_machine witness systemctl stop lvsd-witness
+    wait_for "the witness has left" both_show "2 of 3 voters heard"
+    in_machine witness systemctl start lvsd-witness
+    wait_for "the witness has returned" both_show "3 of 3 voters heard"
     check "the witness starts with the received file" all_have "$lb1/root/new.toml"
     wait_for "the status has no problems" in_machine lb1 lvsd status
     follow_guide Deploy
@@ -85,14 +99,16 @@ END
 
     mv "$work"/web/web2/{index.html,away}
     follow_guide "See who is connected"
+    wait_for "both directors have removed web2" both_show "2/3 serving"
     mv "$work"/web/web2/{away,index.html}
+    wait_for "both directors use web2 again" both_show "3/3 serving"
     mkfifo "$work/moved"
     # shellcheck disable=SC2016 # the client's shell expands it
     ip netns exec client bash -c 'exec 4<>"$0" 3<>/dev/tcp/192.0.2.205/80 && read -r <&4 &&
         printf "GET / HTTP/1.0\r\n\r\n" >&3 && timeout 30 grep -q "hello from" <&3' "$work/moved" &
     connection=$!
     follow_guide "End the maintenance"
-    check "lb2 has the VIP" has_vip lb2
+    wait_for "lb2 has the VIP" has_vip lb2
     echo 1<>"$work/moved"
     check "an open connection has moved with the VIP" wait $connection
     check "lvsd restarts on lb1" in_machine lb1 systemctl restart lvsd
