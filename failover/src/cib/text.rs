@@ -210,7 +210,7 @@ impl Reader<'_> {
             cib.extensions = Toml(text.extensions).to_string();
         }
         if text.node.len() > MAX_NODES || text.vip.len() > MAX_VIPS {
-            let maximum = format_args!("the maximum is {MAX_NODES} nodes and {MAX_VIPS} vips");
+            let maximum = format!("the maximum is {MAX_NODES} nodes and {MAX_VIPS} vips");
             self.problem(format_args!("there are too many nodes or vips; {maximum}"));
         }
         for section in text.node {
