@@ -23,14 +23,17 @@ use super::server::{MAX_RENDERING, render};
 use super::{LOCAL, Limits, REMOTE, Reply, Socket, StatusApi, control, read_only, serve, with_headers};
 use crate::director::Request;
 use crate::rollout::Rollout;
-use crate::status::sample::{many, rich};
+use crate::status::sample::{self, many, rich};
 use crate::status::{Health, RealserverState, Status, metrics};
 use crate::support::events::{Event, Events, Kind};
 use crate::support::watchdog::Watchdog;
 
 fn view(status: Status, events: &Events) -> StatusApi {
     let (_, status) = watch::channel(Arc::new(status));
-    StatusApi::new(status, events.clone(), Watchdog::default())
+    let mut api = StatusApi::new(status, events.clone(), Watchdog::default());
+    // Pages contain the time, whose digits must not depend on the day of the test.
+    api.clock = sample::now;
+    api
 }
 
 /// The description of all routes of the control socket.

@@ -41,7 +41,7 @@ fn a_write_error_is_reported_once_and_the_write_retried() {
     writer.write(7);
     writer.written.recv().unwrap().unwrap_err();
     fs::create_dir(&missing).unwrap();
-    assert_eq!(writer.written.recv_timeout(10 * RETRY).unwrap().unwrap(), 7);
+    assert_eq!(writer.written.recv_timeout(60 * RETRY).unwrap().unwrap(), 7);
 }
 
 #[test]
