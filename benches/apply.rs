@@ -11,16 +11,6 @@
     reason = "rounded output, arrays of a known size"
 )]
 
-#[path = "common/daemon.rs"]
-#[expect(dead_code, reason = "other benchmarks use the rest")]
-mod daemon;
-#[path = "common/process.rs"]
-#[expect(dead_code, reason = "other benchmarks use the rest")]
-mod process;
-#[path = "common/program.rs"]
-mod program;
-
-use std::error::Error;
 use std::fmt::Write as _;
 use std::fs;
 use std::os::fd::AsRawFd;
@@ -29,6 +19,9 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
+use common::daemon::{Daemon, Running};
+use common::process::{anonymous, resident, total_processor_time};
 use ipvs::wire::{self, Content, Request};
 use ipvs::{
     Connection, Destination, Endpoint, Forward, Op, Protocol, Scheduler, Service, ServiceEntry, ServiceId,
@@ -38,11 +31,6 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket};
 use nix::unistd::Pid;
-
-use daemon::{Daemon, Running};
-use process::{anonymous, resident, total_processor_time};
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
 
 const SERVICES: u8 = 100;
 const REALSERVERS: u8 = 100;

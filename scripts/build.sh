@@ -9,9 +9,17 @@ AXE=4.14.1
 # SHA-256 of axe.min.js in the npm package axe-core.
 AXE_SUM=29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c
 
-# The latest release, and an earlier one for `scripts/test --long`. tests/lab/cluster/upgrade.rs upgrades directors from them.
-# shellcheck disable=SC2034 # for scripts/test
-RELEASES=(4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
+# The releases from which tests/lab/cluster/upgrade.rs upgrades directors, the latest first.
+# shellcheck disable=SC2034 # for parts.sh
+RELEASES=(777ffa79f28a8a5457917714f0d65e64540655f3 4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
+
+# The guest and the harness expect the program in this directory, whatever the user has configured.
+export CARGO_TARGET_DIR=$PWD/target
+export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/rustc-wrapper
+
+# Cargo unites the features of the selected packages, so the demo and all tests select the same packages to share their libraries. The
+# simulation needs a feature that disables guards.
+PACKAGES=(--workspace --exclude lvsd-simulation --exclude lvsd-benches)
 
 # The options with which nextest runs the results of `build`, without cargo.
 # shellcheck disable=SC2034 # for the scripts that source this file
@@ -45,16 +53,31 @@ download() (
         install -D "$directory/member" "$4"
 )
 
-# build: compiles the program and all tests. Optimising the unit tests of the root crate would take longer than it saves.
+# build_program [OPTION...]: compiles target/debug/lvsd. There are no examples, but asking for them adds the features that tests need.
+build_program() { cargo build --quiet "${PACKAGES[@]}" --bin lvsd --examples "$@"; }
+
+# build [TARGET...]: compiles the program and these test programs, such as `--test lab`, or all of them.
 build() {
-    mkdir -p target/lab && rm -f target/lab/binaries.json &&
-        list_binaries --test '*' >target/lab/programs.json &&
-        list_binaries --lib --config profile.dev.package.lvsd.opt-level=0 >target/lab/units.json &&
-        jq -s '.[1] * .[0]' target/lab/{programs,units}.json >target/lab/binaries.json &&
+    [ $# -gt 0 ] || set -- --tests --test kernel
+    mkdir -p target/lab && rm -f target/lab/binaries.json && build_program "$@" &&
+        cargo nextest list --cargo-quiet --cargo-profile dev --list-type binaries-only --message-format json "${PACKAGES[@]}" "$@" \
+            >target/lab/binaries.json &&
         cargo metadata --quiet --format-version 1 --filter-platform "$(rustc --print host-tuple)" >target/lab/metadata.json
 }
 
-list_binaries() { cargo nextest list --cargo-quiet --cargo-profile dev --list-type binaries-only --message-format json "$@"; }
+# check_oldest_rust: compiles all code with the version that Cargo.toml names. Without rustup, LVSD_OLDEST_RUST names its directory `bin`.
+check_oldest_rust() (
+    version=$(oldest_rust)
+    if [ -n "${LVSD_OLDEST_RUST:-}" ]; then
+        toolchain=PATH=$LVSD_OLDEST_RUST:$PATH
+    else
+        rustup toolchain install --profile minimal --no-self-update "$version" || exit 1
+        toolchain=RUSTUP_TOOLCHAIN=$version
+    fi
+    found=$(env "$toolchain" rustc --version)
+    [[ $found = "rustc $version."* ]] || die "LVSD_OLDEST_RUST: expected Rust $version, but found $found"
+    env "$toolchain" cargo check --quiet --locked --workspace --lib --bins --tests --test kernel --bench '*' --target-dir target/oldest-rust
+)
 
 # The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,
 # and with `--examples` the features that tests add, although there are no examples.
@@ -64,6 +87,7 @@ OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.p
 # build_releases COMMIT...: provides their programs in target/lab/releases. All working trees share them.
 build_releases() {
     local commit program
+    need_packages git
     mkdir -p target/lab/releases
     # The archive for the guests may lack these programs.
     rm -f target/test-files
@@ -79,17 +103,17 @@ compile_release() (
     # A shallow clone does not have the commit.
     git cat-file -e "$1^{commit}" 2>/dev/null || git fetch --quiet --depth 1 origin "$1" ||
         die "the test of upgrades needs the commit $1; run it in a clone of the repository"
-    here=$PWD source=$(mktemp -d)
+    top=$PWD source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT
     # Cargo compiles only files that are newer than its results.
     git archive "$1" | tar -xm -C "$source" && cp Cargo.lock "$source" && cd "$source" || exit 1
     # Other profiles or other dependencies of tests would make cargo compile most libraries again.
     { sed '/^\[dev-dependencies\]/,/^$/d; /^\[profile/,$d' Cargo.toml &&
-        sed -n '/^\[dev-dependencies\]/,/^$/p; /^\[profile/,$p' "$here/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
+        sed -n '/^\[dev-dependencies\]/,/^$/{/^lvsd-/!p}; /^\[profile/,${/^lvsd-harness/!p}' "$top/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
     # So would the features that aya and neli need in common libraries. Earlier releases lack both.
     sed -i '/^\[dev-dependencies\]/a aya = "0.14"\nneli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
     # Without assertions, the crates of the release do not replace today's in the shared directory.
-    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$here/target CARGO_TARGET_DIR=target \
+    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$top/target CARGO_TARGET_DIR=target \
         cargo build "${OTHER_COMMIT[@]}" &&
         install -D -s target/debug/lvsd "$2.new" && mv "$2.new" "$2"
 )

@@ -16,7 +16,7 @@ coverage_of() {
     local module
     # A file with packet tests covers itself. If it also has functions for other files, the table adds their users. All seeds of the
     # campaign would take too long.
-    if [[ $1 = tests/lab/*.rs && $1 != tests/lab/campaign.rs ]] && grep -qsF '#[test]' "$1"; then
+    if [[ $1 = tests/lab/*.rs && $1 != tests/lab/campaign* ]] && grep -qsF '#[test]' "$1"; then
         module=${1#tests/lab/}
         module=${module%.rs}
         echo "${module//\//::}::"

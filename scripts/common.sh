@@ -118,8 +118,26 @@ disable_services() {
     done
 }
 
+# os_release KEY: prints a value that describes the system of this machine.
+os_release() { sed -n "s/^$1=//p" /etc/os-release 2>/dev/null | tr -d '"' || true; }
+
+# need_supported_system: the guest runs the programs of this machine with Debian's kernel for x86-64.
+need_supported_system() {
+    local name
+    case "$(os_release ID) $(os_release VERSION_ID) $(uname -m)" in
+    "debian 12 x86_64" | "debian 13 x86_64") return ;;
+    esac
+    name=$(os_release PRETTY_NAME)
+    die "this script needs Debian 12 or 13 on x86-64, but this is ${name:-$(uname -s)} on $(uname -m).
+Run it in a virtual machine or a container with such a system. These commands work on any Linux:
+    cargo build --release   # builds target/release/lvsd
+    cargo test              # runs the tests that need no guest"
+}
+
+oldest_rust() { sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml; }
+
 need_cargo() {
-    command -v cargo >/dev/null || die "Rust is missing; install it with rustup (https://rustup.rs), 1.88 or newer"
+    command -v cargo >/dev/null || die "Rust is missing; install it with rustup (https://rustup.rs), $(oldest_rust) or newer"
     need_packages gcc libc6-dev
 }
 

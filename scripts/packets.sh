@@ -9,7 +9,15 @@ CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two
 
 # The seeds of the campaign of random faults have stages of their own.
 # shellcheck disable=SC2034 # for scripts/test
-CAMPAIGN='test(/^campaign::/)'
+CAMPAIGN='test(/^campaign::(extended::|long::|chosen_seed)/)'
+
+# These tests need the program of 0.2.0, which is not the latest release.
+# shellcheck disable=SC2034 # for scripts/test
+EARLIER_COMMIT=4222e03b99d2de3a2eac528c307bcb9be39cf54a EARLIER_RELEASE='test(/^cluster::upgrade::earlier::/)'
+
+# Only `scripts/test --long` waits for these tests.
+# shellcheck disable=SC2034 # for scripts/test
+LONG='test(=cluster::members::joining::a_token_expires)'
 
 core_names() { grep '^[a-z]' tests/lab/core.txt | sort -u; }
 
@@ -21,7 +29,9 @@ list_tests() {
     cargo nextest list --profile guest --run-ignored all --message-format oneline "${BUILT[@]}" -E "$1" | cut -d ' ' -f 2
 }
 
-has_kvm() { [ "$(scripts/lab --accelerator)" = kvm ]; }
+has_tests() { [ -n "$(list_tests "$1")" ]; }
+
+has_kvm() { [ "${LVSD_LAB_KVM:-}" = 1 ]; }
 
 # virtual_time_stage STAGE...: runs a stage of packet tests in the background, since a virtual clock waits while other stages run. With KVM,
 # the guest has the real clock, and needs the machine for itself.
@@ -45,18 +55,12 @@ core_tests() {
     virtual_time_tests "$CORE"
 }
 
-# core_tests_on KERNEL: runs the core tests with another value of LVSD_LAB_KERNEL. With their low priority, they use the processor that
-# becomes idle when one guest of a longer stage ends before the other.
-core_tests_on() {
-    has_kvm || lower_priority 19
-    LVSD_LAB_KERNEL=$1 core_tests
-}
-
 # packet_tests FILTER: runs each of these tests with the clock that suits it.
 packet_tests() {
     local status=0
-    virtual_time_tests "($1) - ($CONCURRENT)" || status=1
-    real_time_tests "($1) & ($CONCURRENT)" || status=1
+    has_tests "$1" || die "no packet test matches $1"
+    ! has_tests "($1) - ($CONCURRENT)" || virtual_time_tests "($1) - ($CONCURRENT)" || status=1
+    ! has_tests "($1) & ($CONCURRENT)" || real_time_tests "($1) & ($CONCURRENT)" || status=1
     return $status
 }
 
@@ -66,6 +70,7 @@ virtual_time_tests() {
     local tests guests guest pids=() status=0
     ! has_kvm || { real_time_tests "$1"; return; }
     tests=$(list_tests "$1" | wc -l) || return 1
+    [ "$tests" -gt 0 ] || die "no packet test matches $1"
     # A guest needs up to 3 GB, also the one for real time.
     guests=$(awk '/^MemAvailable/ { guests = int($2 / 3e6) - 1; print (guests > 1 ? guests : 1) }' /proc/meminfo)
     guests=$(printf '%s\n' "$tests" "$guests" "$(nproc)" | sort -n | sed -n 1p)
@@ -79,9 +84,7 @@ virtual_time_tests() {
 
 # real_time_tests FILTER: runs these tests in a guest with two processors.
 real_time_tests() {
-    local tests
-    tests=$(list_tests "$1" | wc -l) || return 1
-    [ "$tests" = 0 ] || in_memory LVSD_LAB_CLOCK= -E "$1"
+    in_memory LVSD_LAB_CLOCK= -E "$1"
 }
 
 # in_memory VARIABLE ARGUMENT...: runs tests in a guest that has only copies of the files that it needs. Some tests need systemd.
@@ -94,6 +97,10 @@ in_memory() {
 note_results() {
     local line previous='' start=$SECONDS has_ended=''
     while IFS= read -r line; do
+        if [[ $line = 'statistics: '* ]]; then
+            printf '%s\n' "${line#* }" >>"$results/statistics"
+            continue
+        fi
         printf '%s\n' "$line"
         # Before that, the guest is prepared and starts.
         [[ $line != ' '*' Starting '* ]] || start=$SECONDS
@@ -102,7 +109,7 @@ note_results() {
             start=$SECONDS
         elif [[ $previous =~ ' panicked at '(.*) ]]; then
             printf '%s %.600s\n' "${BASH_REMATCH[1]}" "${line#    }" >>"$results/failures"
-        elif [[ $line =~ ^(failed|flaky): ]]; then
+        elif [[ $line = 'failed: '* ]]; then
             printf '%s\n' "$line" >>"$results/failures"
         fi
         [[ $line != ' '*' Summary ['* ]] || has_ended=1

@@ -21,7 +21,7 @@ stage() (
     processor=$(awk -F '[ms ]+' 'NR == 2 { printf "%d", 60 * ($1 + $3) + $2 + $4 }' "$times")
     [ "$processor" -le "$3" ] || remark=' (over its budget)'
     # Functions print themselves how to repeat what failed.
-    [ $result = ok ] || [ "$(type -t "${4%% *}")" = function ] || remark+="; repeat it with: $4"
+    [ $result = ok ] || [[ $(type -t "${4%% *}") = function || $4 = *core_tests ]] || remark+="; repeat it with: $4"
     printf '%-6s %5d s %7d s %5d s  %s\n' $result $((SECONDS - start)) "$processor" "$3" "$1$remark" >>"$results/summary"
 )
 
@@ -63,8 +63,17 @@ note_failed_checks() {
 
 has_failed() { grep -q '^FAILED' "$results/summary"; }
 
-# summary [MINUTES]: prints the packet tests that took longest, all results, the time of the run beside this budget, and the failed and
-# flaky tests. Fails if a stage failed, and never because of time.
+# print_statistics: adds up what the seeds of the campaign have counted.
+print_statistics() {
+    say "exemptions and gaps of the campaign"
+    awk '$1 == "exemption" { $3 = harmed[$2] += $3; $5 = covered[$2] += $5 }
+        $1 == "impact" { for (i = 3; i <= 5; i += 2) $i = longest[$2, i] = $i > longest[$2, i] + 0 ? $i : longest[$2, i] + 0 }
+        { lines[$1, $2] = $0 }
+        END { for (key in lines) print lines[key] }' "$results/statistics" | sort
+}
+
+# summary [MINUTES]: prints the packet tests that took longest, all results, the time of the run beside this budget, and the failed
+# tests. Fails if a stage failed, and never because of time.
 summary() {
     finish_background
     if [ -s "$results/durations" ]; then
@@ -72,6 +81,7 @@ summary() {
         # `head` would end before `sort` has written all.
         sort -rn "$results/durations" | sed -n 1,10p
     fi
+    [ ! -s "$results/statistics" ] || print_statistics
     say "summary"
     printf '%-6s %7s %9s %7s\n' '' time processor budget
     cat "$results/summary"

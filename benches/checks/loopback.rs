@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
+use common::process::{processor_time, resident};
 use healthcheck::{
     Check, CheckTiming, CheckerHandle, Counters, Health, Http, HttpVersion, Monitor, Origin, Prober,
     Statuses, Target,
@@ -14,8 +16,6 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 use tokio::time::sleep;
 
-use crate::Outcome;
-use crate::process::{processor_time, resident};
 use crate::server::Server;
 
 const REALSERVERS: u32 = 10_000;

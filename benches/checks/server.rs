@@ -4,11 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 
+use common::Outcome;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Builder;
-
-use crate::Outcome;
 
 /// With this argument, the program runs the server.
 pub(crate) const SERVE: &str = "serve";

@@ -11,7 +11,7 @@ use crate::Outcome;
 use crate::process::with_descendants;
 
 /// A daemon and its files.
-pub(crate) struct Daemon {
+pub struct Daemon {
     program: PathBuf,
     arguments: Vec<String>,
     config: PathBuf,
@@ -19,7 +19,7 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    pub(crate) fn lvsd(directory: &Path) -> Self {
+    pub fn lvsd(directory: &Path) -> Self {
         let config = directory.join("lvsd.toml");
         let socket = directory.join("lvsd.sock");
         let arguments = ["--socket", &text(&socket), "run", "-c", &text(&config)].map(str::to_owned).into();
@@ -27,7 +27,7 @@ impl Daemon {
         Self { program, arguments, config, state: directory.join("state") }
     }
 
-    pub(crate) fn keepalived(directory: &Path) -> Self {
+    pub fn keepalived(directory: &Path) -> Self {
         let config = directory.join("keepalived.conf");
         let file = |name: &str| text(&directory.join(name));
         let arguments = [
@@ -46,23 +46,23 @@ impl Daemon {
         Self { program, arguments, config, state }
     }
 
-    pub(crate) fn haproxy(directory: &Path) -> Self {
+    pub fn haproxy(directory: &Path) -> Self {
         let config = directory.join("haproxy.cfg");
         let arguments = ["-db", "-n", "1000", "-f", &text(&config)].map(str::to_owned).into();
         Self { program: "haproxy".into(), arguments, config, state: directory.join("state") }
     }
 
-    pub(crate) fn with_argument(mut self, argument: &str) -> Self {
+    pub fn with_argument(mut self, argument: &str) -> Self {
         self.arguments.push(argument.to_owned());
         self
     }
 
-    pub(crate) fn write_config(&self, config: &str) -> Outcome<()> {
+    pub fn write_config(&self, config: &str) -> Outcome<()> {
         Ok(fs::write(&self.config, config)?)
     }
 
     /// Starts the daemon without the state of earlier runs.
-    pub(crate) fn start(&self) -> Outcome<Running> {
+    pub fn start(&self) -> Outcome<Running> {
         drop(fs::remove_dir_all(&self.state));
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).env("STATE_DIRECTORY", &self.state);
@@ -75,16 +75,16 @@ fn text(path: &Path) -> String {
 }
 
 /// A running daemon. Dropping it sends SIGKILL to all its processes.
-pub(crate) struct Running(Child);
+pub struct Running(Child);
 
 impl Running {
     /// Returns the main process.
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.0.id()
     }
 
     /// Returns the main process and all its descendants.
-    pub(crate) fn processes(&self) -> Vec<u32> {
+    pub fn processes(&self) -> Vec<u32> {
         with_descendants(self.id())
     }
 }

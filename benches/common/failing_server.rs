@@ -15,7 +15,7 @@ use socket2::SockRef;
 
 use crate::Outcome;
 
-pub(crate) const PORT: u16 = 8080;
+pub const PORT: u16 = 8080;
 
 /// A trace buffer with one line for each deleted destination. Polling the table instead would compete with the daemon for the processor.
 const TRACE: &str = "/sys/kernel/tracing/instances/bench";
@@ -30,10 +30,10 @@ type Failures = Option<BTreeMap<IpAddr, Duration>>;
 
 /// An HTTP server at all addresses of the network namespace, which runs until the program ends.
 #[derive(Clone)]
-pub(crate) struct FailingServer(Arc<Mutex<Failures>>);
+pub struct FailingServer(Arc<Mutex<Failures>>);
 
 impl FailingServer {
-    pub(crate) fn start() -> Outcome<Self> {
+    pub fn start() -> Outcome<Self> {
         trace_deletions()?;
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
         let server = Self(Arc::default());
@@ -49,7 +49,7 @@ impl FailingServer {
 
     /// Answers with 503 until the kernel has deleted `count` realservers. Returns for each of them the time from its first
     /// failure to its first deletion.
-    pub(crate) fn fail_until_deleted(&self, count: usize) -> Outcome<Vec<Duration>> {
+    pub fn fail_until_deleted(&self, count: usize) -> Outcome<Vec<Duration>> {
         fs::write(format!("{TRACE}/trace"), "")?;
         *self.failures() = Some(BTreeMap::new());
         let (begin, mut deleted) = (Instant::now(), BTreeMap::new());

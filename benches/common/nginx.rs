@@ -14,10 +14,10 @@ use crate::Outcome;
 const STATUS: &str = "127.0.0.1:81";
 
 /// Dropping it ends nginx.
-pub(crate) struct Nginx(Child);
+pub struct Nginx(Child);
 
 impl Nginx {
-    pub(crate) fn start(directory: &Path) -> Outcome<Self> {
+    pub fn start(directory: &Path) -> Outcome<Self> {
         // A guest with its root in memory lacks the directory for temporary files.
         fs::create_dir_all("/var/lib/nginx")?;
         let config = directory.join("nginx.conf");
@@ -44,8 +44,7 @@ impl Nginx {
     }
 
     /// Returns the number of requests until now, including this one.
-    #[expect(clippy::unused_self, reason = "requires a running nginx")]
-    pub(crate) fn requests(&self) -> Outcome<u32> {
+    pub fn requests(&self) -> Outcome<u32> {
         let mut connection = TcpStream::connect(STATUS)?;
         connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
         let mut text = String::new();

@@ -3,7 +3,7 @@
 use crate::Outcome;
 
 /// Returns the rows that the arguments name, or all rows if there are no arguments.
-pub(crate) fn selected<T: Copy>(rows: &[(&'static str, T)]) -> Outcome<Vec<(&'static str, T)>> {
+pub fn selected<T: Copy>(rows: &[(&'static str, T)]) -> Outcome<Vec<(&'static str, T)>> {
     // cargo adds `--bench`.
     let arguments: Vec<_> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let find = |argument: &String| {
@@ -16,7 +16,7 @@ pub(crate) fn selected<T: Copy>(rows: &[(&'static str, T)]) -> Outcome<Vec<(&'st
 }
 
 /// Whether the clock of the guest counts instructions, each as one nanosecond.
-pub(crate) fn counts_instructions() -> bool {
+pub fn counts_instructions() -> bool {
     std::env::var_os("LVSD_LAB").is_some()
         && std::env::var("LVSD_LAB_CLOCK").is_ok_and(|clock| clock == "virtual")
 }

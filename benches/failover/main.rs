@@ -5,40 +5,19 @@
 
 #![expect(clippy::indexing_slicing, reason = "the sizes are known")]
 
-#[expect(dead_code, reason = "other benchmarks use the rest")]
-mod cluster;
-mod daemon;
-#[path = "../../tests/lab/harness"]
-#[expect(dead_code, reason = "the packet tests need more")]
-mod harness {
-    pub(crate) mod arp_watcher;
-    pub(crate) mod background;
-    pub(crate) mod network;
-    pub(crate) mod probe_client;
-    pub(crate) mod wait;
-}
 mod moves;
-mod packet_filter;
-#[path = "../common/program.rs"]
-mod program;
-mod realserver;
 mod report;
-#[path = "../common/rows.rs"]
-mod rows;
-#[expect(dead_code, reason = "other benchmarks use the rest")]
-mod udp_probe;
 
-use std::error::Error;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
+use common::failover::cluster::Cluster;
+use common::failover::daemon::{Program, Timing};
+use common::failover::packet_filter;
+use common::failover::udp_probe::Interruption;
+use common::rows;
 use nix::sys::signal::Signal;
-
-use cluster::Cluster;
-use daemon::{Program, Timing};
-use udp_probe::Interruption;
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
 
 /// Each cut happens at a different time after the latest heartbeat, up to one interval later.
 const CUTS: u32 = 15;
@@ -158,7 +137,7 @@ fn stops(cluster: &mut Cluster) -> (Vec<Interruption>, Requests) {
     let stops = stops.collect();
     client.wait_for_answers(1);
     let results = client.stop();
-    (stops, Requests { answered: results.count(), failed: results.failed })
+    (stops, Requests { answered: results.answered(), failed: results.failed() })
 }
 
 fn lose_heartbeats(cluster: &Cluster) -> Duration {
@@ -169,9 +148,4 @@ fn lose_heartbeats(cluster: &Cluster) -> Duration {
     let two_owners = watcher.stop().two_owners();
     cluster.until_settled();
     two_owners
-}
-
-/// [`network`] needs this function to capture packets, which no benchmark does.
-fn runtime() -> &'static tokio::runtime::Runtime {
-    unreachable!("no packets are captured")
 }

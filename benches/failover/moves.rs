@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use common::failover::cluster::Cluster;
+use common::failover::daemon::{Program, Timing};
+use common::failover::packet_filter;
 use nix::sys::signal::Signal;
 
-use crate::cluster::Cluster;
-use crate::daemon::{Program, Timing};
-use crate::{packet_filter, report};
+use crate::report;
 
 const ROUNDS: usize = 3;
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use common::failover::daemon::Timing;
+use common::failover::udp_probe::Interruption;
+
 use crate::Figures;
-use crate::daemon::Timing;
-use crate::udp_probe::Interruption;
 
 pub(crate) fn timers(timing: &Timing) -> String {
     format!("heartbeat {:?}, deadtime {:?}", timing.heartbeat, timing.deadtime)

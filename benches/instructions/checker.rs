@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::Outcome;
-use crate::pools::{ADDRESS, Pool};
-use crate::standalone::{Daemon, Running};
+use common::Outcome;
+use common::daemon::{Daemon, Running};
+use common::pools::{ADDRESS, Pool};
 
 /// A daemon that checks realservers.
 #[derive(Clone, Copy)]

@@ -3,13 +3,15 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use common::Outcome;
+use common::failing_server::FailingServer;
+use common::nginx::Nginx;
+use common::pools::{Pool, enter_network};
+use common::process::total_processor_time;
+use harness::wait::until;
+
 use crate::checker::Checker;
-use crate::failing_server::FailingServer;
-use crate::harness::wait::until;
-use crate::nginx::Nginx;
-use crate::pools::{Pool, enter_network};
-use crate::process::total_processor_time;
-use crate::{Line, Outcome, median};
+use crate::{Line, median};
 
 /// Each of them is checked once per second.
 const REALSERVERS: u8 = 200;

@@ -6,11 +6,13 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::daemon::{NAMES, Program, write_keys};
-use crate::harness::network::{Lab, Node, Process};
-use crate::harness::wait::until;
+use common::Outcome;
+use common::failover::daemon::{NAMES, Program, write_keys};
+use common::program;
+use harness::network::{Lab, Node, Process};
+use harness::wait::until;
+
 use crate::wire::{Forward, INTERFACE, PORT, REALSERVER, VIP, Wire};
-use crate::{Outcome, program};
 
 /// In this time, the announcements of the VIP end, and the kernel deletes the namespaces of the previous measurement.
 const SETTLING: Duration = Duration::from_secs(6);

@@ -7,54 +7,20 @@
 
 mod checker;
 mod checks;
-#[path = "../failover/cluster.rs"]
-#[expect(dead_code, reason = "other benchmarks have further clients")]
-mod cluster;
-#[path = "../failover/daemon.rs"]
-mod daemon;
 mod directors;
-#[path = "../common/failing_server.rs"]
-mod failing_server;
-#[path = "../../tests/lab/harness"]
-#[expect(dead_code, reason = "the packet tests need more")]
-mod harness {
-    pub(crate) mod arp_watcher;
-    pub(crate) mod background;
-    pub(crate) mod network;
-    pub(crate) mod probe_client;
-    pub(crate) mod wait;
-}
-#[path = "../common/nginx.rs"]
-mod nginx;
 mod owner;
 mod packets;
-#[path = "../common/pools.rs"]
-mod pools;
-#[path = "../common/process.rs"]
-#[expect(dead_code, reason = "other benchmarks also measure memory")]
-mod process;
-#[path = "../common/program.rs"]
-mod program;
-#[path = "../failover/realserver.rs"]
-mod realserver;
-#[path = "../common/rows.rs"]
-mod rows;
-#[path = "../common/daemon.rs"]
-mod standalone;
-#[path = "../failover/udp_probe.rs"]
-#[expect(dead_code, reason = "another benchmark counts lost datagrams")]
-mod udp_probe;
 mod wire;
 
-use std::error::Error;
 use std::fs::File;
 use std::time::Duration;
 
+use common::Outcome;
+use common::rows;
 use nix::sched::{CloneFlags, setns};
 
 use wire::Forward;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
 type Row = fn() -> Outcome<Vec<Line>>;
 
 const ROWS: [(&str, Row); 9] = [
@@ -144,9 +110,4 @@ fn print_rates() -> Outcome<()> {
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
     times[times.len() / 2]
-}
-
-/// [`harness::network`] needs this function to capture packets, which no benchmark does.
-fn runtime() -> &'static tokio::runtime::Runtime {
-    unreachable!("no packets are captured")
 }

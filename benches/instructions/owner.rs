@@ -3,13 +3,14 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
+use common::failover::cluster::Cluster;
+use common::failover::daemon::{Program, Timing};
+use common::process::{total_processor_time, with_descendants};
 use nix::sys::signal::Signal;
 
-use crate::cluster::Cluster;
-use crate::daemon::{Program, Timing};
-use crate::process::{total_processor_time, with_descendants};
 use crate::wire::Counters;
-use crate::{Line, Outcome, median};
+use crate::{Line, median};
 
 const STOPS: u32 = 5;
 /// The interval between datagrams during a stop, which is the resolution of the gap.

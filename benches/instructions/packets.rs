@@ -4,10 +4,12 @@ use std::net::Ipv4Addr;
 use std::thread::sleep;
 use std::time::Duration;
 
+use common::Outcome;
+use common::process::total_processor_time;
+
 use crate::directors::{Directors, is_accepted, kernel_threads, service};
-use crate::process::total_processor_time;
 use crate::wire::{DIRECTOR, Forward, Frames, OTHER_HOST, PORT, Segment};
-use crate::{Line, Outcome, median};
+use crate::{Line, median};
 
 const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
 /// The flows that are established before a measurement.

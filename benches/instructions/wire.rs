@@ -9,14 +9,13 @@ use std::os::fd::AsRawFd as _;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
 use etherparse::{Ethernet2Header, Ipv4Header, PacketBuilder};
+use harness::network::{Lab, Node};
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, bind, socket};
 use nix::time::ClockId;
 use socket2::Socket;
-
-use crate::Outcome;
-use crate::harness::network::{Lab, Node};
 
 /// The name of both ends.
 pub(crate) const INTERFACE: &str = "wire";

@@ -5,40 +5,15 @@
 
 #![expect(clippy::indexing_slicing, reason = "the sizes are known")]
 
-#[path = "../failover/cluster.rs"]
-#[expect(dead_code, reason = "the other benchmark has other faults")]
-mod cluster;
-#[path = "../failover/daemon.rs"]
-mod daemon;
-#[path = "../../tests/lab/harness"]
-#[expect(dead_code, reason = "the packet tests need more")]
-mod harness {
-    pub(crate) mod arp_watcher;
-    pub(crate) mod background;
-    pub(crate) mod network;
-    pub(crate) mod probe_client;
-    pub(crate) mod wait;
-}
-#[path = "../failover/packet_filter.rs"]
-#[expect(dead_code, reason = "the other benchmark counts and drops heartbeats")]
-mod packet_filter;
-#[path = "../common/program.rs"]
-mod program;
-#[path = "../failover/realserver.rs"]
-mod realserver;
-#[path = "../failover/udp_probe.rs"]
-#[expect(dead_code, reason = "the other benchmark counts lost datagrams")]
-mod udp_probe;
-
 use std::error::Error;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::failover::cluster::Cluster;
+use common::failover::daemon::{Program, Timing};
+use common::failover::packet_filter;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-
-use cluster::Cluster;
-use daemon::{Program, Timing};
 
 const ROUNDS: u32 = 20;
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(100), deadtime: Duration::from_millis(300) };
@@ -148,9 +123,4 @@ fn measure(program: Program, rounds: u32) -> Vec<Figures> {
     let figures = figures.collect();
     cluster.stop();
     figures
-}
-
-/// [`network`] needs this function to capture packets, which no benchmark does.
-fn runtime() -> &'static tokio::runtime::Runtime {
-    unreachable!("no packets are captured")
 }

@@ -3,13 +3,13 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
-use crate::daemon::Daemon;
-use crate::failing_server::FailingServer;
-use crate::nginx::Nginx;
-use crate::pools::{Pool, enter_network};
-use crate::process::{processor_time, resident, take_peak};
-use crate::wait::until;
+use common::Outcome;
+use common::daemon::Daemon;
+use common::failing_server::FailingServer;
+use common::nginx::Nginx;
+use common::pools::{Pool, enter_network};
+use common::process::{processor_time, resident, take_peak};
+use harness::wait::until;
 
 const REALSERVERS: usize = 50_000;
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -9,32 +9,12 @@
 )]
 
 mod checked;
-#[path = "../common/daemon.rs"]
-#[expect(dead_code, reason = "other benchmarks start other programs")]
-mod daemon;
-#[path = "../common/failing_server.rs"]
-mod failing_server;
-#[path = "../common/nginx.rs"]
-mod nginx;
 mod operations;
-#[path = "../common/pools.rs"]
-mod pools;
-#[path = "../common/process.rs"]
-#[expect(dead_code, reason = "other daemons have several processes")]
-mod process;
-#[path = "../common/program.rs"]
-mod program;
-#[path = "../common/rows.rs"]
-mod rows;
-#[path = "../../tests/lab/harness/wait.rs"]
-#[expect(dead_code, reason = "the packet tests need more")]
-mod wait;
 
-use std::error::Error;
+use common::Outcome;
+use common::rows;
 
 use operations::Cost;
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Copy)]
 enum Row {

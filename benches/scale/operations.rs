@@ -6,16 +6,15 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, UNIX_EPOCH};
 
+use common::Outcome;
+use common::daemon::Daemon;
+use common::failing_server::FailingServer;
+use common::nginx::Nginx;
+use common::pools::{Pool, enter_network};
+use common::process::{processor_time, resident, take_peak};
+use harness::wait::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::Outcome;
-use crate::daemon::Daemon;
-use crate::failing_server::FailingServer;
-use crate::nginx::Nginx;
-use crate::pools::{Pool, enter_network};
-use crate::process::{processor_time, resident, take_peak};
-use crate::wait::until;
 
 /// The work in this time after an operation counts as well, since lvsd defers some of it, such as saving its state.
 const FOLLOW_UP: Duration = Duration::from_secs(2);

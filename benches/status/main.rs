@@ -3,12 +3,8 @@
 //! This program also is the server of lvsd's page, in a process of its own: the web server and the pages are those of the daemon, and
 //! the status changes every second. The work of the director, which builds the status, is not included.
 
-#[path = "../common/process.rs"]
-#[expect(dead_code, reason = "other benchmarks use the rest")]
-mod process;
 mod server;
 
-use std::error::Error;
 use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,11 +13,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common::Outcome;
+use common::process::processor_time;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
-use process::processor_time;
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
 
 pub(crate) const SERVICES: usize = 1_000;
 /// Of each service.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::Outcome;
 use jiff::Timestamp;
 use lvsd::api::{self, StatusApi};
 use lvsd::config::Config;
@@ -15,7 +16,7 @@ use lvsd::support::watchdog::Watchdog;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::{Outcome, REALSERVERS, SERVICES};
+use crate::{REALSERVERS, SERVICES};
 
 pub(crate) fn run(port: u16) -> Outcome<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -12,13 +12,13 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, UdpSocket};
 
+use common::failover::daemon::{NAMES, Program};
+use harness::network::{Lab, Node, Process};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use crate::TIMING;
-use crate::daemon::{NAMES, Program};
-use crate::harness::network::{Lab, Node, Process};
-use crate::harness::wait::until;
-use crate::realserver::{PORT, REALSERVER, Servers, VIP};
+use crate::realserver::{PORT, REALSERVER, SERVICES, Servers, VIP};
 
 /// By default, the kernel synchronises a connection at its third packet.
 const DATAGRAMS: usize = 3;
@@ -47,7 +47,7 @@ impl Cluster {
                 .link(&service, &format!("192.168.71.{}/24", 21 + index))
                 .link(&heartbeat, &format!("192.168.68.{}/24", 201 + index))
                 .gateway("192.168.71.1");
-            program.prepare(&node, index, &TIMING);
+            program.prepare(&node, index, &TIMING, &SERVICES);
             if program == Program::Keepalived {
                 synchronise(&node).expect("a configuration file");
             }

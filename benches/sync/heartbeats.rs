@@ -4,9 +4,10 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use harness::network::{Node, Process};
+use harness::wait::until;
+
 use crate::cluster::Cluster;
-use crate::harness::network::{Node, Process};
-use crate::harness::wait::until;
 
 pub(crate) struct Heartbeats {
     receiver: Node,

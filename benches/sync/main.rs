@@ -4,36 +4,19 @@
 #![expect(clippy::indexing_slicing, reason = "the sizes are known")]
 
 mod cluster;
-#[path = "../failover/daemon.rs"]
-mod daemon;
 mod heartbeats;
-#[path = "../../tests/lab/harness/held.rs"]
-#[expect(dead_code, reason = "a benchmark only counts")]
-mod held;
-#[path = "../../tests/lab/harness"]
-#[expect(dead_code, reason = "the packet tests need more")]
-mod harness {
-    pub(crate) mod network;
-    pub(crate) mod wait;
-}
-#[path = "../failover/packet_filter.rs"]
-#[expect(dead_code, reason = "the other benchmark drops heartbeats")]
-mod packet_filter;
-#[path = "../common/program.rs"]
-mod program;
 mod realserver;
 
 use std::error::Error;
-use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use tokio::runtime::{Builder, Runtime};
+use common::failover::daemon::{Program, Timing};
+use common::failover::packet_filter;
+use harness::client::Load;
 
 use cluster::Cluster;
-use daemon::{Program, Timing};
 use heartbeats::Heartbeats;
-use held::Connections;
 use realserver::{PORT, VIP};
 
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(200), deadtime: Duration::from_secs(1) };
@@ -85,36 +68,36 @@ fn row(what: &str, ours: &str, theirs: &str) {
 fn moves(program: Program) -> [(&'static str, String); 5] {
     let mut cluster = Cluster::start(program, &[0, 1, 2]);
     let open = |cluster: &Cluster| {
-        let connections = Connections::open(&cluster.client, &format!("{VIP}:{PORT}"), OPEN);
+        let connections = Load::connections(&cluster.client, &format!("{VIP}:{PORT}"), OPEN);
         sleep(IDLE);
         connections
     };
-    let count = |connections: &mut Connections| format!("{} of {OPEN}", connections.count_alive());
+    let count = |connections: &Load| format!("{} of {OPEN}", connections.count_alive());
 
     packet_filter::count_sent(&cluster.directors[0], &SYNCHRONISATION);
     cluster.send_datagrams(NEW);
     sleep(DELAY);
     let bytes = packet_filter::sent_bytes(&cluster.directors[0]) / u64::from(NEW);
 
-    let mut connections = open(&cluster);
+    let connections = open(&cluster);
     cluster.terminate(0);
     cluster.until_moved();
-    let stopped = count(&mut connections);
+    let stopped = count(&connections);
     cluster.launch(0);
     cluster.until_settled();
-    let returned = count(&mut connections);
+    let returned = count(&connections);
     // This process may open 1024 files, and each connection has two.
     drop(connections);
 
-    let mut connections = open(&cluster);
+    let connections = open(&cluster);
     packet_filter::isolate(&cluster.directors[0]);
     cluster.until_moved();
-    let cut_off = count(&mut connections);
+    let cut_off = count(&connections);
     drop(connections);
-    let mut connections = open(&cluster);
+    let connections = open(&cluster);
     packet_filter::reconnect(&cluster.directors[0]);
     cluster.until_settled();
-    let reconnected = count(&mut connections);
+    let reconnected = count(&connections);
     cluster.stop();
     [
         ("connections survive: the owner is cut off", cut_off),
@@ -159,13 +142,4 @@ fn with_connections(program: Program, connections: u16) -> Cluster {
     cluster.send_datagrams(connections);
     sleep(DELAY);
     cluster
-}
-
-/// The runtime of all servers and clients with TCP.
-fn runtime() -> &'static Runtime {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    RUNTIME.get_or_init(|| {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        runtime.expect("a runtime")
-    })
 }

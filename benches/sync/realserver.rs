@@ -2,16 +2,20 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
-use crate::harness::network::Node;
-use crate::held::Server;
+use common::failover::daemon::Services;
+use harness::network::Node;
+use harness::responder::Responder;
+use socket2::Protocol;
 
 pub(crate) const VIP: &str = "192.168.71.205";
 pub(crate) const REALSERVER: &str = "192.168.71.220";
 /// The port of the services for TCP and for UDP.
 pub(crate) const PORT: u16 = 1080;
 
+pub(crate) const SERVICES: Services = Services { toml: service, write_table, prepare_director };
+
 /// Returns the services in lvsd's file.
-pub(crate) fn service() -> String {
+fn service() -> String {
     let service = |protocol: &str| {
         format!(
             "\n[[service]]\nname = \"{protocol}\"\nvip = \"web\"\nport = {PORT}\nprotocol = \"{protocol}\"\n\
@@ -22,7 +26,7 @@ pub(crate) fn service() -> String {
 }
 
 /// Creates the same services on a director whose daemon does not manage IPVS.
-pub(crate) fn write_table(director: &Node) {
+fn write_table(director: &Node) {
     let service = format!("{VIP}:{PORT}");
     for protocol in ["-t", "-u"] {
         director.run(["ipvsadm", "-A", protocol, &service, "-s", "rr"]);
@@ -31,7 +35,7 @@ pub(crate) fn write_table(director: &Node) {
 }
 
 /// Lets a director forward the replies of the realserver. A redirect would make them bypass it.
-pub(crate) fn prepare_director(director: &Node) {
+fn prepare_director(director: &Node) {
     director.set_sysctl("ipv4/ip_forward", "1");
     for interface in ["all", "eth0"] {
         director.set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0");
@@ -40,7 +44,7 @@ pub(crate) fn prepare_director(director: &Node) {
 
 /// Answers TCP connections and ignores datagrams.
 pub(crate) struct Servers {
-    _tcp: Server,
+    _tcp: Responder,
     /// Without it, the realserver would refuse datagrams.
     _udp: UdpSocket,
 }
@@ -48,6 +52,9 @@ pub(crate) struct Servers {
 impl Servers {
     pub(crate) fn start(realserver: &Node) -> Self {
         let udp = realserver.enter(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT))).expect("a free port");
-        Self { _tcp: Server::start(realserver, &[format!("0.0.0.0:{PORT}")]), _udp: udp }
+        Self {
+            _tcp: Responder::for_streams(Protocol::TCP, realserver, [format!("0.0.0.0:{PORT}")]),
+            _udp: udp,
+        }
     }
 }

@@ -17,8 +17,21 @@ command_script() {
     chmod 755 "$directory/command"
 }
 
-# choose_accelerator: sets ACCELERATOR to kvm if a trial boot succeeds, otherwise to tcg.
+# choose_accelerator: sets ACCELERATOR to kvm or tcg, as LVSD_LAB_KVM asks.
 choose_accelerator() {
+    case ${LVSD_LAB_KVM:-0} in
+    0) ACCELERATOR=tcg ;;
+    1)
+        [ -w /dev/kvm ] || die "LVSD_LAB_KVM: /dev/kvm is missing or not writable; join the group kvm, or unset the variable"
+        ACCELERATOR=kvm
+        ;;
+    auto) try_kvm ;;
+    *) die "LVSD_LAB_KVM: $LVSD_LAB_KVM is unknown; use 0, 1 or auto" ;;
+    esac
+}
+
+# try_kvm: sets ACCELERATOR to kvm if a trial boot succeeds, otherwise to tcg.
+try_kvm() {
     if [ ! -s "$CACHE/accelerator" ]; then
         local trial choice=tcg
         trial=$(mktemp -d)

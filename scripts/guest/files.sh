@@ -10,6 +10,10 @@ LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
 TEST_PACKAGES="bird2 busybox-static curl e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
     iptables mon mount nftables nginx-light openssl procps python3 systemd tcpdump util-linux vsftpd"
 
+# The version of PostgreSQL in this machine's Debian.
+export LVSD_POSTGRESQL=15
+[ "$(os_release VERSION_ID)" != 13 ] || LVSD_POSTGRESQL=17
+
 # test_packages: prints TEST_PACKAGES and, for the long tests, the dependencies of firewalld.
 test_packages() { echo "$TEST_PACKAGES ${LVSD_LONG_TESTS:+dbus-daemon python3-firewall python3-nftables}"; }
 
@@ -31,8 +35,8 @@ package_files() {
 
 # postgresql_files: lists what a PostgreSQL server needs. The dependencies of its package would add all of LLVM to each guest.
 postgresql_files() {
-    local programs=(/usr/lib/postgresql/15/{bin/{initdb,pg_ctl,postgres,psql},lib/{dict_snowball,libpqwalreceiver,plpgsql}.so})
-    find "${programs[@]}" /usr/share/postgresql/15 -name man -prune -o -print
+    local programs=(/usr/lib/postgresql/"$LVSD_POSTGRESQL"/{bin/{initdb,pg_ctl,postgres,psql},lib/{dict_snowball,libpqwalreceiver,plpgsql}.so})
+    find "${programs[@]}" /usr/share/postgresql/"$LVSD_POSTGRESQL" -name man -prune -o -print
     ldd "${programs[@]}" | sed -nE 's,.* => (/usr)?(/[^ ]+) .*,/usr\2,p'
 }
 

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # Builds and caches what the guest boots from: Debian's kernel with its modules, and a small initrd.
 
-# The values of LVSD_LAB_KERNEL: name, the package that depends on the kernel, and its suite if that is not the one of this machine.
-KERNELS="6.1 linux-image-amd64
-6.12 linux-image-6.12-amd64
+# The values of LVSD_LAB_KERNEL: name, the package that depends on the kernel, and its suite.
+KERNELS="6.1 linux-image-amd64 bookworm
+6.12 linux-image-amd64 trixie
 oldest linux-image-amd64 bullseye
 newest linux-image-amd64 trixie-backports"
 
@@ -77,7 +77,7 @@ build_image() {
 download_kernel() {
     local apt=$CACHE/apt options=() mirror image parts
     mkdir -p "$apt"/{lists/partial,empty}
-    if [ -z "$2" ]; then
+    if [ "$2" = "$(os_release VERSION_CODENAME)" ]; then
         update_lists
     else
         # shellcheck disable=SC2016 # apt expands its format

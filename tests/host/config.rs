@@ -10,22 +10,15 @@ mod secrets;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Output;
+
+use fixtures::toml_files;
 
 use crate::root;
 
 fn check(directory: &Path, file: &str) -> Output {
     crate::lvsd_command().arg("check").arg(file).current_dir(directory).output().expect("lvsd runs")
-}
-
-pub(crate) fn toml_files(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).expect("a readable directory");
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a directory entry").path()).collect();
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    files.sort();
-    assert!(!files.is_empty(), "{}", directory.display());
-    files
 }
 
 /// Reads the expected output for a file; empty if there is none. With `UPDATE`, writes `stderr` first.

@@ -12,11 +12,11 @@ mod imports;
 mod json;
 mod limits;
 mod log;
-mod mutation;
 mod operator_commands;
 mod pacemaker;
 mod report;
 mod route;
+mod scripts;
 mod servers;
 mod status;
 

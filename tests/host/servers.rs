@@ -61,7 +61,7 @@ impl Site {
     fn shell(&self, line: &str) -> Command {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &format!("exec {line}")]).current_dir(self.path()).stdin(Stdio::null());
-        command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/usr/lib/postgresql/15/bin");
+        command.env_clear().env("PATH", fixtures::server_path());
         if let Some(owner) = owner() {
             command.uid(owner).gid(owner);
         }

@@ -6,80 +6,75 @@
 mod action;
 mod clients;
 mod config;
+mod coverage;
 mod forwarders;
 mod members;
 mod model;
 mod network;
 mod operator;
 mod oracle;
-#[path = "../simulation/src/random.rs"]
-#[expect(dead_code, reason = "the simulation uses the other functions")]
-mod random;
+mod plan;
 mod run;
 mod scenario;
 mod schedule;
-mod sessions;
 mod testbed;
 
 use std::env;
 use std::fmt::Write as _;
 
-use crate::harness::director::{LVSD, release_program};
-use crate::harness::guarantee::guarantee;
+use harness::add_to_summary;
+use harness::director::{LVSD, release_program};
+
 use action::{Action, Step};
-use model::Model;
-use random::Random;
+use plan::Plan;
 use run::Run;
-use scenario::Scenario;
 
 /// Defines a test for each name, which ends with its seed.
 macro_rules! seeds {
-    ($($name:ident)*) => {$(
-        #[test]
-        fn $name() {
-            super::run_seed(stringify!($name).trim_start_matches("seed_").parse().unwrap());
+    ($($name:ident)*) => {
+        pub(super) fn seeds() -> impl Iterator<Item = u64> {
+            [$(stringify!($name)),*].into_iter().map(super::seed_of)
         }
-    )*};
+        $(
+            #[test]
+            fn $name() {
+                super::run_seed(super::seed_of(stringify!($name)));
+            }
+        )*
+    };
 }
 
-/// Seed 12 is the first that removes the witness of its cluster.
+/// [`coverage`] checks these seeds, and proposes others if they lack a key or a step.
 mod extended {
-    seeds!(seed_01 seed_02 seed_03 seed_12);
+    seeds!(seed_01 seed_20 seed_64 seed_82 seed_119 seed_156);
 }
 
 mod long {
-    seeds!(seed_04 seed_05 seed_06 seed_07);
-    seeds!(seed_08 seed_09 seed_10 seed_11 seed_13 seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_20);
-    seeds!(seed_21 seed_22 seed_23 seed_24 seed_25 seed_26 seed_27 seed_28 seed_29 seed_30 seed_31 seed_32);
-    seeds!(seed_33 seed_34 seed_35 seed_36 seed_37 seed_38 seed_39 seed_40 seed_41 seed_42 seed_43 seed_44);
-    seeds!(seed_45 seed_46 seed_47 seed_48 seed_49 seed_50 seed_51 seed_52 seed_53 seed_54 seed_55 seed_56);
-    seeds!(seed_57 seed_58 seed_59 seed_60 seed_61 seed_62 seed_63 seed_64 seed_65 seed_66 seed_67 seed_68);
-    seeds!(seed_69 seed_70 seed_71 seed_72 seed_73 seed_74 seed_75 seed_76 seed_77 seed_78 seed_79 seed_80);
+    seeds!(
+        seed_02 seed_03 seed_04 seed_05 seed_06 seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13
+        seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_21 seed_22 seed_23 seed_24 seed_25 seed_26
+        seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_34 seed_35 seed_36 seed_37 seed_38
+        seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48 seed_49 seed_50
+        seed_51 seed_52 seed_53 seed_54 seed_55 seed_56 seed_57 seed_58 seed_59 seed_60 seed_61 seed_62
+        seed_63 seed_65 seed_66 seed_67 seed_68 seed_69 seed_70 seed_71 seed_72 seed_73 seed_74 seed_75
+        seed_76 seed_77 seed_78 seed_79 seed_80
+    );
 }
 
+/// `scripts/test` selects this test only if the variable is set.
 #[test]
 fn chosen_seed() {
-    if let Some(seed) = variable("SEED") {
-        run_seed(seed.parse().expect("LVSD_CAMPAIGN_SEED is a number"));
-    }
+    let seed = variable("SEED").and_then(|seed| seed.parse().ok());
+    run_seed(seed.expect("LVSD_CAMPAIGN_SEED is a number"));
+}
+
+fn seed_of(test: &str) -> u64 {
+    test.trim_start_matches("seed_").parse().unwrap()
 }
 
 fn run_seed(seed: u64) {
-    // Consecutive seeds would otherwise get the same numbers, shifted by one.
-    let mut random = Random::new(Random::new(seed).number());
-    let (mut scenario, release) = (Scenario::choose(&mut random), variable("RELEASE"));
-    if release.as_deref() == Some("4222e03") {
-        // This release lacks the keys of `[host]` that such hosts need.
-        (scenario.has_firewall, scenario.has_masquerade) = (false, false);
-    }
-    if release.is_none() {
-        // With its own random numbers, this choice changes nothing for the seeds that get neither.
-        scenario.choose_monitor_and_group(&mut Random::new(Random::new(seed + (1 << 24)).number()));
-    }
-    let model = Model { has_tokens: release.is_none(), ..Model::new(scenario) };
-    let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
-    let uses_apply = release.is_none() && seed & 1 == 0;
-    let replacement = uses_apply.then(|| members::add_steps(seed, &model, &mut steps)).flatten();
+    let Plan { model, mut steps, uses_apply, replacement } = Plan::choose(seed);
+    let release = variable("RELEASE");
     if let Some(selection) = variable("STEPS") {
         steps.retain(|(number, _)| is_selected(&selection, *number));
     }
@@ -113,16 +108,17 @@ fn run_seed(seed: u64) {
             break;
         }
     }
+    add_to_summary(&run.statistics());
     // During a panic, the lab would print the state of each node, and all logs again.
     drop(run);
     println!("==== the steps of seed {seed}\n{report}");
-    guarantee(violations == 0, || {
-        format!(
-            "seed {seed} has {violations} violations; repeat it, also with fewer steps: \
+    assert_eq!(
+        violations,
+        0,
+        "seed {seed} has {violations} violations; repeat it, also with fewer steps: \
              {prefix}LVSD_CAMPAIGN_SEED={seed} LVSD_CAMPAIGN_STEPS={} ./scripts/test campaign::chosen_seed",
-            numbers.join(",")
-        )
-    });
+        numbers.join(",")
+    );
 }
 
 fn variable(name: &str) -> Option<String> {

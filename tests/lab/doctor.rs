@@ -13,14 +13,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{self, Command};
 
+use harness::director::{Director, LVSD};
+use harness::firewall::BUS;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, config, service};
+use harness::wait::until;
 use lvsd::status::{Diagnosis, Finding};
-
-use crate::harness::director::{Director, LVSD};
-use crate::harness::firewall::BUS;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::until;
 
 /// The shell of root on a director. Its `ssh` enters the namespace of another node.
 struct Shell {

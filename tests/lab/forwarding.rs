@@ -10,9 +10,10 @@ pub(crate) mod schedulers;
 pub(crate) mod snat;
 pub(crate) mod udp;
 
-use crate::harness::nginx;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, service};
+use harness::nginx;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, service};
+
 use schedulers::assert_cycle;
 
 const SERVER: &str = "192.168.71.205:80";

@@ -7,9 +7,8 @@ pub(crate) mod routed_vips;
 pub(crate) mod summaries;
 pub(crate) mod unserved_clients;
 
+use harness::director::Director;
 use lvsd::status::Status;
-
-use crate::harness::director::Director;
 
 pub(crate) fn status(director: &Director) -> Status {
     serde_json::from_str(&director.request("GET", "/v1/status").unwrap().1).unwrap()

@@ -1,5 +1,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    lvsd_fuzz::cib::check(bytes);
+    mutation::cib::check(bytes);
 });

@@ -1,5 +1,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|file: &[u8]| {
-    lvsd_fuzz::import::check(file);
+    mutation::import::check(file);
 });

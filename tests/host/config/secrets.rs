@@ -1,17 +1,13 @@
 //! Secrets in the configuration, and in files of their own.
 
-#[path = "../../config/secrets.rs"]
-mod sample;
-
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use fixtures::secrets::{FILES, TABLES, assert_no_marker, write_private};
 use healthcheck::Check;
 use lvsd::config::Config;
 use tempfile::TempDir;
-
-use sample::{FILES, TABLES, assert_no_marker, write_private};
 
 const CLUSTER: &str = "[cluster]\nname = 'c'\nnodes = [{ name = 'a', links = ['192.0.2.1'] }, { name = 'b', links = ['192.0.2.2'] }, \
                        { name = 'w', links = ['192.0.2.3'], role = 'witness' }]\n";

@@ -5,15 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::mail_server::MailServer;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets};
+use harness::wait::until;
 use lvsd::status::cluster::NodeState;
 use nix::sys::signal::Signal;
 
 use super::webhooks::Webhook;
-use crate::harness::mail_server::MailServer;
-use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets,
-};
-use crate::harness::wait::until;
 use crate::realservers::monitors::programs::Programs;
 
 /// The station's address, at which notifications arrive.

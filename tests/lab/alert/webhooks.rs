@@ -7,6 +7,11 @@ use std::{
 };
 
 use axum::{Json, Router};
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::runtime;
+use harness::topology::{Topology, config};
 use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use lvsd::status::RealserverState;
@@ -18,14 +23,9 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::harness::director::Director;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, config};
 use crate::realservers::monitors::server::{Behaviour, Server};
 use crate::realservers::monitors::tls::{Authority, self_signed_server};
 use crate::realservers::monitors::{all_up, monitored_service, status, until, until_realserver};
-use crate::runtime;
 
 /// The client's address. The webhooks run there.
 const HOST: &str = "192.168.4.100";

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use harness::three_directors::NAMES;
+
 use super::scenario::host_name;
-use crate::harness::three_directors::NAMES;
 
 /// Actions that follow each other without waiting for the cluster to settle. The start of a run is a step without actions.
 #[derive(Default)]

@@ -1,42 +1,25 @@
-//! New clients of a service. Each has an address and a port that no earlier client had.
-//!
-//! They are asynchronous, unlike those of the harness, since dozens of them can wait for an answer at the same time.
+//! The clients of a service. Each has an address and a port that no earlier client had.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use socket2::Type;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use harness::client::{self, Activity, Client, Load, Pace, Session, Source, Transport};
+use harness::network::Node;
+use harness::realserver::endpoint;
+use harness::runtime;
 
-use super::scenario::{Scenario, host_name};
-use crate::harness::network::Node;
-use crate::harness::responder::bind;
-use crate::runtime;
+use super::scenario::{Scenario, Service, host_name};
 
-/// The time between two requests of a busy client, two new clients of a service, and two attempts with UDP.
+/// The time between two requests of a busy client, and between two new clients of a service.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
-/// A planned move can lose a packet. Within this time, TCP repeats a SYN twice.
+/// Within this time, TCP repeats a SYN twice.
 const TIMEOUT: Duration = Duration::from_millis(3500);
 
-#[derive(Clone)]
 pub(super) struct Clients {
-    node: Node,
+    client: Client,
     service: usize,
-    server: SocketAddr,
-    is_udp: bool,
     /// The realservers, each with the name of its host, with which it answers.
-    names: Arc<[(usize, String)]>,
-}
-
-pub(super) enum Flow {
-    Tcp(TcpStream),
-    Udp(UdpSocket),
+    names: Vec<(usize, String)>,
 }
 
 /// The only request of a new client.
@@ -47,105 +30,106 @@ pub(super) struct Request {
     pub(super) answer: io::Result<usize>,
 }
 
-/// Starts a new client of each service after each [`PAUSE`].
-pub(super) struct Traffic {
-    task: JoinHandle<()>,
-    requests: Arc<Mutex<JoinSet<Request>>>,
+/// A kind of client that expects to stay with its realserver.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Sends requests all the time.
+    Busy,
+    /// Receives data all the time.
+    Download,
+    /// Sends a request after each step.
+    Occasional,
+    /// Sends a request only after its VIP has moved, and at the end. Each packet lets the kernel synchronise the connection again.
+    Idle,
+    /// Opens a new connection from the same address after each step.
+    Persistent,
+}
+
+/// Each realserver gets a session of each kind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Slot {
+    pub(super) realserver: usize,
+    pub(super) kind: Kind,
+}
+
+impl Kind {
+    pub(super) fn all_of(service: &Service) -> Vec<Self> {
+        let mut kinds = vec![Self::Idle, Self::Busy, Self::Occasional];
+        if !service.is_udp {
+            kinds.push(Self::Download);
+        }
+        if service.is_persistent {
+            kinds.push(Self::Persistent);
+        }
+        kinds
+    }
+
+    const fn activity(self) -> Activity {
+        match self {
+            Self::Busy => Activity::Requests(PAUSE),
+            Self::Download => Activity::Download,
+            Self::Occasional | Self::Idle => Activity::Idle,
+            Self::Persistent => Activity::Persistent,
+        }
+    }
 }
 
 impl Clients {
     pub(super) fn new(node: &Node, scenario: &Scenario, index: usize) -> Self {
         let service = &scenario.services[index];
-        Self {
-            node: node.clone(),
-            service: index,
-            server: SocketAddr::new(scenario.service_address(service).parse().unwrap(), service.port),
-            is_udp: service.is_udp,
-            names: scenario.servers(index).map(|it| (it, host_name(scenario.realservers[it].host))).collect(),
-        }
+        let client = Client {
+            transport: if service.is_udp { Transport::Udp } else { Transport::Tcp },
+            source: Source::Distinct,
+            timeout: TIMEOUT,
+            ..Client::new(node, &endpoint(&scenario.service_address(service), service.port))
+        };
+        let names =
+            scenario.servers(index).map(|it| (it, host_name(scenario.realservers[it].host))).collect();
+        Self { client, service: index, names }
     }
 
-    pub(super) fn new_address(&self) -> IpAddr {
-        static NEXT: AtomicU16 = AtomicU16::new(1);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let [high, low] = number.to_be_bytes();
-        if self.server.is_ipv4() {
-            [10, 4, high, low].into()
-        } else {
-            [0xfd00, 5, 0, 0, 0, 0, 0, number].into()
-        }
+    /// Starts a new client after each [`PAUSE`].
+    pub(super) fn start(&self) -> Load {
+        Load::new(self.client.clone()).with_requests(Pace::Every(PAUSE))
     }
 
-    /// Connects from a new port, and sends the first request.
-    pub(super) async fn open(&self, address: IpAddr) -> io::Result<(Flow, usize)> {
-        static PORT: AtomicU16 = AtomicU16::new(10_000);
-        let source = SocketAddr::new(address, PORT.fetch_add(1, Ordering::Relaxed));
-        let kind = if self.is_udp { Type::DGRAM } else { Type::STREAM };
-        let socket = self.node.enter(|| bind(source, kind)).expect("a socket");
-        let open = async {
-            let mut flow = if self.is_udp {
-                socket.connect(&self.server.into())?;
-                Flow::Udp(UdpSocket::from_std(socket.into())?)
-            } else {
-                Flow::Tcp(TcpSocket::from_std_stream(socket.into()).connect(self.server).await?)
+    /// Opens a session for each slot, as far as the scheduler selects the realservers within some attempts.
+    pub(super) fn open_sessions(&self, mut missing: Vec<Slot>) -> Vec<(Slot, Session)> {
+        let mut sessions = Vec::new();
+        for _ in 0..3 * missing.len() {
+            let Ok(opened) = self.client.open() else { break };
+            let realserver = self.realserver(&opened.realserver);
+            let Some(position) = missing.iter().position(|slot| slot.realserver == realserver) else {
+                continue;
             };
-            let realserver = self.ask(&mut flow).await?;
-            Ok((flow, realserver))
-        };
-        timeout(TIMEOUT, open).await?
-    }
-
-    /// Sends a request, waits without a limit, and returns the realserver that answered.
-    pub(super) async fn ask(&self, flow: &mut Flow) -> io::Result<usize> {
-        let mut answer = [0; 128];
-        let length = match flow {
-            Flow::Tcp(stream) => {
-                stream.write_all(b"?").await?;
-                stream.read(&mut answer).await?
+            let slot = missing.remove(position);
+            sessions.push((slot, opened.start(slot.kind.activity())));
+            if missing.is_empty() {
+                break;
             }
-            Flow::Udp(socket) => loop {
-                // A request that was repeated can have got two answers.
-                while socket.try_recv(&mut answer).is_ok() {}
-                socket.send(b"?").await?;
-                if let Ok(length) = timeout(PAUSE, socket.recv(&mut answer)).await {
-                    break length?;
-                }
-            },
-        };
-        let found = self.names.iter().find(|(_, name)| answer[..length].ends_with(name.as_bytes()));
-        Ok(found.ok_or(io::ErrorKind::UnexpectedEof)?.0)
+        }
+        sessions
     }
 
-    pub(super) async fn request(self) -> Request {
-        let began = Instant::now();
-        let answer = self.open(self.new_address()).await.map(|(_, realserver)| realserver);
-        Request { service: self.service, began, answer }
+    /// Describes a request with the indices of the scenario.
+    pub(super) fn identify(&self, request: client::Request) -> Request {
+        let answer = request.answer.map(|name| self.realserver(&name));
+        Request { service: self.service, began: request.began, answer }
+    }
+
+    fn realserver(&self, host: &str) -> usize {
+        let found = self.names.iter().find(|(_, name)| name == host);
+        found.unwrap_or_else(|| panic!("{host} answers for service{}", self.service)).0
     }
 }
 
-/// Sends `count` requests to each of these services at the same time.
-pub(super) fn burst<'a>(services: impl Iterator<Item = &'a Clients>, count: usize) -> Vec<Request> {
-    let requests = services.flat_map(|clients| (0..count).map(|_| clients.clone().request()));
-    runtime().block_on(async { requests.collect::<JoinSet<_>>().join_all().await })
-}
-
-impl Traffic {
-    pub(super) fn start(services: Vec<Clients>) -> Self {
-        let requests = Arc::new(Mutex::new(JoinSet::new()));
-        let started = Arc::clone(&requests);
-        let task = runtime().spawn(async move {
-            for clients in services.iter().cycle() {
-                started.lock().unwrap().spawn(clients.clone().request());
-                sleep(PAUSE / u32::try_from(services.len()).unwrap()).await;
-            }
-        });
-        Self { task, requests }
+/// Sends `count` requests to each service at the same time.
+pub(super) fn burst(services: &[Clients], count: usize) -> Vec<Request> {
+    let mut tasks = Vec::new();
+    for clients in services {
+        for _ in 0..count {
+            tasks.push((clients, runtime().spawn(clients.client.clone().request())));
+        }
     }
-
-    /// Waits for the results of all requests.
-    pub(super) fn stop(self) -> Vec<Request> {
-        self.task.abort();
-        let requests = std::mem::take(&mut *self.requests.lock().unwrap());
-        runtime().block_on(requests.join_all())
-    }
+    tasks.into_iter().map(|(clients, task)| clients.identify(runtime().block_on(task).unwrap())).collect()
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use harness::shared_host::Way;
+use harness::three_directors::NAMES;
+use harness::tokens;
 use lvsd::config::edit;
 
 use super::model::Model;
 use super::scenario::{Form, Monitor, NODES, Scenario};
-use crate::harness::shared_host::Way;
-use crate::harness::three_directors::NAMES;
-use crate::harness::tokens;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ pub(super) fn file(model: &Model) -> String {
     let scenario = &model.scenario;
     let mut lines = if model.is_standalone { Vec::new() } else { cluster(scenario) };
     lines.extend(host(scenario));
-    lines.extend(model.has_tokens.then(|| tokens::STATUS.to_owned()));
+    lines.push(tokens::STATUS.to_owned());
     lines.push(format!(
         "[[alert]]\non = ['down', 'up']\nwebhook = 'http://192.168.4.100:{WEBHOOK_PORT}/lvsd'"
     ));

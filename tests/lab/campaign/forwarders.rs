@@ -9,12 +9,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use harness::background::BackgroundThread;
+use harness::network::Node;
+use harness::three_directors::ThreeDirectors;
+
 use super::action::Outage;
 use super::model::Model;
 use super::scenario::{address, host_number};
-use crate::harness::background::BackgroundThread;
-use crate::harness::network::Node;
-use crate::harness::three_directors::ThreeDirectors;
 
 const INTERVAL: Duration = Duration::from_millis(400);
 

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use fixtures::random::Random;
+use harness::members::Machine;
+use harness::three_directors::{NAMES, ThreeDirectors};
+use harness::wait::until;
 use lvsd::config::edit;
 use nix::sys::signal::Signal;
 
 use super::action::{Action, Fault, Outage, Step};
 use super::model::Model;
 use super::operator::run;
-use super::random::Random;
 use super::{config, schedule};
-use crate::harness::members::Machine;
-use crate::harness::three_directors::{NAMES, ThreeDirectors};
-use crate::harness::wait::until;
 
 /// Adds a change of the members to a schedule. The new steps get the next numbers, so that the other steps keep theirs.
 /// Returns the number of the step that needs [`replace`].

@@ -16,15 +16,15 @@ pub(super) struct Model {
     pub(super) moved: BTreeMap<usize, usize>,
     /// By realserver.
     pub(super) overrides: BTreeMap<usize, Override>,
-    /// Directors, each with a deleted realserver that it does not drain: that had failed there, or the director has booted since.
+    /// Directors, each with a deleted realserver that it does not drain, because the realserver had failed there.
     pub(super) missing_drains: BTreeSet<(usize, usize)>,
+    /// Directors, each with a realserver that was deleted before the director's last boot.
+    pub(super) forgotten_drains: BTreeSet<(usize, usize)>,
     /// The services that actions have concerned since the last outage of a node began.
     pub(super) changed_in_outage: BTreeSet<usize>,
     /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
     pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
-    /// Whether the status page offers actions. Releases lack them.
-    pub(super) has_tokens: bool,
     /// The nodes with their ids and keys, once `lvsd cluster` has changed the members.
     pub(super) members: Option<Vec<Node>>,
 }
@@ -38,10 +38,10 @@ impl Model {
             moved: BTreeMap::new(),
             overrides: BTreeMap::new(),
             missing_drains: BTreeSet::new(),
+            forgotten_drains: BTreeSet::new(),
             changed_in_outage: BTreeSet::new(),
             early_failures: BTreeSet::new(),
             is_standalone: false,
-            has_tokens: false,
             members: None,
         }
     }
@@ -115,7 +115,7 @@ impl Model {
     fn forget_drains(&mut self, node: usize) {
         for realserver in 0..self.scenario.realservers.len() {
             if !self.is_in_file(realserver) {
-                self.missing_drains.insert((node, realserver));
+                self.forgotten_drains.insert((node, realserver));
             }
         }
     }
@@ -124,6 +124,7 @@ impl Model {
         for realserver in 0..self.scenario.realservers.len() {
             if self.is_in_file(realserver) {
                 self.missing_drains.retain(|(_, it)| *it != realserver);
+                self.forgotten_drains.retain(|(_, it)| *it != realserver);
             } else if before.is_in_file(realserver) {
                 let directors =
                     (0..self.scenario.directors).filter(|it| before.has_failing_checks(*it, realserver));

@@ -1,17 +1,19 @@
 //! Prepares the machines of a scenario. All realservers are in the service network of [`ThreeDirectors`].
 
+use harness::client::NETWORKS;
+use harness::firewall;
+use harness::network::Node;
+use harness::realserver::{Forward, tunnel6};
+use harness::shared_host::Way;
+use harness::three_directors::{ThreeDirectors, accept_all, drop_packets};
+
 use super::model::Model;
 use super::scenario::{NODES, Scenario, address, host_name, host_number};
-use crate::harness::firewall;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, tunnel6};
-use crate::harness::shared_host::Way;
-use crate::harness::three_directors::{ThreeDirectors, accept_all, drop_packets};
 
 pub(super) fn build(scenario: &Scenario) -> ThreeDirectors {
     let mut cluster = ThreeDirectors::with_realservers(0);
     // Each client has its own address, since persistence and hashing schedulers distinguish clients by it.
-    for (clients, gateway) in [("10.4.0.0/16", "192.168.4.100"), ("fd00:5::/64", "fd00:4::100")] {
+    for (clients, gateway) in NETWORKS.into_iter().zip(["192.168.4.100", "fd00:4::100"]) {
         cluster.client.run(["ip", "route", "add", "local", clients, "dev", "lo"]);
         cluster.router.namespace().rtnl.add_route(clients.parse().unwrap(), gateway.parse().unwrap());
     }

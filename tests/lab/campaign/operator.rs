@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use fixtures::random::Random;
+use harness::director::Director;
+use harness::three_directors::ThreeDirectors;
+use harness::wait::until;
+
 use super::action::{Action, Command, Fault, Override};
 use super::model::Model;
-use super::random::Random;
 use super::{config, members};
-use crate::harness::director::Director;
-use crate::harness::three_directors::ThreeDirectors;
-use crate::harness::wait::until;
 
 pub(super) struct Operator {
     seed: u64,
@@ -17,6 +18,33 @@ pub(super) struct Operator {
     replacement: Option<usize>,
     /// The version of each file that a change has replaced.
     versions: BTreeMap<String, u64>,
+}
+
+/// How an operator changes the file.
+pub(super) struct Change {
+    director: usize,
+    /// How a further change ends that the operator does not confirm.
+    pub(super) unconfirmed: Option<Undo>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Undo {
+    Rollback,
+    Timeout,
+}
+
+/// These numbers depend neither on the schedule nor on the steps that are left out.
+pub(super) const fn random_for(seed: u64, step: usize) -> Random {
+    Random::new(Random::new(seed + ((step as u64) << 32)).number())
+}
+
+impl Change {
+    pub(super) fn choose(directors: usize, random: &mut Random) -> Self {
+        let director = random.below(directors);
+        let has_unconfirmed = random.once_in(2);
+        let undo = if random.once_in(2) { Undo::Rollback } else { Undo::Timeout };
+        Self { director, unconfirmed: has_unconfirmed.then_some(undo) }
+    }
 }
 
 impl Operator {
@@ -33,8 +61,7 @@ impl Operator {
         model: &mut Model,
         action: Action,
     ) -> Option<Result<(), String>> {
-        // These numbers depend neither on the schedule nor on the steps that are left out.
-        let mut random = Random::new(Random::new(self.seed + ((step as u64) << 32)).number());
+        let mut random = random_for(self.seed, step);
 
         let name = |it: usize| {
             format!("{}/{}", model.scenario.service_of(it).name, model.scenario.realservers[it].name)
@@ -63,7 +90,8 @@ impl Operator {
     }
 
     fn change(&mut self, directors: &[Director], file: &str, random: &mut Random) -> Result<(), String> {
-        let director = &directors[random.below(directors.len())];
+        let change = Change::choose(directors.len(), random);
+        let director = &directors[change.director];
         let history = director.history();
         let is_kept = |version: &&u64| {
             history["versions"].as_array().unwrap().iter().any(|it| it["version"] == **version)
@@ -72,14 +100,14 @@ impl Operator {
         let command = known.map_or_else(|| director.apply_command(file, ""), |it| format!("rollback {it}"));
         self.versions.extend(history["current"].as_u64().map(|it| (director.file(), it)));
         run(director, &command, &[0])?;
-        if random.once_in(2) {
+        if let Some(undo) = change.unconfirmed {
             // Clients cannot notice this change, so the model needs no state for it.
             run(
                 director,
                 &director.apply_command(&format!("{file}\n# unconfirmed\n"), "--confirm 5s"),
                 &[0],
             )?;
-            if random.once_in(2) {
+            if undo == Undo::Rollback {
                 return run(director, "rollback", &[0]);
             }
             until("the unconfirmed change is undone", || directors.iter().all(|it| it.file() == file));

@@ -1,6 +1,8 @@
 //! The rules, written from the manual and without lvsd's code. Each exemption names the section that allows it.
 
 pub(super) mod connections;
+pub(super) mod exemptions;
+pub(super) mod gaps;
 pub(super) mod placement;
 pub(super) mod reports;
 pub(super) mod requests;
@@ -32,6 +34,7 @@ pub(super) enum Rule {
     Reports,
     Availability,
     Commands,
+    Gaps,
 }
 
 #[derive(Clone)]
@@ -107,13 +110,8 @@ impl History {
         })
     }
 
-    /// Whether the VIP's owner has booted again before the other nodes could miss it.
-    fn has_quick_reboot(&self, vip: usize) -> bool {
-        let [off, _on] = &self.phases[..] else { return false };
-        let Some(Action::Begin(Fault::Node(node, Outage::PoweredOff), time)) = off.action else {
-            return false;
-        };
-        time < DEADTIME && off.forwarders[vip].first.contains(&node)
+    fn has_outdated_forwarder(&self, service: usize) -> bool {
+        self.phases.iter().any(|phase| phase.has_outdated_forwarder(service))
     }
 
     /// Whether a node has started or returned.
@@ -194,6 +192,7 @@ impl fmt::Display for Violation {
             Rule::Reports => "6 (status and alerts)",
             Rule::Availability => "7 (answers)",
             Rule::Commands => "8 (commands)",
+            Rule::Gaps => "9 (gaps)",
         };
         write!(f, "rule {rule}: {}", self.what)?;
         if self.grace.is_zero() { Ok(()) } else { write!(f, ", after {:?}", self.grace) }

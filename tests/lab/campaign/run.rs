@@ -5,24 +5,26 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use harness::arp_watcher::ArpWatcher;
+use harness::client::Load;
+use harness::three_directors::NAMES;
 use serde_json::Value;
 
 use super::action::{Action, Step};
-use super::clients::{self, Clients, Traffic};
+use super::clients::{self, Clients, Kind, Slot};
 use super::config::WEBHOOK_PORT;
 use super::forwarders::ForwarderWatcher;
 use super::model::Model;
 use super::operator::Operator;
 use super::oracle::connections::Tracked;
+use super::oracle::exemptions::Exemptions;
+use super::oracle::gaps::Gaps;
 use super::oracle::reports::{self, Alerts};
 use super::oracle::{History, Phase, Rule, Violation, placement, requests};
 use super::scenario::address;
 use super::schedule;
-use super::sessions::{Kind, Session};
 use super::testbed::Testbed;
 use crate::alert::webhooks::Webhook;
-use crate::harness::arp_watcher::ArpWatcher;
-use crate::harness::three_directors::NAMES;
 
 /// The watcher asks much more often after a new owner has announced the address.
 const ARP_INTERVAL: Duration = Duration::from_millis(500);
@@ -42,6 +44,8 @@ pub(super) struct Run {
     arp_watchers: Vec<(String, ArpWatcher)>,
     webhook: Webhook,
     alerts: Alerts,
+    exemptions: Exemptions,
+    gaps: Gaps,
     /// The violations of the previous step. Those that continue are neither waited for nor reported again.
     known: BTreeSet<String>,
     operator: Option<Operator>,
@@ -67,6 +71,8 @@ impl Run {
             arp_watchers: owned.flat_map(|vip| scenario.vip_addresses(vip)).map(watch).collect(),
             webhook: Webhook::start(&cluster.client, WEBHOOK_PORT, None),
             alerts: Alerts::default(),
+            exemptions: Exemptions::default(),
+            gaps: Gaps::default(),
             known: BTreeSet::new(),
             operator: None,
             testbed,
@@ -88,22 +94,40 @@ impl Run {
         self.forwarders.current().iter().map(|it| names(&it.last)).collect::<Vec<_>>().join(", ")
     }
 
+    /// The lines that `print_statistics` in scripts/stages.sh adds up for all seeds.
+    pub(super) fn statistics(&self) -> String {
+        format!("{}{}", self.exemptions, self.gaps)
+    }
+
     pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
-        let traffic = Traffic::start(self.clients.clone());
+        let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
         let mut violations = Vec::new();
         let mut history = self.apply(number, step, &mut violations);
         sleep(history.shortest_wait());
+        let mut observed = Instant::now();
         while !self.observe(&mut history, is_last, &mut violations) {
             sleep(PAUSE.max(history.now().applied.elapsed() / 6));
+            observed = Instant::now();
         }
-        let requests = traffic.stop();
+        traffic.iter().for_each(Load::end_requests);
+        let reports: Vec<_> = traffic.into_iter().map(Load::stop).collect();
         history.phases.last_mut().unwrap().forwarders = self.forwarders.take();
-        violations.extend(requests.iter().filter_map(|it| requests::during_step(&history, it)));
-        violations.extend(placement::moves(&history));
-        for (vip, _) in self.arp_watchers.iter().filter(|(_, watcher)| watcher.take_two_owners()) {
-            violations.push(Rule::OneOwner.violated(format!("two hosts have answered for {vip}")));
+        for (service, report) in reports.into_iter().enumerate() {
+            violations.extend(self.gaps.judge_new_clients(&history, service, report.longest_gap()));
+            for request in report.requests {
+                let request = self.clients[service].identify(request);
+                violations.extend(requests::during_step(&history, &request, &mut self.exemptions));
+            }
         }
-        self.sessions.retain_mut(|it| it.finish_step(&history));
+        violations.extend(placement::moves(&history));
+        for (vip, watcher) in &self.arp_watchers {
+            let owners = watcher.take_most_owners();
+            if owners != 1 {
+                violations.push(Rule::OneOwner.violated(format!("{owners} hosts have answered for {vip}")));
+            }
+        }
+        violations.extend(self.sessions.iter().filter_map(|it| it.judge_gap(&history, &mut self.gaps)));
+        self.sessions.retain_mut(|it| it.finish_step(&history, observed, &mut self.exemptions));
         self.open_sessions(history.now());
         self.testbed.print_logs();
         println!("the step took {:.1?}", history.phases[0].began.elapsed());
@@ -157,18 +181,20 @@ impl Run {
             |it: &Tracked| it.is_due(history, is_last).then(|| it.session.send_request()).map(|()| began);
         let mut asked = self.sessions.iter().map(ask).collect::<Vec<_>>().into_iter();
         let mut found = placement::owners(history);
-        let requests = clients::burst(self.clients.iter(), BURST);
+        let requests = clients::burst(&self.clients, BURST);
         sleep(ROUND_TRIP);
         found.extend(requests.iter().filter_map(|it| requests::after_step(history, it)));
 
         history.phases.last_mut().unwrap().forwarders = self.forwarders.current();
-        found.extend(requests.iter().filter_map(|it| requests::during_step(history, it)));
+        found.extend(
+            requests.iter().filter_map(|it| requests::during_step(history, it, &mut self.exemptions)),
+        );
         self.sessions.retain(|session| {
             let violation = session.judge(history, asked.next().unwrap());
             found.extend(violation.clone());
             let is_broken = violation.is_some_and(|it| age >= it.grace);
             if is_broken {
-                self.testbed.print_connections(session.session.address);
+                self.testbed.print_connections(session.session.source.ip());
             }
             !is_broken
         });
@@ -201,17 +227,16 @@ impl Run {
     /// Gives each server that gets new clients a session of each kind.
     fn open_sessions(&mut self, now: &Phase) {
         for service in self.model.services().filter(|it| now.has_answer(*it)) {
-            let mut kinds = vec![Kind::Idle, Kind::Busy, Kind::Occasional];
-            kinds.extend(self.model.scenario.services[service].is_persistent.then_some(Kind::Persistent));
+            let kinds = Kind::all_of(&self.model.scenario.services[service]);
             let directors = now.forwarders_of(service).last.iter();
             let servers: BTreeSet<usize> =
                 directors.flat_map(|it| self.model.answering(*it, service)).collect();
-            let wanted = servers.iter().flat_map(|server| kinds.iter().map(|kind| (*server, *kind)));
-            let missing = wanted.filter(|pair| {
-                !self.sessions.iter().any(|it| (it.session.realserver, it.session.kind) == *pair)
-            });
-            let opened = Session::open_all(&self.clients[service], missing.collect());
-            self.sessions.extend(opened.into_iter().map(Tracked::new));
+            let wanted = servers
+                .iter()
+                .flat_map(|&realserver| kinds.iter().map(move |&kind| Slot { realserver, kind }));
+            let missing = wanted.filter(|slot| !self.sessions.iter().any(|tracked| tracked.slot == *slot));
+            let opened = self.clients[service].open_sessions(missing.collect());
+            self.sessions.extend(opened.into_iter().map(|(slot, session)| Tracked::new(slot, session)));
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The cluster, VIPs, services and realservers that a seed chooses. They refer to each other by their indices.
 
-use super::random::Random;
-use crate::harness::shared_host::Way;
-use crate::harness::three_directors::NAMES;
+use fixtures::random::Random;
+use harness::shared_host::Way;
+use harness::three_directors::NAMES;
 
 /// The first hosts are the nodes of the cluster. The others only run servers.
 pub(super) const NODES: usize = NAMES.len();
@@ -60,7 +60,7 @@ pub(super) struct Service {
 }
 
 /// What a service takes besides the port and the protocol of its clients.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Form {
     Single,
     List,

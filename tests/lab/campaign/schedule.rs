@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use fixtures::random::Random;
+
 use super::action::{Action, Command, Edit, Fault, Outage, Override, Step, Target};
 use super::model::Model;
-use super::random::Random;
 use super::scenario::{NODES, SCHEDULERS};
 
 /// The number of steps before the remaining faults end.

@@ -2,10 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use harness::director::Director;
+use harness::disk::Disk;
+use harness::network::Node;
+use harness::realserver::endpoint;
+use harness::responder::Responder;
+use harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, drop_packets};
+use harness::tokens;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -13,13 +20,6 @@ use super::action::{Action, Command, Fault, Outage};
 use super::model::Model;
 use super::scenario::NODES;
 use super::{config, network};
-use crate::harness::director::{Director, LVSD};
-use crate::harness::disk::Disk;
-use crate::harness::network::Node;
-use crate::harness::realserver::endpoint;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, drop_packets};
-use crate::harness::tokens;
 
 pub(super) struct Testbed {
     program: PathBuf,
@@ -133,9 +133,10 @@ impl Testbed {
             Outage::Stopped | Outage::Restarted | Outage::Killed => self.cluster.start_again(node),
             Outage::Frozen => self.cluster.directors[node].signal(Signal::SIGCONT),
             Outage::PoweredOff => {
-                self.forget_boot(node);
+                self.empty_runtime_directory(node);
                 self.cluster.replace_node(node);
                 self.cluster.directors[node] = self.install(model, node);
+                self.cluster.directors[node].use_new_boot_id();
                 self.update_servers(model);
                 self.cluster.start_again(node);
             }
@@ -144,18 +145,9 @@ impl Testbed {
         }
     }
 
-    /// Makes the files of a node those of an earlier boot. All namespaces have the boot ID of the guest.
-    fn forget_boot(&self, node: usize) {
-        let files = |disk: &Disk| fs::read_dir(&disk.path).unwrap().map(|entry| entry.unwrap().path());
-        files(&self.runtime_disks[node]).for_each(|file| fs::remove_file(file).unwrap());
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
-        for file in files(&self.disks[node]) {
-            let text = fs::read_to_string(&file).unwrap_or_default();
-            if text.contains(boot.trim()) {
-                // Overwriting needs no space on a full disk.
-                let text = text.replace(boot.trim(), "00000000-0000-0000-0000-000000000000");
-                fs::File::options().write(true).open(file).unwrap().write_all(text.as_bytes()).unwrap();
-            }
+    fn empty_runtime_directory(&self, node: usize) {
+        for entry in fs::read_dir(&self.runtime_disks[node].path).unwrap() {
+            fs::remove_file(entry.unwrap().path()).unwrap();
         }
     }
 
@@ -201,8 +193,8 @@ impl Testbed {
             Command::Standby(node) => format!("/v1/node?node={}&standby=true", NAMES[node]),
             Command::Online(node) => format!("/v1/node?node={}&standby=false", NAMES[node]),
             Command::Override(index, kind) => {
-                // Without faults, the model knows how many realservers remain. Releases have no `keep`.
-                let is_known = model.faults.is_empty() && self.program.as_os_str() == LVSD;
+                // Without faults, the model knows how many realservers remain.
+                let is_known = model.faults.is_empty();
                 let left = model.serving(node, model.scenario.realservers[index].service).len();
                 let keep = if is_known { format!("&keep={left}") } else { String::new() };
                 format!("{}&override={kind}{keep}", realserver(index))
@@ -211,7 +203,7 @@ impl Testbed {
         };
         // The first node, which is always a director, gets its commands through the status page, each after a dry run.
         let is_action = !matches!(command, Command::Manage(_) | Command::Unmanage(_));
-        if model.has_tokens && node == 0 && is_action && model.faults.is_empty() {
+        if node == 0 && is_action && model.faults.is_empty() {
             let post =
                 |path: &String| Self::expect_done(node, path, tokens::post(&self.cluster.nodes[node], path));
             return [format!("{path}&dry_run=true"), path].iter().try_for_each(post);

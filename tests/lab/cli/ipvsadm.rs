@@ -13,10 +13,10 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use harness::director::LVSD;
+use harness::network::{Lab, Node};
+use harness::wait::TIMEOUT;
 use ipvs::{Connection, SyncDaemon, Table, Timeouts};
-
-use crate::harness::network::{Lab, Node};
-use crate::harness::wait::TIMEOUT;
 
 /// One of the two programs. Both are run as `ipvsadm`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Tool {
     fn command(self) -> Command {
         let mut command = Command::new(match self {
             Self::Ipvsadm => "/sbin/ipvsadm",
-            Self::Lvsd => env!("CARGO_BIN_EXE_lvsd"),
+            Self::Lvsd => LVSD,
         });
         command.arg0("ipvsadm").stdin(Stdio::null());
         command

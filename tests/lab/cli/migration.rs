@@ -11,16 +11,14 @@ use std::{
     process::Command,
 };
 
+use fixtures::repository;
+use harness::client::Load;
+use harness::director::{Director, LVSD};
+use harness::network::{Lab, Node, Process};
+use harness::three_directors::{NAMES, ThreeDirectors, VIP};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 use toml::{Table, Value};
-
-use crate::harness::director::{Director, LVSD};
-use crate::harness::guarantee::guarantee_one_owner;
-use crate::harness::load::Load;
-use crate::harness::network::{Lab, Node, Process};
-use crate::harness::probe_client::ProbeClient;
-use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP};
-use crate::harness::wait::until;
 
 /// The configuration of one of two directors with keepalived.
 fn keepalived_conf(index: usize) -> String {
@@ -96,19 +94,19 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     for index in [1, 0] {
         kill_keepalived(&cluster.nodes[index], keepalived.pop().unwrap());
         cluster.directors[index].start_with(&["--adopt", "--node", NAMES[index]]);
-        load.wait_for_rounds(20);
+        load.wait_for_requests(20);
     }
     until("the cluster owns the VIP", || {
         (0..3).all(|index| cluster.status(index).vips[0].owner.as_deref() == Some(NAMES[0]))
     });
-    load.wait_for_rounds(20);
-    guarantee_one_owner(watcher);
+    load.wait_for_requests(20);
+    watcher.assert_one_owner();
     let outcome = load.stop();
-    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
-    assert!(outcome.requests_on_kept > 0);
+    outcome.assert_no_failures();
+    assert!(outcome.session_answers > 20);
 
     // The other way round, the master is first: it keeps the VIP while keepalived starts.
-    let probe = ProbeClient::with_long_timeout(&cluster.client, &format!("{VIP}:80"));
+    let probe = Load::patient_probes(&cluster.client, &format!("{VIP}:80"));
     cluster.run(0, ["vip", "unmanage", "web"]);
     // Otherwise, keepalived removes the address at its start, and adds it after more than three seconds.
     let master = keepalived_conf(0).replace("  priority 150\n", "  priority 255\n  state MASTER\n");
@@ -120,13 +118,13 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
         probe.wait_for_answers(20);
     }
     let results = probe.stop();
-    println!("{} requests answered, longest gap {:?}", results.count(), results.longest_gap());
-    assert_eq!(results.failed, 0);
+    println!("{} requests answered, longest gap {:?}", results.answered(), results.longest_gap());
+    results.assert_no_failures();
 }
 
 /// The sample configurations in Debian's packages. `scripts/test` extracts them.
 fn samples(package: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/samples").join(package)
+    repository().join("target/samples").join(package)
 }
 
 /// The samples of keepalived that have services, with their texts.

@@ -5,12 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
-use crate::harness::director::{Director, error_message};
-use crate::harness::nginx;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::until;
+use harness::director::{Director, error_message};
+use harness::nginx;
+use harness::realserver::{Forward, Realserver};
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::{Topology, config, service};
+use harness::wait::until;
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'";
 const RS1: &str = "{ name = 'rs1', address = '192.168.71.101' }";

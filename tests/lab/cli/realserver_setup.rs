@@ -7,14 +7,13 @@ use std::{
     time::Duration,
 };
 
+use harness::director::LVSD;
+use harness::network::Node;
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::topology::{Topology, VIP, VIP6, config};
+use harness::wait::until;
 use ipvs::Family;
-
-use crate::harness::director::LVSD;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::topology::{Topology, VIP, VIP6, config};
-use crate::harness::wait::until;
 
 /// A realserver that answers with its name on TCP port 80, but is not prepared for its forwarding method.
 pub(crate) struct BareRealserver {

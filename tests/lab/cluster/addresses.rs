@@ -5,11 +5,10 @@ use std::net::UdpSocket;
 use std::process::Command;
 use std::time::Duration;
 
+use harness::network::{Node, Process};
+use harness::three_directors::{self, CLUSTER, ThreeDirectors, VIP, config};
+use harness::wait::until;
 use jiff::civil::DateTime;
-
-use crate::harness::network::{Node, Process};
-use crate::harness::three_directors::{self, CLUSTER, ThreeDirectors, VIP, config};
-use crate::harness::wait::until;
 
 /// A removed address is restored within this time.
 const RESTORED_WITHIN: Duration = Duration::from_millis(100);

@@ -1,14 +1,12 @@
 //! A realserver chooses its weight and its state.
 
+use harness::runtime;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use harness::wait::until;
 use lvsd::status::RealserverState;
 use nix::sys::signal::Signal;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::wait::until;
-use crate::runtime;
 
 const WITH_AGENT: &str = "{ address = '192.168.71.220', weight = 10, monitor = ['tcp', { type = 'agent', port = 9999, interval = '1s' }] }";
 
@@ -52,7 +50,7 @@ fn all_directors_follow_an_agent_until_it_dies() {
         answer.send_replace(line);
         until_all(&cluster, state, weight, reason);
         assert_eq!(serves(&cluster), weight > 0, "{line}");
-        guarantee(open.request().is_ok(), || format!("{line:?} has ended an open connection"));
+        assert!(open.request().is_ok(), "{line:?} has ended an open connection");
     }
     answer.send_replace("up\n");
     cluster.stop(2, Signal::SIGTERM);

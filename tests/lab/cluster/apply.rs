@@ -9,16 +9,14 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::{fs, thread};
 
-use nix::sys::signal::Signal;
-
-use crate::harness::disk::Disk;
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::network::Node;
-use crate::harness::three_directors::{
+use harness::client::Load;
+use harness::disk::Disk;
+use harness::network::Node;
+use harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets,
 };
-use crate::harness::wait::until;
+use harness::wait::until;
+use nix::sys::signal::Signal;
 
 const ALL: [usize; 3] = [0, 1, 2];
 const SEPARATE_FILE: &str = "[[alert]]\non = ['state_error']\nwebhook = { file = 'webhook' }\n";
@@ -108,8 +106,7 @@ fn a_typo_is_refused_and_a_change_is_rolled_back_under_load() {
     cluster.run(2, ["rollback"]);
     cluster.run(2, ["status"]);
     assert_all_use(&cluster, "rr");
-    let outcome = load.stop();
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+    load.stop().assert_no_failures();
     assert_eq!((cluster.owners(), vip_events()), (vec![0], before));
 }
 

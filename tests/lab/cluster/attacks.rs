@@ -7,13 +7,11 @@ use std::time::{Duration, Instant};
 
 use failover::ClusterId;
 use failover::packet::PacketSocket;
+use harness::flood::{Flood, Path};
+use harness::is_long_run;
+use harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIP};
+use harness::wait::until;
 use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket};
-
-use crate::harness::flood::{Flood, Path};
-use crate::harness::guarantee::guarantee;
-use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIP};
-use crate::harness::wait::until;
-use crate::is_long_run;
 
 /// The least datagrams per second of a flood. On a single processor, fewer are sent if the director reads them without pauses, since the
 /// sender has a lower priority.
@@ -109,7 +107,7 @@ fn flood_owner(cluster: &mut ThreeDirectors, paths: &[Path]) -> FloodResult {
     };
     println!("{paths:?}: {result:?}, longest time without an answer {:?}", probe.stop().longest_gap());
     let sightings = watcher.stop();
-    guarantee(sightings.two_owners().is_zero(), || format!("{sightings:?}"));
+    assert!(sightings.two_owners().is_zero(), "{sightings:?}");
     let lines = cluster.directors[0].log().lines().count();
     assert!(lines < 500, "{lines} lines in the log");
     assert!(result.rate >= MIN_RATE, "{} datagrams per second are too few", result.rate);

@@ -4,11 +4,10 @@ use std::sync::Barrier;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use harness::three_directors::{NAMES, ThreeDirectors};
+use harness::wait::until;
 use lvsd::api::{Committed, Replaced};
 use nix::sys::signal::Signal;
-
-use crate::harness::three_directors::{NAMES, ThreeDirectors};
-use crate::harness::wait::until;
 
 /// The delay of each link. It makes a change slow enough to interrupt it.
 const LINK_DELAY: Duration = Duration::from_millis(20);

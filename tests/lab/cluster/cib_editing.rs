@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 
 /// Runs a command and returns whether it succeeded, its output and its error output.
 fn lvsd(cluster: &ThreeDirectors, index: usize, arguments: &[&str]) -> (bool, String, String) {

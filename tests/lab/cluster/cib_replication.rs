@@ -2,12 +2,11 @@
 
 use std::fs;
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 use jiff::{SignedDuration, Timestamp};
 use lvsd::status::cluster::Cib;
 use nix::sys::signal::Signal;
-
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
 
 const TWO_KEEPALIVES: SignedDuration = SignedDuration::from_secs(1);
 

@@ -8,20 +8,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use lvsd::status::Health;
-use nix::sys::signal::Signal;
-
-use crate::harness::background::BackgroundThread;
-use crate::harness::client::Connection;
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::load::Load;
-use crate::harness::network::Node;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{
+use harness::background::BackgroundThread;
+use harness::client::Connection;
+use harness::client::Load;
+use harness::network::Node;
+use harness::repetitions;
+use harness::responder::Responder;
+use harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness, without_third,
 };
-use crate::harness::wait::{throughout, until};
-use crate::repetitions;
+use harness::wait::{throughout, until};
+use lvsd::status::Health;
+use nix::sys::signal::Signal;
 
 const VIP6: &str = "fd00:71::205";
 /// With `rr` and `wlc`, for each family.
@@ -111,14 +109,14 @@ impl Combined {
         for owner in (1..self.cluster.directors.len()).chain([0]) {
             self.cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
             for load in &loads {
-                load.wait_for_rounds(30);
+                load.wait_for_requests(30);
             }
-            guarantee_continue(&mut idle);
+            assert_continue(&mut idle);
         }
         for outcome in loads.map(Load::stop) {
-            guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+            outcome.assert_no_failures();
         }
-        guarantee_one_owner(watcher);
+        watcher.assert_one_owner();
         self.until_healthy();
         assert!(!self.cluster.has_event(0, "vip_conflict", ""));
     }
@@ -129,7 +127,7 @@ impl Combined {
         assert!(!connections.is_empty());
         self.cluster.cut_off(0);
         self.cluster.until_owner(1);
-        guarantee_continue(&mut connections);
+        assert_continue(&mut connections);
         until("the dead machine is removed", || {
             self.cluster.status(1).services.iter().all(|it| it.serving == 2)
         });
@@ -138,11 +136,11 @@ impl Combined {
 }
 
 #[track_caller]
-fn guarantee_continue(connections: &mut [Connection]) {
+fn assert_continue(connections: &mut [Connection]) {
     for connection in connections {
         let answer = connection.request();
         let is_same = answer.as_ref().is_ok_and(|name| *name == connection.realserver);
-        guarantee(is_same, || format!("a connection to {}: {answer:?}", connection.realserver));
+        assert!(is_same, "a connection to {}: {answer:?}", connection.realserver);
     }
 }
 
@@ -181,7 +179,7 @@ fn a_machine_serves_whatever_happens_to_its_daemon() {
         let (mut connections, watcher) = (combined.connections(), combined.cluster.watch_arp());
         combined.cluster.stop(0, signal);
         until("another director has the VIP", || combined.cluster.has_vip(1) || combined.cluster.has_vip(2));
-        guarantee_continue(&mut connections);
+        assert_continue(&mut connections);
         combined.assert_shared(&[0, 1], 20);
 
         // As systemd does after each stop.
@@ -195,10 +193,9 @@ fn a_machine_serves_whatever_happens_to_its_daemon() {
         let load = Load::start(&combined.cluster.client, SERVICES[0], 4);
         combined.cluster.start_again(0);
         combined.until_healthy();
-        let outcome = load.stop();
-        guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
-        guarantee_continue(&mut connections);
-        guarantee_one_owner(watcher);
+        load.stop().assert_no_failures();
+        assert_continue(&mut connections);
+        watcher.assert_one_owner();
     }
 }
 
@@ -238,22 +235,22 @@ fn transfers_and_datagrams_continue_in_moves_and_while_the_owner_hangs() {
         }
         io::Result::Ok(())
     });
-    let guarantee_progress = || {
+    let assert_progress = || {
         let enough = rounds.load(Ordering::Relaxed) + 10;
         until("the transfers go on", || rounds.load(Ordering::Relaxed) >= enough);
         let answers = flows.each_ref().map(|flow| flow.request().unwrap_or_default());
-        guarantee(answers == names, || format!("{answers:?}"));
+        assert_eq!(answers, names, "{answers:?}");
     };
     for owner in [1, 2, 0] {
         cluster.run(owner, ["vip", "move", "web", NAMES[owner]]);
-        guarantee_progress();
+        assert_progress();
     }
     cluster.directors[0].signal(Signal::SIGSTOP);
     until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
-    guarantee_progress();
+    assert_progress();
     cluster.directors[0].signal(Signal::SIGCONT);
     cluster.until_settled();
-    guarantee_progress();
+    assert_progress();
     transfers.stop().unwrap();
 }
 
@@ -350,7 +347,7 @@ fn a_machine_that_leaves_the_service_drains_and_keeps_nothing() {
     let mut connections = combined.connections();
     reload(&combined, &without_second);
     combined.assert_shared(&[0, 2], 10);
-    guarantee_continue(&mut connections);
+    assert_continue(&mut connections);
 
     let remains = |combined: &Combined, index: usize| {
         let show = "ip address show lo | grep 205; nft list tables | grep lvsd; tc filter show dev eth0 ingress; \
@@ -394,7 +391,7 @@ fn disabling_the_owners_own_server_ends_only_its_connections() {
         if index < servers.len() / 2 && server == NAMES[0] {
             until("the client has a reset", || connection.request().is_err());
         } else {
-            guarantee(connection.request().is_ok(), || format!("connection {index} to {server} is broken"));
+            assert!(connection.request().is_ok(), "connection {index} to {server} is broken");
         }
     }
     assert_eq!(

@@ -3,11 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, config, drop_packets};
+use harness::wait::{throughout, until};
 use lvsd::status::cluster::{Cluster, Connectivity};
 
-use crate::harness::guarantee::guarantee_one_owner;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, config, drop_packets};
-use crate::harness::wait::{throughout, until};
 use crate::realservers::monitors::programs::Programs;
 
 /// A VIP without a preferred director.
@@ -74,7 +73,7 @@ fn the_vip_moves_to_the_best_connected_director() {
 
     drop_packets(&cluster.nodes[second], "output", "tcp dport 80");
     until_moved(&cluster, second);
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 /// Fails on the directors whose addresses are the names of files.

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use harness::client::Connection;
+use harness::three_directors::{ThreeDirectors, VIPS, accept_all, drop_packets, with_witness};
+use harness::wait::{throughout, until};
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
 use crate::alert::webhooks::Webhook;
-use crate::harness::client::Connection;
-use crate::harness::guarantee::guarantee;
-use crate::harness::three_directors::{ThreeDirectors, VIPS, accept_all, drop_packets, with_witness};
-use crate::harness::wait::{throughout, until};
 use crate::realservers::dead_realservers::{FAST, connection_to, service, time_of_reset, times};
 
 const DB: &str = "192.168.71.205:81";
@@ -47,7 +46,7 @@ fn open(cluster: &ThreeDirectors) -> [Connection; 10] {
 
 fn assert_alive(connections: &mut [Connection]) {
     let lost = connections.iter_mut().position(|it| it.request().is_err());
-    guarantee(lost.is_none(), || format!("connection {lost:?} was lost"));
+    assert!(lost.is_none(), "connection {lost:?} was lost");
 }
 
 #[test]

@@ -2,12 +2,10 @@
 
 use std::fs;
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::topology::service;
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::harness::topology::service;
-use crate::harness::wait::until;
 
 #[test]
 fn the_daemon_exits_when_its_cluster_thread_fails() {
@@ -76,7 +74,7 @@ fn addresses_of_a_killed_owner_are_removed_by_any_next_start() {
         let (watcher, probe) = (cluster.watch_arp(), cluster.probe());
         probe.wait_for_answers(20);
         let seen = watcher.stop();
-        guarantee(seen.two_owners().is_zero(), || format!("{name}: {seen:?}"));
+        assert!(seen.two_owners().is_zero(), "{name}: {seen:?}");
         cluster.directors[0].write(&config(CLUSTER, VIPS));
         cluster.start_again(0);
     }

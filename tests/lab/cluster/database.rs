@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use harness::three_directors::{ThreeDirectors, VIP, VIPS, with_witness};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
 use super::vip_monitors::until_printed;
-use crate::harness::three_directors::{ThreeDirectors, VIP, VIPS, with_witness};
-use crate::harness::wait::{throughout, until};
 
 const NOBODY: u32 = 65_534;
 const MONITOR: &str = "monitor = { type = 'postgresql', address = '127.0.0.1', port = 5432, user = 'postgres', role = 'primary', \
@@ -22,7 +22,7 @@ fn command(directory: &Path, line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", line]).current_dir(directory).uid(NOBODY).gid(NOBODY).env_clear();
     command.envs([
-        ("PATH", "/usr/lib/postgresql/15/bin:/usr/bin"),
+        ("PATH", fixtures::server_path().as_str()),
         ("PGUSER", "postgres"),
         ("PGCONNECT_TIMEOUT", "5"),
         ("TZ", "UTC"),

@@ -1,23 +1,19 @@
 //! Scripts take realservers out of service and back with `--wait` and `--keep`.
 
-use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use harness::client::{Client, Ending, Load, Pace};
+use harness::director::LVSD;
+use harness::repetitions;
+use harness::responder::Responder;
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
 use super::sync::raise_file_limit;
-use crate::harness::background::BackgroundThread;
-use crate::harness::director::LVSD;
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::Node;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
-use crate::harness::wait::{throughout, until};
-use crate::repetitions;
 
 /// The test restarts the server that this script prints, and then answers with a line.
 const DEPLOYMENT: &str = r#"
@@ -36,26 +32,19 @@ fn start() -> ThreeDirectors {
     cluster
 }
 
-/// Opens `rate` connections a second. Each has a second request after 3 s, which a fixed delay after the drain would not cover. Returns the
-/// number of requests, and the errors.
-fn send_requests(client: &Node, rate: usize, stopped: &AtomicBool) -> (usize, Vec<std::io::Error>) {
-    let (mut open, mut results) = (VecDeque::new(), Vec::new());
-    while !stopped.load(Ordering::Relaxed) {
-        results.push(client.connect(&format!("{VIP}:80")).map(|connection| open.push_back(connection)));
-        if open.len() > 3 * rate {
-            results.push(open.pop_front().unwrap().request().map(drop));
-        }
-        thread::sleep(Duration::from_secs(1) / u32::try_from(rate).unwrap());
-    }
-    (results.len(), results.into_iter().filter_map(Result::err).collect())
-}
-
 #[test]
 fn a_rolling_deployment_from_a_standby_fails_no_request() {
     raise_file_limit();
     let mut cluster = start();
-    let client = cluster.client.clone();
-    let load = BackgroundThread::start(move |stopped| send_requests(&client, repetitions(5, 300), stopped));
+    // A fixed delay after the drain would not cover the second request.
+    let ending = Ending::SecondRequest(Duration::from_secs(3));
+    let client = Client {
+        ending,
+        timeout: Duration::from_secs(5),
+        ..Client::new(&cluster.client, &format!("{VIP}:80"))
+    };
+    let per_second = u32::try_from(repetitions(5, 300)).unwrap();
+    let load = Load::new(client).with_requests(Pace::Every(Duration::from_secs(1) / per_second));
     let mut shell = Command::new("sh");
     shell.args(["-ec", DEPLOYMENT, "sh", LVSD, "--socket"]).arg(cluster.directors[1].socket());
     let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -67,9 +56,9 @@ fn a_rolling_deployment_from_a_standby_fails_no_request() {
         writeln!(shell.stdin.as_ref().unwrap()).unwrap();
     }
     assert!(shell.wait().unwrap().success());
-    let (requests, errors) = load.stop();
-    guarantee(errors.is_empty(), || format!("of {requests} requests: {errors:?}"));
-    assert!(requests >= repetitions(100, 10_000), "only {requests} requests");
+    let report = load.stop();
+    report.assert_no_failures();
+    assert!(report.answered() >= repetitions(50, 5_000), "{report}");
 }
 
 #[test]

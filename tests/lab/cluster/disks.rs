@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use harness::director::error_message;
+use harness::disk::Disk;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
+use harness::wait::{throughout, until};
 use lvsd::status::cluster::Cib;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::error_message;
-use crate::harness::disk::Disk;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
-use crate::harness::wait::{throughout, until};
 
 fn cib(cluster: &ThreeDirectors, index: usize) -> Cib {
     cluster.status(index).cluster.expect("a cluster").cib

@@ -5,15 +5,14 @@ use std::os::unix::net::UnixListener;
 use std::thread;
 use std::time::Duration;
 
+use harness::network::Node;
+use harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
+};
+use harness::wait::until;
 use serde_json::Value;
 
 use super::combined::Combined;
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::Node;
-use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
-};
-use crate::harness::wait::until;
 
 /// Runs a drill on a director. Returns the exit status and the two moves.
 #[track_caller]
@@ -25,8 +24,8 @@ fn drill(cluster: &ThreeDirectors, index: usize, arguments: &str) -> (i32, [Valu
 }
 
 #[track_caller]
-fn guarantee_lossless((status, moves): (i32, [Value; 2]), nodes: [usize; 2]) {
-    guarantee(status == 0, || format!("{moves:?}"));
+fn assert_lossless((status, moves): (i32, [Value; 2]), nodes: [usize; 2]) {
+    assert_eq!(status, 0, "{moves:?}");
     for (it, [from, to]) in moves.iter().zip([nodes, [nodes[1], nodes[0]]]) {
         assert_eq!([&it["from"], &it["to"]], [NAMES[from], NAMES[to]]);
         assert!(it["open"] == 8 && it["all_lost"] == 0 && it["new"].as_u64() > Some(0), "{it}");
@@ -49,7 +48,7 @@ fn a_drill_moves_a_vip_away_and_back_and_leaves_nothing() {
     cluster.until_settled();
     // On the former owner, the next one, and a third one.
     for index in 0..3 {
-        guarantee_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
+        assert_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
         assert_eq!(cluster.nodes[index].namespace().sysctl("ipv4/conf/eth0/accept_local").unwrap(), "0");
         until("the move has ended", || cluster.status(0).vips[0].moved_to.is_none());
     }
@@ -58,7 +57,7 @@ fn a_drill_moves_a_vip_away_and_back_and_leaves_nothing() {
 
     cluster.run(0, ["vip", "move", "web", "litsha23"]);
     until("the third director owns the VIP", || cluster.status(2).vips[0].mine);
-    guarantee_lossless(drill(&cluster, 2, ""), [2, 0]);
+    assert_lossless(drill(&cluster, 2, ""), [2, 0]);
     assert_eq!(cluster.status(2).vips[0].moved_to.as_deref(), Some("litsha23"));
 }
 
@@ -91,7 +90,7 @@ fn a_drill_ignores_a_status_from_before_its_move() {
             write!(stream, "HTTP/1.0 {code} -\r\n\r\n{body}").unwrap();
             false
         });
-        guarantee_lossless(command.join().unwrap(), [0, 1]);
+        assert_lossless(command.join().unwrap(), [0, 1]);
     });
     assert_eq!(outdated_answers, 2);
 }
@@ -100,7 +99,7 @@ fn a_drill_ignores_a_status_from_before_its_move() {
 fn a_drill_runs_on_directors_that_are_realservers() {
     let pair = Combined::start(&without_third(), 2, 2);
     for (index, server) in [(0, "192.168.71.205:80"), (1, "[fd00:71::205]:80")] {
-        guarantee_lossless(drill(&pair.cluster, index, &format!("--to {server}")), [0, 1]);
+        assert_lossless(drill(&pair.cluster, index, &format!("--to {server}")), [0, 1]);
     }
 }
 
@@ -115,7 +114,7 @@ fn a_drill_with_source_nat_loses_no_handshake_and_delays_no_drain() {
         node.eth(0).delay(Duration::from_millis(40));
     }
     for index in 0..2 {
-        guarantee_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
+        assert_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
         until("the move has ended", || cluster.status(1).vips[0].moved_to.is_none());
     }
     for host in 220..226 {

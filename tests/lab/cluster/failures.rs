@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
+use harness::network::Node;
+use harness::three_directors::{BOTH_WAYS, ThreeDirectors, drop_packets};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::Node;
-use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, drop_packets};
-use crate::harness::wait::{throughout, until};
 
 struct Case {
     name: &'static str,
@@ -239,7 +237,7 @@ fn run(mut cluster: ThreeDirectors, cases: &[Case]) {
             results.longest_gap().as_millis(),
             seen.two_owners().as_millis()
         ));
-        guarantee(seen.two_owners().is_zero(), || format!("{}: {seen:?}", case.name));
+        assert!(seen.two_owners().is_zero(), "{}: {seen:?}", case.name);
     }
     println!("{:<55} {:>10} {:>10} {:>12}", "", "gap", "in all", "two owners");
     for line in table {

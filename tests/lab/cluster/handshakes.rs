@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::thread;
 
+use harness::responder::Responder;
+use harness::three_directors::{ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
+use harness::topology::named_service;
+use harness::wait::until;
 use socket2::{Domain, Socket, Type};
-
-use crate::harness::held::Server;
-use crate::harness::three_directors::{ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
-use crate::harness::topology::named_service;
-use crate::harness::wait::until;
 
 /// Sends a SYN from the client, whose kernel repeats the SYN until an answer arrives.
 fn begin(cluster: &ThreeDirectors, client_port: u16, port: u16) -> Socket {
@@ -24,7 +23,7 @@ fn begin(cluster: &ThreeDirectors, client_port: u16, port: u16) -> Socket {
 fn a_handshake_completes_although_the_next_owner_chooses_another_realserver() {
     let mut cluster = ThreeDirectors::with_realservers(2);
     let _servers =
-        [0, 1].map(|index| Server::start(&cluster.realservers[index], &["0.0.0.0:1080".to_owned()]));
+        [0, 1].map(|index| Responder::start(&cluster.realservers[index], ["0.0.0.0:1080".to_owned()]));
     let services =
         [("plain", "port = 80"), ("translated", "port = 1080\nsource_nat = true")].map(|(name, keys)| {
             let keys = format!("vip = 'web'\nforward = 'nat'\nmonitor = 'none'\n{keys}");

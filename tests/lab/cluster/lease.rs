@@ -6,19 +6,17 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
+use harness::arp_watcher::{ArpWatcher, INTERVAL};
+use harness::client::Load;
+use harness::director::Director;
+use harness::repetitions;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use harness::wait::{throughout, until};
 use netlink_packet_route::link::InfoKind;
 use nix::sys::ptrace;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
-
-use crate::harness::arp_watcher::{ArpWatcher, INTERVAL};
-use crate::harness::director::Director;
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::load::{Load, Outcome};
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::wait::{throughout, until};
-use crate::repetitions;
 
 const VIP6: &str = r#"
 [[vip]]
@@ -168,7 +166,7 @@ fn withstand(faults: &[(&str, Fault)]) {
             probe.wait_for_answers(20);
             let results = probe.stop();
             for seen in watchers.map(ArpWatcher::stop) {
-                guarantee(seen.two_owners().is_zero(), || format!("{name}, round {round}: {seen:?}"));
+                assert!(seen.two_owners().is_zero(), "{name}, round {round}: {seen:?}");
             }
             let [gap, longest] = [gap, results.longest_gap()].map(|gap| gap.as_millis());
             table.push(format!("{name:<45} {gap:>6} ms {longest:>6} ms"));
@@ -189,18 +187,18 @@ fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
     for restart in 1..=restarts {
         cluster.stop(0, Signal::SIGKILL);
         cluster.start_again(0);
-        load.wait_for_rounds(5);
+        load.wait_for_requests(5);
         assert!(cluster.has_vip(0), "restart {restart}");
         until("the lease is renewed", || {
             let vips = cluster.status(0).vips;
             vips.iter().all(|vip| vip.lease_remaining_seconds.is_some_and(|remaining| remaining > 4.0))
         });
     }
-    let Outcome { requests, requests_on_kept, failures } = load.stop();
-    assert!(failures.is_empty(), "{} of {requests} requests failed: {failures:?}", failures.len());
-    assert!(requests_on_kept > restarts);
+    let report = load.stop();
+    report.assert_no_failures();
+    assert!(report.session_answers > restarts);
     assert!((1..3).all(|index| !cluster.has_event(index, "vip_acquired", "")), "the VIP must not move");
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 #[test]
@@ -224,7 +222,7 @@ fn without_the_filter_addresses_expire_before_the_lease() {
         assert!(!cluster.has_vip(0), "{signal}");
         cluster.directors[0].signal(Signal::SIGCONT);
         let seen = watcher.stop();
-        guarantee(seen.two_owners().is_zero(), || format!("{signal}: {seen:?}"));
+        assert!(seen.two_owners().is_zero(), "{signal}: {seen:?}");
     }
 }
 
@@ -304,5 +302,5 @@ fn a_hanging_director_loses_the_vip_until_it_recovers() {
     println!("longest time without an answer: {:?}", probe.gap_so_far());
     drop(stopped);
     cluster.until_settled();
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }

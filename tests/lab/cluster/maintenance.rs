@@ -3,12 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::three_directors::{ThreeDirectors, VIP, VIPS, config, without_third};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee_one_owner;
-use crate::harness::load::Load;
-use crate::harness::three_directors::{ThreeDirectors, VIP, VIPS, config, without_third};
-use crate::harness::wait::{throughout, until};
 
 #[test]
 fn an_unmanaged_vip_stays_while_its_daemon_is_stopped() {
@@ -34,15 +32,14 @@ fn an_unmanaged_vip_stays_while_its_daemon_is_stopped() {
         fs::rename(&moved, &file).unwrap();
         throughout(Duration::from_secs(4), "the VIP stays", || cluster.owners() == [0]);
         cluster.start_again(0);
-        load.wait_for_rounds(5);
+        load.wait_for_requests(5);
         assert_eq!(cluster.owners(), [0]);
     }
     cluster.run(2, ["vip", "manage", "web"]);
-    let outcome = load.stop();
-    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+    load.stop().assert_no_failures();
     cluster.stop(0, Signal::SIGTERM);
     until("another director has the VIP", || !cluster.has_vip(0) && cluster.owners().len() == 1);
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 /// The steps of `docs/runbooks/reboot.md`.
@@ -62,9 +59,8 @@ fn one_of_two_directors_keeps_an_unmanaged_vip_while_the_other_reboots() {
     cluster.run(0, ["vip", "manage", "web"]);
     cluster.run(0, ["node", "online", "litsha22"]);
     cluster.until_settled();
-    load.wait_for_rounds(5);
-    let outcome = load.stop();
-    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+    load.wait_for_requests(5);
+    load.stop().assert_no_failures();
 }
 
 #[test]

@@ -2,11 +2,9 @@
 
 use std::{fs, process::Output};
 
+use harness::three_directors::{NAMES, ThreeDirectors, VIPS, config, with_witness};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee_one_owner;
-use crate::harness::three_directors::{NAMES, ThreeDirectors, VIPS, config, with_witness};
-use crate::harness::wait::until;
 
 #[test]
 fn a_witness_votes_but_never_owns_a_vip() {
@@ -69,7 +67,7 @@ fn keys_are_rotated_without_interruption() {
     cluster.until_settled();
     let expired = cluster.directors[0].events().into_iter().any(|event| event.kind == "lease_expired");
     assert!(!expired, "{:?}", cluster.directors[0].events());
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 
     // A director without a common key is ignored.
     fs::write(cluster.nodes[0].directory().join("authkeys"), format!("auth 1\n{old}\n")).expect("a file");

@@ -1,7 +1,7 @@
 //! `no_quorum_policy`: VIPs in partitions without a majority.
 
-use crate::harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
+use harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 
 #[test]
 fn without_quorum_freeze_keeps_the_vip_and_ignore_duplicates_it() {

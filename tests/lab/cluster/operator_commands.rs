@@ -1,9 +1,8 @@
 //! Operator commands for nodes and VIPs, and their effect on the status.
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 use lvsd::status::Status;
-
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
 
 /// Runs a command and returns whether it succeeded and its output.
 fn lvsd<const N: usize>(cluster: &ThreeDirectors, index: usize, words: [&str; N]) -> (bool, String) {

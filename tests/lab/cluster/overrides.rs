@@ -1,9 +1,8 @@
 //! `lvsd realserver` applies to all directors.
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::wait::until;
 
 /// `rs1`.
 const REALSERVER: &str = "192.168.71.220";

@@ -3,13 +3,12 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use harness::director::LVSD;
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
+use harness::wait::until;
 use lvsd::status::{Health, RealserverState};
-
-use crate::harness::director::LVSD;
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
-use crate::harness::wait::until;
 
 const VIP6: &str = "fd00:71::205";
 const METHODS: [Forward; 6] =

@@ -1,11 +1,9 @@
 //! Clients notice nothing when a director is stopped or put into standby.
 
+use harness::client::Load;
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::probe_client::ProbeClient;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
 
 /// Direct routing, and a scheduler with which all directors choose the same realserver for a client.
 fn direct_routing() -> String {
@@ -21,7 +19,7 @@ fn no_request_fails_during_a_stop_or_standby_of_a_director() {
         director.set_sysctl("ipv4/vs/sloppy_tcp", "1");
     }
     let take = |realserver| {
-        let realserver: &crate::harness::network::Node = realserver;
+        let realserver: &harness::network::Node = realserver;
         realserver.set_sysctl("ipv4/conf/all/arp_ignore", "1");
         realserver.set_sysctl("ipv4/conf/all/arp_announce", "2");
         realserver.add_address("lo", &format!("{VIP}/32"));
@@ -30,7 +28,7 @@ fn no_request_fails_during_a_stop_or_standby_of_a_director() {
     let _responders: Vec<Responder> = cluster.realservers.iter().map(take).collect();
     cluster.start_with(&direct_routing());
     cluster.until_settled();
-    let probe = ProbeClient::with_long_timeout(&cluster.station, &format!("{VIP}:80"));
+    let probe = Load::patient_probes(&cluster.station, &format!("{VIP}:80"));
     probe.wait_for_answers(20);
     for _ in 0..2 {
         cluster.stop(0, Signal::SIGTERM);
@@ -43,6 +41,6 @@ fn no_request_fails_during_a_stop_or_standby_of_a_director() {
     cluster.run(0, ["node", "online"]);
     cluster.until_settled();
     let results = probe.stop();
-    println!("{} requests answered, longest gap {:?}", results.count(), results.longest_gap());
-    guarantee(results.failed == 0, || format!("{} of {} requests failed", results.failed, results.count()));
+    println!("{} requests answered, longest gap {:?}", results.answered(), results.longest_gap());
+    results.assert_no_failures();
 }

@@ -1,7 +1,7 @@
 //! Two VIPs, each with its own preferred director.
 
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, config};
-use crate::harness::wait::until;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, config};
+use harness::wait::until;
 
 const MAIL: &str = "192.168.71.206";
 

@@ -2,10 +2,9 @@
 
 use std::time::Instant;
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
-use crate::harness::wait::until;
 
 #[test]
 fn a_director_with_a_different_file_is_the_last_choice() {

@@ -4,16 +4,14 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, accept_all, config, drop_packets};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
 use super::sync::raise_file_limit;
-use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::director::Director;
-use crate::harness::held::{Connections, Server};
-use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIP, accept_all, config, drop_packets,
-};
-use crate::harness::wait::{throughout, until};
 
 const MAIL: &str = "192.168.71.206";
 
@@ -101,18 +99,18 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
     for case in CASES {
         (case.leave)(&mut cluster);
         until("the next director has both VIPs", || cluster.has_vip(1) && cluster.has_address(1, MAIL));
-        let mut connections =
-            [VIP, MAIL].map(|vip| Connections::open(&cluster.client, &format!("{vip}:1080"), 100));
-        let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
+        let connections =
+            [VIP, MAIL].map(|vip| Load::connections(&cluster.client, &format!("{vip}:1080"), 100));
+        let load = Load::at_rate(&cluster.client, &format!("{VIP}:80"), 20);
         (case.return_)(&mut cluster);
         let what = format!("the VIPs are back after {}", case.name);
         until(&what, || cluster.has_vip(0) && cluster.has_address(0, MAIL));
-        for connections in &mut connections {
-            connections.assert_alive(100, case.name);
+        for connections in &connections {
+            connections.assert_alive(case.name);
         }
         let results = load.stop();
-        println!("{}: {} answers", case.name, results.answered);
-        assert!(results.failures.is_empty(), "{}: {:?}", case.name, results.failures);
+        println!("{}: {} answers", case.name, results.answered());
+        results.assert_no_failures();
         cluster.until_settled();
         // Flap damping would delay the next return by 30 s or more, and hide a return that comes too early.
         cluster.run(1, ["vip", "cleanup", "web", NAMES[0]]);
@@ -123,7 +121,7 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
 #[test]
 fn a_director_whose_cable_is_out_keeps_its_connections() {
     let (cluster, _servers) = start();
-    let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), 100);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), 100);
     let entries = |index: usize| {
         cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
     };
@@ -135,7 +133,7 @@ fn a_director_whose_cable_is_out_keeps_its_connections() {
     assert_eq!(entries(0), 100);
     cluster.reconnect(0);
     cluster.until_settled();
-    connections.assert_all_alive("the return of the VIP");
+    connections.assert_alive("the return of the VIP");
     assert!(!cluster.has_event(0, "connections_expired", ""));
 }
 
@@ -173,11 +171,11 @@ fn a_director_that_fails_repeatedly_moves_the_vip_three_times() {
 }
 
 /// Returns the cluster with both VIPs at the first director, and the servers of the held connections.
-fn start() -> (ThreeDirectors, Vec<Server>) {
+fn start() -> (ThreeDirectors, Vec<Responder>) {
     raise_file_limit();
     let mut cluster = ThreeDirectors::new();
     let endpoints = ["0.0.0.0:1080", "0.0.0.0:1081"].map(str::to_owned);
-    let servers = cluster.realservers[..2].iter().map(|node| Server::start(node, &endpoints)).collect();
+    let servers = cluster.realservers[..2].iter().map(|node| Responder::start(node, &endpoints)).collect();
     cluster.start_with(&config(CLUSTER, VIPS));
     until("the document declares both VIPs", || {
         let query = cluster.directors[0].lvsd(["cib", "query"]);

@@ -1,26 +1,23 @@
 //! No output of a cluster has a secret of the configuration.
 
-#[path = "../../config/secrets.rs"]
-mod sample;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 use std::{fs, thread};
 
+use fixtures::secrets::{FILES, TABLES, assert_no_marker, write_private};
 use flate2::read::GzDecoder;
+use harness::director::{Director, error_message};
+use harness::mail_server::MailServer;
+use harness::network::Node;
+use harness::three_directors::{ThreeDirectors, with_witness};
+use harness::tokens;
+use harness::wait::until;
 use regex::Regex;
 
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
-use crate::harness::director::{Director, error_message};
-use crate::harness::mail_server::MailServer;
-use crate::harness::network::Node;
-use crate::harness::three_directors::{ThreeDirectors, with_witness};
-use crate::harness::tokens;
-use crate::harness::wait::until;
-use sample::{FILES, TABLES, assert_no_marker, write_private};
 
 /// Answers each request with its own text: a webhook gets it as the reason of a refusal.
 fn start_echo(node: &Node) {

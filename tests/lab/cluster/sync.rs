@@ -8,6 +8,16 @@ use std::time::{Duration, Instant};
 use failover::NodeId;
 use failover::keys::KeyRing;
 use failover::stream::{GREETING_BYTES, Greeting};
+use harness::client::Connection;
+use harness::client::{Client, Load, Transport};
+use harness::network::Node;
+use harness::realserver::Forward;
+use harness::repetitions;
+use harness::responder::Responder;
+use harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets, with_witness,
+};
+use harness::wait::{throughout, until};
 use ipvs::ConnectionEntry;
 use ipvs::sync::messages;
 use lvsd::kernel::nat::conntrack::transfer;
@@ -15,19 +25,6 @@ use lvsd::status::{Finding, ServiceState};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::harness::client::Connection;
-use crate::harness::network::Node;
-use crate::harness::realserver::Forward;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets, with_witness,
-};
-use crate::harness::wait::{throughout, until};
-use crate::repetitions;
-
-use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::held::{Connections, Server};
 
 const COUNT: usize = 200;
 /// `net.ipv4.vs.sync_refresh_period` and a little more.
@@ -41,7 +38,7 @@ pub(crate) fn raise_file_limit() {
 /// Three directors with a service for each way of forwarding, and realservers for them.
 struct SyncedCluster {
     cluster: ThreeDirectors,
-    _servers: Vec<Server>,
+    _servers: Vec<Responder>,
 }
 
 /// The port and the way of forwarding of each service. Each has two realservers.
@@ -64,7 +61,7 @@ impl SyncedCluster {
                     forward.prepare(node, &[VIP]);
                 }
                 let address = if is_nat { "0.0.0.0" } else { VIP };
-                servers.push(Server::start(node, &[format!("{address}:{port}")]));
+                servers.push(Responder::start(node, [format!("{address}:{port}")]));
             }
         }
         Self { cluster, _servers: servers }
@@ -83,9 +80,9 @@ impl SyncedCluster {
     }
 
     /// Opens connections to each service.
-    fn open(&self) -> Vec<Connections> {
+    fn open(&self) -> Vec<Load> {
         let open = |(port, ..): &(u16, Forward, &str)| {
-            Connections::open(&self.cluster.client, &format!("{VIP}:{port}"), COUNT)
+            Load::connections(&self.cluster.client, &format!("{VIP}:{port}"), COUNT)
         };
         SERVICES.iter().map(open).collect()
     }
@@ -110,10 +107,10 @@ fn every_connection_survives_planned_moves() {
     let mut synced = SyncedCluster::new();
     synced.cluster.start_with(&SyncedCluster::config());
     synced.cluster.until_settled();
-    let mut connections = synced.open();
-    let mut assert_all_alive = |after: &str| {
-        for connections in &mut connections {
-            connections.assert_alive(COUNT, after);
+    let connections = synced.open();
+    let assert_all_alive = |after: &str| {
+        for connections in &connections {
+            connections.assert_alive(after);
         }
     };
     throughout(IDLE, "the first director owns the VIP", || synced.cluster.has_vip(0));
@@ -146,15 +143,15 @@ fn connections_survive_the_failure_of_their_owner() {
         let mut synced = SyncedCluster::new();
         synced.cluster.start_with(&SyncedCluster::config());
         synced.cluster.until_settled();
-        let mut connections = synced.open();
+        let connections = synced.open();
         throughout(IDLE, "the first director owns the VIP", || synced.cluster.has_vip(0));
         match fault {
             "SIGKILL" => synced.cluster.stop(0, Signal::SIGKILL),
             _ => synced.cluster.cut_off(0),
         }
         until("another director owns the VIP", || synced.cluster.has_vip(1) || synced.cluster.has_vip(2));
-        for connections in &mut connections {
-            connections.assert_alive(COUNT - 1, fault);
+        for connections in &connections {
+            connections.assert_alive(fault);
         }
     }
 }
@@ -314,14 +311,14 @@ fn udp_sctp_ipv6_persistence_and_firewall_marks_survive_moves() {
     for (number, node) in (220..).zip(&cluster.realservers[..2]) {
         node.add_address("eth0", &format!("fd00:71::{number}/64"));
         drop(node.clone().gateway(VIP6));
-        servers.push(Server::start(node, &[format!("[fd00:71::{number}]:1080")]));
+        servers.push(Responder::start(node, [format!("[fd00:71::{number}]:1080")]));
         responders.push(Responder::start(node, [format!("192.168.71.{number}:53")]));
     }
     for node in &cluster.realservers[2..4] {
         node.run(["ip", "route", "replace", "default", "via", "192.168.71.1"]);
         Forward::Dr.prepare(node, &[VIP]);
         responders.push(Responder::start(node, [format!("{VIP}:8000"), format!("{VIP}:8001")]));
-        servers.push(Server::start_with(Protocol::SCTP, node, &[format!("{VIP}:1081")]));
+        servers.push(Responder::for_streams(Protocol::SCTP, node, [format!("{VIP}:1081")]));
     }
     let mark = format!("ip daddr {VIP} tcp dport 8000-8001 meta mark set 1");
     let table =
@@ -333,16 +330,17 @@ fn udp_sctp_ipv6_persistence_and_firewall_marks_survive_moves() {
     cluster.until_owner(0);
     until("the realservers answer", || cluster.client.request(&format!("{VIP}:8000")).is_ok());
 
-    let mut ipv6 = Connections::open(&cluster.client, &format!("[{VIP6}]:1080"), COUNT);
-    let mut sctp = Connections::open_with(Protocol::SCTP, &cluster.client, &format!("{VIP}:1081"), 20);
+    let ipv6 = Load::connections(&cluster.client, &format!("[{VIP6}]:1080"), COUNT);
+    let sctp = Client { transport: Transport::Sctp, ..Client::new(&cluster.client, &format!("{VIP}:1081")) };
+    let sctp = Load::new(sctp).with_mixed_sessions(20);
     let datagrams: Vec<_> = (0..50).map(|_| cluster.client.datagrams_to(&format!("{VIP}:53"))).collect();
     let names: Vec<String> = datagrams.iter().map(|socket| socket.request().unwrap()).collect();
     let marked = || [8000, 8001].map(|port| cluster.client.request(&format!("{VIP}:{port}")).unwrap());
     let mut kept: Vec<_> = (0..50).map(|_| cluster.client.connect(&format!("{VIP}:8000")).unwrap()).collect();
     let name = marked();
     let mut assert_unchanged = |what: &str| {
-        ipv6.assert_alive(COUNT, what);
-        sctp.assert_alive(20, what);
+        ipv6.assert_alive(what);
+        sctp.assert_alive(what);
         let now: Vec<String> = datagrams.iter().map(|socket| socket.request().unwrap()).collect();
         assert_eq!(now, names, "UDP after {what}");
         let is_kept = |connection: &mut Connection| connection.request().unwrap() == connection.realserver;
@@ -390,16 +388,16 @@ fn new_connections_survive_moves_with_only_ipv6_services() {
     let realserver = &cluster.realservers[0];
     realserver.add_address("eth0", "fd00:71::220/64");
     drop(realserver.clone().gateway(VIP6));
-    let _server = Server::start(realserver, &["[fd00:71::220]:1080".to_owned()]);
+    let _server = Responder::start(realserver, ["[fd00:71::220]:1080".to_owned()]);
     cluster.start_with(&format!("{CLUSTER}{ONLY_IPV6}"));
     until("the first director owns the VIP", || cluster.has_address(0, VIP6));
     until_complete(&cluster, 1);
     // The kernel sends them in pairs, and the last one only after two seconds or if it has to.
-    let mut connections = Connections::open(&cluster.client, &format!("[{VIP6}]:1080"), 3);
+    let connections = Load::connections(&cluster.client, &format!("[{VIP6}]:1080"), 3);
     let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("; 3 of 3 connections survived"), "{output:?}");
-    connections.assert_alive(3, "a move");
+    connections.assert_alive("a move");
 
     cluster.run(2, ["release"]);
     assert_eq!(cluster.nodes[2].namespace().sysctl(BACKUP_ONLY).as_deref(), Some("1"));
@@ -422,20 +420,20 @@ fn connections_with_source_nat_survive_planned_moves() {
     raise_file_limit();
     let mut cluster = ThreeDirectors::new();
     let servers = cluster.realservers[..2].iter();
-    let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
+    let _servers: Vec<_> = servers.map(|node| Responder::start(node, ["0.0.0.0:1080".to_owned()])).collect();
     cluster.start_with(&(config(CLUSTER, VIPS) + SOURCE_NAT));
     cluster.until_settled();
     // Both clients use the same ports, so many connections get another one.
     let clients = [&cluster.client, &cluster.station];
-    let mut connections = clients.map(|client| {
+    let connections = clients.map(|client| {
         client.set_sysctl("ipv4/ip_local_port_range", "40000 40249");
-        Connections::open(client, &format!("{VIP}:1080"), COUNT)
+        Load::connections(client, &format!("{VIP}:1080"), COUNT)
     });
     for (owner, what) in [(1, "a move"), (0, "the return")] {
         cluster.run(2, ["vip", "move", "web", NAMES[owner]]);
         cluster.until_owner(owner);
-        for connections in &mut connections {
-            connections.assert_alive(COUNT, what);
+        for connections in &connections {
+            connections.assert_alive(what);
         }
     }
 }
@@ -445,7 +443,7 @@ fn connections_with_source_nat_survive_planned_moves() {
 fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
     let mut cluster = ThreeDirectors::with_realservers(2);
     let _servers =
-        [0, 1].map(|index| Server::start(&cluster.realservers[index], &["0.0.0.0:1080".to_owned()]));
+        [0, 1].map(|index| Responder::start(&cluster.realservers[index], ["0.0.0.0:1080".to_owned()]));
     // The transfer takes the link that becomes slow. Heartbeats also have the other link.
     drop_packets(&cluster.nodes[0], "input", "iifname eth0 tcp dport 694");
     cluster.start_with(&(with_witness() + VIPS + SOURCE_NAT));
@@ -464,16 +462,16 @@ fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
     cluster.nodes[0].enter(|| transfer::add(&(20_000..21_000).map(closed).collect::<Vec<_>>())).unwrap();
     let open = |client: &Node, ports| {
         client.set_sysctl("ipv4/ip_local_port_range", ports);
-        Connections::open(client, &format!("{VIP}:1080"), 10)
+        Load::connections(client, &format!("{VIP}:1080"), 10)
     };
     // Both clients use the same ports, so the next owner cannot guess the translations.
     let mut before = [&cluster.client, &cluster.station].map(|client| open(client, "40000 40009"));
     cluster.nodes[0].run("tc qdisc add dev eth1 root netem rate 400kbit".split(' '));
-    let mut after = thread::scope(|scope| {
+    let after = thread::scope(|scope| {
         let command = scope.spawn(|| cluster.run(0, ["vip", "move", "web", NAMES[1]]));
         until("the next owner has the VIP", || cluster.has_event(1, "vip_acquired", ""));
         for connections in &mut before {
-            connections.assert_alive(10, "the takeover");
+            connections.assert_alive("the takeover");
         }
         let reusing_ports = open(&cluster.client, "20000 20999");
         command.join().unwrap();
@@ -481,7 +479,7 @@ fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
     });
     until("the transfer has ended", || cluster.has_event(1, "connections_moved", ""));
     assert!(cluster.has_event(0, "sync_failed", "not confirmed in time"));
-    after.assert_alive(10, "the transfer");
+    after.assert_alive("the transfer");
 }
 
 /// After a handover that timed out, the flows arrive while the next owner forwards. A packet that finds no entry ends its connection.
@@ -528,7 +526,7 @@ fn no_request_fails_while_a_vip_moves_many_times() {
     let mut cluster = ThreeDirectors::new();
     cluster.start();
     cluster.until_settled();
-    let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 100);
+    let load = Load::at_rate(&cluster.client, &format!("{VIP}:80"), 100);
     let (moves, begin) = (repetitions(20, 50), Instant::now());
     for number in 0..moves {
         let to = 1 - number % 2;
@@ -538,9 +536,10 @@ fn no_request_fails_while_a_vip_moves_many_times() {
     let (results, elapsed) = (load.stop(), begin.elapsed());
     println!(
         "{} answers during {moves} moves in {elapsed:?}; failures: {:?}",
-        results.answered, results.failures
+        results.answered(),
+        results.failed()
     );
-    assert!(results.failures.is_empty());
+    results.assert_no_failures();
 }
 
 /// While the kernel synchronises connections, it refuses this realserver.
@@ -603,7 +602,7 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
         let services = synced.cluster.status(0).services;
         synced.cluster.has_vip(0) && services.iter().all(|service| service.state == ServiceState::Up)
     });
-    let _connections = Connections::open(&synced.cluster.client, &format!("{VIP}:1080"), 10);
+    let _connections = Load::connections(&synced.cluster.client, &format!("{VIP}:1080"), 10);
     until("the first director has counted the connections", || {
         let nodes = synced.cluster.status(0).cluster.map(|cluster| cluster.nodes).unwrap_or_default();
         nodes.iter().filter_map(|node| node.sync.as_ref()).any(|sync| sync.sent.connections_total == 10)
@@ -699,7 +698,7 @@ fn forged_messages_never_reach_the_kernel() {
         }
     });
     // These connections arrive, after everything that was sent before.
-    let _connections = Connections::open(&synced.cluster.client, &format!("{VIP}:1080"), 10);
+    let _connections = Load::connections(&synced.cluster.client, &format!("{VIP}:1080"), 10);
     let table = |index: usize| synced.cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]);
     until("the real connections are synchronised", || table(1).matches("ESTABLISHED").count() >= 10);
     for index in 0..2 {

@@ -1,8 +1,7 @@
 //! Two directors: the one that reaches the ping host has quorum.
 
-use crate::harness::guarantee::guarantee_one_owner;
-use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
-use crate::harness::wait::until;
+use harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
+use harness::wait::until;
 
 /// The first two directors, with the router as their ping host.
 fn two() -> String {
@@ -20,7 +19,7 @@ fn the_director_that_reaches_the_ping_host_keeps_quorum() {
     until("only the second director has the VIP", || cluster.owners() == [1]);
     cluster.reconnect(0);
     cluster.until_settled();
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 
     cluster.cut_off(1);
     until("the first director has quorum alone", || {
@@ -34,8 +33,9 @@ fn the_director_that_reaches_the_ping_host_keeps_quorum() {
     let watcher = cluster.watch_arp();
     cluster.drop_heartbeats(0, BOTH_WAYS);
     until("both directors have the VIP", || cluster.owners() == [0, 1]);
+    until("both directors answer", || watcher.take_most_owners() == 2);
     cluster.restore_heartbeats();
     cluster.until_settled();
     until("one director has the VIP", || cluster.owners() == [0]);
-    drop(watcher);
+    assert!(!watcher.stop().two_owners().is_zero());
 }

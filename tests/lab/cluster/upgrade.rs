@@ -1,30 +1,28 @@
 //! Three directors are upgraded from a release and back, one after the other, while clients are connected.
 
+mod earlier;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::client::Load;
+use harness::director::{LVSD, release_program};
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets};
+use harness::wait::until;
 use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 use nix::sys::signal::Signal;
 use regex::Regex;
 use serde_json::Value;
 
 use super::sync::raise_file_limit;
-use super::vip_monitors::{monitor, program, until_printed};
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
-use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::director::{LVSD, release_program};
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::held::{Connections, Server};
-use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
-};
-use crate::harness::wait::until;
-use crate::repetitions;
 
-/// The latest release and, for `scripts/test --long`, an earlier one. `RELEASES` in scripts/build.sh has the same commits.
-const RELEASES: [Release; 2] = [
-    Release { commit: "4222e03", drain_answer: "on all directors" },
+/// The latest release is first. `RELEASES` in scripts/build.sh has the same commits.
+const RELEASES: [Release; 3] = [
+    Release { commit: "777ffa7", drain_answer: "on all directors" },
+    earlier::RELEASE,
     // Its nodes cannot read overrides in the document.
     Release { commit: "c600372", drain_answer: "earlier release" },
 ];
@@ -142,11 +140,15 @@ fn start_release(cluster: &mut ThreeDirectors, program: &Path) {
 
 #[test]
 fn directors_of_two_releases_deliver_alerts_for_each_other() {
+    deliver_alerts(&RELEASES[0]);
+}
+
+fn deliver_alerts(release: &Release) {
     let mut cluster = ThreeDirectors::new();
     let webhook = Webhook::start(&cluster.station, 9001, None);
     let alert = format!("[[alert]]\non = ['refused']\nwebhook = 'http://{STATION}:9001/lvsd'\n");
     cluster.prepare(NAMES.len(), &(config(CLUSTER, VIPS) + &alert));
-    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.directors[1].install(&release.program());
     cluster.launch();
     cluster.until_owner(0);
     for index in [0, 1] {
@@ -159,40 +161,6 @@ fn directors_of_two_releases_deliver_alerts_for_each_other() {
     }
 }
 
-#[test]
-fn an_earlier_release_ignores_neither_wait_nor_keep() {
-    let mut cluster = ThreeDirectors::new();
-    cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
-    cluster.directors[1].install(&RELEASES[0].program());
-    cluster.launch();
-    cluster.until_settled();
-    let changed = config(CLUSTER, VIPS).replace("\"rr\"", "\"wrr\"");
-    cluster.directors[0].fail_to_apply(&changed, &["earlier release", "nothing was changed"]);
-    for command in ["cluster token", "cluster remove litsha23 --force", "cluster rotate-key"] {
-        assert!(cluster.directors[0].expect_exit(1, command).contains("earlier release"), "{command}");
-    }
-    cluster.directors[2].expect_exit(0, "realserver drain 192.168.71.220 --keep 5 --wait --timeout 30s");
-    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
-    until("the owner is asked in vain", || {
-        let (_, usage) =
-            cluster.directors[0].request("GET", "/v1/realserver/usage?realserver=192.168.71.221").unwrap();
-        usage.contains(NAMES[1])
-    });
-    assert!(
-        cluster.directors[0]
-            .expect_exit(1, "realserver drain 192.168.71.221 --wait")
-            .contains("earlier release")
-    );
-    // After the installation of a package, the new command talks to the old daemon.
-    cluster.directors[1].install(LVSD.as_ref());
-    for option in ["--wait", "--keep=1"] {
-        let error = cluster.directors[1].expect_exit(1, &format!("realserver drain 192.168.71.221 {option}"));
-        assert!(error.contains("another version"), "{error}");
-    }
-    assert_eq!(cluster.status(1).services[0].serving, 5);
-    assert!(!cluster.has_event(1, "alert_failed", ""));
-}
-
 /// Sets the limit that the unit has. Linux 5.10 counts maps as locked memory, and 0.2.0 does not raise the limit if it finds pinned maps.
 fn raise_memlock_limit() {
     setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY).unwrap();
@@ -201,19 +169,23 @@ fn raise_memlock_limit() {
 /// Each program takes over the pinned maps of the other, and replaces its filters.
 #[test]
 fn an_owner_that_changes_its_release_within_its_lease_keeps_the_vip() {
+    change_release_within_lease(&RELEASES[0]);
+}
+
+fn change_release_within_lease(release: &Release) {
     raise_memlock_limit();
-    let (former, current) = (RELEASES[0].program(), PathBuf::from(LVSD));
+    let (former, current) = (release.program(), PathBuf::from(LVSD));
     let mut cluster = ThreeDirectors::new();
     cluster.prepare(NAMES.len(), &config(&CLUSTER.replace("\"1s\"", "\"5s\""), VIPS));
     cluster.directors[0].install(&former);
     cluster.launch();
     cluster.until_owner(0);
     let watcher = cluster.watch_arp();
-    let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
+    let load = Load::at_rate(&cluster.client, &format!("{VIP}:80"), 20);
     let filters = |cluster: &ThreeDirectors| {
         ["ingress", "egress"].map(|hook| {
             let listed = cluster.nodes[0].run(["tc", "filter", "show", "dev", "eth0", hook]);
-            guarantee(listed.matches("lvsd_lease").count() == 1, || format!("{hook}: {listed}"));
+            assert_eq!(listed.matches("lvsd_lease").count(), 1, "{hook}: {listed}");
             listed
         })
     };
@@ -225,30 +197,29 @@ fn an_owner_that_changes_its_release_within_its_lease_keeps_the_vip() {
         until("both filters are replaced", || filters(&cluster).iter().all(|it| !before.contains(it)));
         until_no_problems(&cluster);
     }
-    let failures = load.stop().failures;
-    guarantee(failures.is_empty(), || format!("{failures:?}"));
+    load.stop().assert_no_failures();
     assert!((1..3).all(|index| !cluster.has_event(index, "vip_acquired", "")), "the VIP must not move");
 
     cluster.stop(0, Signal::SIGKILL);
     until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
     cluster.probe().wait_for_answers(20);
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 #[test]
 fn an_upgrade_and_a_downgrade_lose_nothing() {
-    raise_file_limit();
-    raise_memlock_limit();
-    RELEASES[..repetitions(1, RELEASES.len())].iter().for_each(upgrade_and_downgrade);
+    upgrade_and_downgrade(&RELEASES[0]);
 }
 
 fn upgrade_and_downgrade(release: &Release) {
+    raise_file_limit();
+    raise_memlock_limit();
     let (former, current) = (release.program(), PathBuf::from(LVSD));
     let mut cluster = ThreeDirectors::new();
     let servers = cluster.realservers[..3].iter();
-    let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
+    let _servers: Vec<_> = servers.map(|node| Responder::start(node, ["0.0.0.0:1080".to_owned()])).collect();
     start_release(&mut cluster, &former);
-    let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), COUNT);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), COUNT);
     let established = |index: usize| {
         cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
     };
@@ -276,7 +247,7 @@ fn upgrade_and_downgrade(release: &Release) {
     for (program, what) in [(&current, "upgrade"), (&former, "downgrade")] {
         for index in [2, 1, 0] {
             let what = format!("the {what} of {}", NAMES[index]);
-            let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
+            let load = Load::at_rate(&cluster.client, &format!("{VIP}:80"), 20);
             stop(&mut cluster, index);
             let (term, cast) = vote(&cluster, index);
             cluster.directors[index].install(program);
@@ -284,10 +255,9 @@ fn upgrade_and_downgrade(release: &Release) {
             until_no_problems(&cluster);
 
             let results = load.stop();
-            println!("{what}: {} answers", results.answered);
-            guarantee(results.failures.is_empty(), || format!("{what}: {:?}", results.failures));
-            let alive = connections.count_alive();
-            guarantee(alive == COUNT, || format!("{alive} of {COUNT} connections are alive after {what}"));
+            println!("{what}: {} answers", results.answered());
+            results.assert_no_failures();
+            connections.assert_alive(&what);
             let now = vote(&cluster, index);
             assert!(now.0 > term || now == (term, cast.or(now.1)), "{now:?} instead of {:?}", (term, cast));
             for (index, stored) in stored.iter().enumerate() {
@@ -309,25 +279,4 @@ fn upgrade_and_downgrade(release: &Release) {
         }
     }
     (0..NAMES.len()).for_each(|index| stop(&mut cluster, index));
-}
-
-#[test]
-fn a_required_monitor_works_beside_a_witness_that_awaits_its_upgrade() {
-    let mut cluster = ThreeDirectors::with_realservers(0);
-    let primary = program(&cluster, 1, 80);
-    let former = with_witness() + VIPS;
-    cluster.prepare(3, &(former.clone() + &monitor(80, "required = true")));
-    cluster.directors[2].install(&release_program("4222e03"));
-    cluster.directors[2].write(&former);
-    cluster.launch();
-    cluster.until_owner(1);
-    until_printed(&cluster, 0, "status", "a node has an earlier version of lvsd");
-    drop(primary);
-    let _primary = program(&cluster, 0, 80);
-    cluster.until_owner(0);
-    // This change needs the witness to accept the document.
-    cluster.stop(1, Signal::SIGTERM);
-    until("the document is changed", || {
-        cluster.directors[0].lvsd(["node", "standby", NAMES[1]]).status.success()
-    });
 }

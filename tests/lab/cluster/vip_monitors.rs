@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::error_message;
+use harness::responder::Responder;
+use harness::three_directors::{
+    NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
+};
+use harness::wait::{throughout, until};
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
 use crate::alert::webhooks::Webhook;
-use crate::harness::director::error_message;
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::load::Load;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{
-    NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
-};
-use crate::harness::wait::{throughout, until};
 
 const SECOND: &str = "192.168.71.206";
 const GATEWAY: &str =
@@ -94,7 +93,7 @@ fn two_vips_follow_two_programs() {
     let _proxy = program(&cluster, 0, 80);
     drop(dns);
     until("the VIPs have changed places", || are_on(0, 1));
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 #[test]
@@ -124,15 +123,16 @@ fn a_required_monitor_holds_its_group_through_restarts_and_reloads_until_it_expi
         assert!(director.reload(&file.replace("fall = 10", "fall = 10, rise = 1")).status.success());
     }
     throughout(STAY, "the owner keeps the group after a reload", || have_group(&cluster, &[1]));
-    guarantee(!cluster.has_event(0, "vip_acquired", "") && !cluster.has_event(1, "vip_released", ""), || {
-        "the group has moved".to_owned()
-    });
+    assert!(
+        !cluster.has_event(0, "vip_acquired", "") && !cluster.has_event(1, "vip_released", ""),
+        "the group has moved"
+    );
 
     cluster.stop(1, Signal::SIGTERM);
     until_printed(&cluster, 0, "status", "the vip waits for lvsd on litsha22 to restart");
     cluster.start_again(1);
     until("the owner has the group again", || have_group(&cluster, &[1]));
-    guarantee(!cluster.has_event(0, "vip_acquired", ""), || "a restart has moved the group".to_owned());
+    assert!(!cluster.has_event(0, "vip_acquired", ""), "a restart has moved the group");
     for owner in [0, 1] {
         cluster.run(2, ["vip", "move", "web", NAMES[owner]]);
         until("an operator has moved the group", || have_group(&cluster, &[owner]));
@@ -180,9 +180,8 @@ fn a_group_with_a_required_monitor_stays_during_a_restart_and_moves_at_a_stop() 
 
     cluster.stop(0, Signal::SIGTERM);
     until("the group has moved", || have_group(&cluster, &[1]));
-    let outcome = load.stop();
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
-    guarantee_one_owner(watcher);
+    load.stop().assert_no_failures();
+    watcher.assert_one_owner();
 }
 
 #[test]

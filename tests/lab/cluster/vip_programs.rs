@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
 use crate::realservers::monitors::programs::Programs;
 
 /// Writes a line with the address of the director, what has happened, and how often the address of the VIP is there.

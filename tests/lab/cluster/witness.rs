@@ -3,12 +3,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use harness::three_directors::{ThreeDirectors, VIPS, config, with_witness};
+use harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
+use harness::wait::until;
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
-
-use crate::harness::three_directors::{ThreeDirectors, VIPS, config, with_witness};
-use crate::harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
-use crate::harness::wait::until;
 
 #[test]
 fn a_witness_without_privileges_votes_and_accepts_commands() {

@@ -5,13 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use harness::director::Director;
+use harness::disk::Disk;
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::config;
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::Director;
-use crate::harness::disk::Disk;
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::config;
-use crate::harness::wait::until;
 
 fn file(scheduler: &str) -> String {
     config(&format!(

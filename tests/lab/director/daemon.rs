@@ -1,10 +1,9 @@
 //! Connections survive restarts and reloads of the daemon.
 
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, config, service};
-use crate::harness::wait::until;
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'";
 

@@ -2,13 +2,12 @@
 
 use std::thread::sleep;
 
+use harness::realserver::Forward;
+use harness::topology::{Topology, service};
+use harness::wait::until;
 use lvsd::status::Status;
 use lvsd::status::history::{History, INTERVAL, Range};
 use nix::sys::signal::Signal;
-
-use crate::harness::realserver::Forward;
-use crate::harness::topology::{Topology, service};
-use crate::harness::wait::until;
 
 #[test]
 fn the_history_continues_without_a_new_status_until_a_client_connects() {

@@ -2,9 +2,9 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-use crate::harness::director::{LVSD, error_message};
-use crate::harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
-use crate::harness::wait::until;
+use harness::director::{LVSD, error_message};
+use harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
+use harness::wait::until;
 
 const FILE: &str = r#"
     [[vip]]

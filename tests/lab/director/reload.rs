@@ -1,11 +1,10 @@
 //! Reloads apply a file completely or not at all.
 
+use harness::director::{Director, error_message};
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::config;
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::config;
-use crate::harness::wait::until;
 
 const RS1: &str = "{ name = 'rs1', address = '192.168.71.101' }";
 const RS2: &str = "{ name = 'rs2', address = '192.168.71.102' }";

@@ -6,13 +6,11 @@ use std::{
     path::PathBuf,
 };
 
+use harness::client::Load;
+use harness::realserver::{Forward, Realserver};
+use harness::repetitions;
+use harness::topology::{Topology, VIP, service};
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, service};
-use crate::repetitions;
 
 /// The kernel functions that change the IPVS table (by netlink and by socket option), addresses and sysctls.
 const WRITERS: [&str; 7] = [
@@ -92,7 +90,7 @@ fn restarts_fail_no_request_and_write_nothing_to_the_kernel() {
     let outcome = load.stop();
 
     assert_eq!(writes.so_far(), first_start);
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
-    assert!(outcome.requests > rounds * 3, "{outcome:?}");
-    assert_eq!(outcome.requests_on_kept, outcome.requests * 3);
+    outcome.assert_no_failures();
+    assert!(outcome.answered() > rounds * 3, "{outcome}");
+    assert!(outcome.session_answers > rounds * 9, "{outcome}");
 }

@@ -7,12 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::director::{Director, error_message};
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::{config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::{config, service};
-use crate::harness::wait::until;
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'";
 const RS1: &str = "{ name = 'rs1', address = '192.168.71.101' }";

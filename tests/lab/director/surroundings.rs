@@ -8,17 +8,17 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::director::{Director, error_message};
+use harness::disk::Disk;
+use harness::mail_server::MailServer;
+use harness::realserver::{Forward, Realserver};
+use harness::three_directors::{accept_all, drop_packets};
+use harness::topology::{Topology, config, service};
+use harness::wait::{TIMEOUT, throughout, until};
 use lvsd::status::Status;
 use nix::sys::signal::Signal;
 
 use crate::forwarding::schedulers::assert_cycle;
-use crate::harness::director::{Director, error_message};
-use crate::harness::disk::Disk;
-use crate::harness::mail_server::MailServer;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::{TIMEOUT, throughout, until};
 
 const SERVER: &str = "192.168.71.205:80";
 const TCP: &str = "{ type = 'tcp', interval = '1s', timeout = '1s' }";

@@ -7,12 +7,12 @@ use std::{
     process::Command,
 };
 
+use fixtures::repository;
+use harness::director::LVSD;
+use harness::network::Lab;
+use harness::wait::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::harness::director::LVSD;
-use crate::harness::network::Lab;
-use crate::harness::wait::until;
 
 const FILE: &str = r#"
 [[vip]]
@@ -62,7 +62,7 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     fs::create_dir_all("/etc/lvsd").unwrap();
     fs::write(FILE_PATH, FILE).unwrap();
     for unit in ["lvsd.service", "lvsd-witness.service"] {
-        fs::copy(format!("configs/{unit}"), format!("/etc/systemd/system/{unit}")).unwrap();
+        fs::copy(repository().join("configs").join(unit), format!("/etc/systemd/system/{unit}")).unwrap();
     }
     run("systemctl daemon-reload").unwrap();
 
@@ -149,7 +149,7 @@ fn units_of_releases_start_programs() {
     fs::write(program, format!("#!/bin/sh\n[ -z \"$LVSD_OCCASION\" ] || : >{RESULTS}/alert\n")).unwrap();
     fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
     fs::write(FILE_PATH, [FILE, PROGRAMS].concat()).unwrap();
-    for release in fs::read_dir("tests/compatibility").unwrap() {
+    for release in fs::read_dir(repository().join("tests/compatibility")).unwrap() {
         let unit = release.unwrap().path().join("lvsd.service");
         fs::copy(&unit, "/etc/systemd/system/lvsd.service").unwrap();
         run("systemctl daemon-reload").unwrap();

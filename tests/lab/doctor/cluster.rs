@@ -1,10 +1,10 @@
 //! Faults of peers.
 
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::Shell;
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
-use crate::harness::wait::until;
 
 #[test]
 fn a_healthy_cluster_has_no_findings_until_a_peer_differs() {

@@ -1,15 +1,16 @@
 //! With Debian's firewalls, the commands of `lvsd doctor` make each service serve, and harm no other service.
 
+use harness::director::Director;
+use harness::firewall;
+use harness::is_long_run;
+use harness::network::{Lab, Node};
+use harness::responder::Responder;
+use harness::shared_host::SharedHost;
+use harness::shared_host::Way::{self, Dr, Nat, SourceNat, Tunnel};
+use harness::topology::{VIP, VIP6};
+use harness::wait::until;
+
 use super::Shell;
-use crate::harness::director::Director;
-use crate::harness::firewall;
-use crate::harness::network::{Lab, Node};
-use crate::harness::responder::Responder;
-use crate::harness::shared_host::SharedHost;
-use crate::harness::shared_host::Way::{self, Dr, Nat, SourceNat, Tunnel};
-use crate::harness::topology::{VIP, VIP6};
-use crate::harness::wait::until;
-use crate::is_long_run;
 
 impl Shell {
     /// Runs the commands of all findings until there are none. No command may take a service from its clients.

@@ -3,11 +3,12 @@
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
+use harness::limit::Limit;
+use harness::realserver::Forward;
+use harness::three_directors::drop_packets;
+use harness::wait::until;
+
 use super::Healthy;
-use crate::harness::limit::Limit;
-use crate::harness::realserver::Forward;
-use crate::harness::three_directors::drop_packets;
-use crate::harness::wait::until;
 
 #[test]
 fn settings_of_the_file() {

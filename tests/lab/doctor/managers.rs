@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use harness::network::Process;
+use harness::realserver::Forward;
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::{Healthy, Shell};
-use crate::harness::network::Process;
-use crate::harness::realserver::Forward;
-use crate::harness::wait::until;
 
 impl Shell {
     /// Starts a process with this name.

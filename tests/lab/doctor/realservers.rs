@@ -3,16 +3,16 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::three_directors::drop_packets;
+use harness::topology::{Topology, VIP, VIP6, config, service};
+use harness::wait::until;
 use ipvs::Family;
 use lvsd::status::{Health, Status};
 
 use super::{Healthy, Shell};
 use crate::cli::realserver_setup::BareRealserver;
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::drop_packets;
-use crate::harness::topology::{Topology, VIP, VIP6, config, service};
-use crate::harness::wait::until;
 
 #[test]
 fn unprepared_realservers_of_each_method_and_family() {

@@ -1,17 +1,17 @@
 //! The doctor finds where this director loses a client's packets.
 
+use harness::director::Director;
+use harness::firewall;
+use harness::realserver::Forward;
+use harness::responder::Responder;
+use harness::shared_host::SharedHost;
+use harness::shared_host::Way::{self, Dr, Nat, SourceNat};
+use harness::three_directors::{accept_all, drop_packets};
+use harness::topology::{Topology, VIP, VIP6};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::{Healthy, Shell};
-use crate::harness::director::Director;
-use crate::harness::firewall;
-use crate::harness::realserver::Forward;
-use crate::harness::responder::Responder;
-use crate::harness::shared_host::SharedHost;
-use crate::harness::shared_host::Way::{self, Dr, Nat, SourceNat};
-use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{Topology, VIP, VIP6};
-use crate::harness::wait::until;
 
 /// A director with one service.
 struct Case {

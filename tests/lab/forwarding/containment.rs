@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV6, TcpListener, TcpStream, UdpSocket};
 
+use harness::director::{Director, error_message};
+use harness::firewall;
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::shared_host::Way::{Dr, Nat, SourceNat, Tunnel};
+use harness::shared_host::{SharedHost, TIMEOUT, read_source};
+use harness::three_directors::{self, CLUSTER, ThreeDirectors, VIPS};
+use harness::topology::{Topology, VIP, VIP6, config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::firewall;
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::shared_host::Way::{Dr, Nat, SourceNat, Tunnel};
-use crate::harness::shared_host::{SharedHost, TIMEOUT, read_source};
-use crate::harness::three_directors::{self, CLUSTER, ThreeDirectors, VIPS};
-use crate::harness::topology::{Topology, VIP, VIP6, config, service};
-use crate::harness::wait::until;
 
 #[track_caller]
 fn reload(director: &Director, file: &str) {

@@ -6,13 +6,14 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
+use harness::director::LVSD;
+use harness::network::{Node, Process};
+use harness::realserver::{Forward, endpoint};
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
+use harness::topology::{Topology, VIP6, service};
+use harness::wait::until;
+
 use super::ports::flush_ruleset;
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::{Node, Process};
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
-use crate::harness::topology::{Topology, VIP6, service};
-use crate::harness::wait::until;
 
 /// More than the client's buffer holds, so that a transfer waits until the test reads it.
 const SIZE: u64 = 100_000;
@@ -90,9 +91,7 @@ impl<'a> Session<'a> {
     fn end_download(&mut self, mut data: TcpStream) {
         data.set_read_timeout(TIMEOUT).unwrap();
         let size = io::copy(&mut data, &mut io::sink());
-        guarantee(matches!(size, Ok(SIZE)), || {
-            format!("{size:?} from {data:?} of {:?}", self.control.get_ref())
-        });
+        assert!(matches!(size, Ok(SIZE)), "{size:?} from {data:?} of {:?}", self.control.get_ref());
         drop(data);
         self.reply("226");
     }
@@ -154,8 +153,7 @@ fn a_missing_module_is_reported_and_ipv6_works_with_it() {
         !status.status.success() && String::from_utf8_lossy(&status.stdout).contains("modprobe nf_nat_ftp"),
         "{status:?}"
     );
-    let check =
-        Command::new(env!("CARGO_BIN_EXE_lvsd")).arg("check").arg(director.config()).output().unwrap();
+    let check = Command::new(LVSD).arg("check").arg(director.config()).output().unwrap();
     assert!(String::from_utf8_lossy(&check.stderr).contains("modprobe nf_nat_ftp"), "{check:?}");
 
     topology.director.run(["modprobe", "nf_nat_ftp"]);

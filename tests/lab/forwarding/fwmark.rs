@@ -1,8 +1,9 @@
 //! Services by firewall mark, which can combine several ports.
 
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, service};
+
 use super::schedulers::assert_cycle;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, service};
 
 #[test]
 fn two_ports_share_one_service() {

@@ -6,17 +6,16 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver, endpoint};
+use harness::responder::Responder;
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::{Topology, VIP, VIP6, config, service};
+use harness::wait::until;
 use ipvs::{
     Connection, Destination, Endpoint, Flags, Maglev, Scheduler, Service, ServiceEntry, ServiceId, Weight,
 };
 use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::{Topology, VIP, VIP6, config, service};
-use crate::harness::wait::until;
 
 /// The number of clients of each address family that each step assigns to realservers. Another order of the realservers
 /// changes the assignment of 1 in 300.

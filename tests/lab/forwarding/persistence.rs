@@ -1,8 +1,8 @@
 //! Persistence: requests of one client, or of one network, go to the same realserver.
 
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, service};
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, service};
 
 const SERVER: &str = "192.168.71.205:80";
 const NEIGHBOUR: &str = "192.168.4.101";

@@ -6,17 +6,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use etherparse::{Icmpv4Header, Icmpv4Type, PacketBuilder, icmpv4};
+use harness::client::Load;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver, endpoint};
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS};
+use harness::topology::{Topology, VIP, VIP6, config, service};
+use harness::wait::until;
 use lvsd::status::RealserverState;
 use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS};
-use crate::harness::topology::{Topology, VIP, VIP6, config, service};
-use crate::harness::wait::until;
 
 /// Deletes all rules, as a restart of the firewall does, and waits for their repair.
 pub(super) fn flush_ruleset(director: &Node) {
@@ -59,9 +57,7 @@ fn lists_and_ranges_survive_a_move_and_a_flush_of_the_rules() {
     assert!(before.iter().all(Option::is_some), "{before:?}");
     let mut verify = |when: &str| {
         let after = answers();
-        guarantee(after == before, || {
-            format!("{when}, the open connections have {after:?} instead of {before:?}")
-        });
+        assert_eq!(after, before, "{when}, the open connections have {after:?} instead of {before:?}");
         for port in [80, 443, 80] {
             assert_eq!(client.request(&at(port)).unwrap(), sticky, "{when}");
         }
@@ -137,7 +133,7 @@ fn reloads_change_between_ports_and_marks_while_clients_connect() {
     assert_eq!(topology.director.run(["nft", "list", "tables"]), "");
     let load = Load::start(&topology.client, &endpoint(VIP, 443), 2);
     for ports in ["[80, 443]\npersistent = '1m'", "'443-500'", "[80, 443]", "'443-500'", "443"] {
-        load.wait_for_rounds(3);
+        load.wait_for_requests(3);
         let output = director.reload(&config(&web(ports)));
         assert!(output.status.success(), "{output:?}");
         assert!(
@@ -145,9 +141,8 @@ fn reloads_change_between_ports_and_marks_while_clients_connect() {
             "the director is a client of {ports}"
         );
     }
-    load.wait_for_rounds(3);
-    let failures = load.stop().failures;
-    guarantee(failures.is_empty(), || format!("{failures:?}"));
+    load.wait_for_requests(3);
+    load.stop().assert_no_failures();
     assert!(topology.client.request(&endpoint(VIP, 80)).is_err());
 }
 
@@ -234,5 +229,5 @@ fn ending_the_connections_of_a_mark_spares_other_services_of_the_realserver() {
     );
     assert_eq!(ended.wait_for_end(Duration::from_secs(20)).unwrap_err().kind(), ErrorKind::ConnectionReset);
     let table = topology.director.run(["ipvsadm", "-Lcn"]);
-    guarantee(table.contains("ESTABLISHED"), || table.clone());
+    assert!(table.contains("ESTABLISHED"), "{table}");
 }

@@ -6,14 +6,13 @@ use std::{
     net::UdpSocket,
 };
 
+use harness::client::Connection;
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::{Topology, config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::client::Connection;
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::until;
 
 const SERVER: &str = "192.168.71.205:80";
 

@@ -3,9 +3,10 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, config, service};
+
 use super::schedulers::assert_cycle;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, config, service};
 
 const SERVER: &str = "192.168.71.205:80";
 const DATAGRAMS: &str = "vip = 'web'\nport = 80\nprotocol = 'udp'\nscheduler = 'rr'";

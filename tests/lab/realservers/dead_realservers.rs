@@ -5,18 +5,17 @@ use std::io::ErrorKind;
 use std::thread::{self, JoinHandle, sleep};
 use std::time::Duration;
 
+use harness::client::{Connection, Datagrams};
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver, endpoint};
+use harness::responder::Responder;
+use harness::three_directors::{self, CLUSTER, ThreeDirectors, VIPS, drop_packets};
+use harness::topology::{Topology, VIP, VIP6, config};
+use harness::wait::{TIMEOUT, throughout, until};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::sync::raise_file_limit;
-use crate::harness::client::{Connection, Datagrams};
-use crate::harness::director::Director;
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver, endpoint};
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{self, CLUSTER, ThreeDirectors, VIPS, drop_packets};
-use crate::harness::topology::{Topology, VIP, VIP6, config};
-use crate::harness::wait::{TIMEOUT, throughout, until};
 
 const SERVER: &str = "192.168.71.205:80";
 /// The connections to other realservers, for each address family.
@@ -162,7 +161,7 @@ fn a_machine_is_switched_off(forward: Forward) {
     until_up(&director, 6 * 5);
 
     let lost = others.iter_mut().filter_map(|connection| connection.request().err()).count();
-    guarantee(lost == 0, || format!("{lost} connections to other realservers were lost"));
+    assert_eq!(lost, 0, "{lost} connections to other realservers were lost");
     let entries = topology.director.run(["ipvsadm", "-L", "-c", "-n"]);
     let of_clients = entries.lines().filter(|entry| entry.contains(" 192.168.4."));
     let left: Vec<_> = of_clients.filter(|entry| entry.contains(&realservers[1].address)).collect();

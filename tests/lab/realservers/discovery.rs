@@ -4,16 +4,15 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::name_server::NameServer;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, config, service};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
 use crate::forwarding::schedulers::assert_cycle;
-use crate::harness::director::Director;
-use crate::harness::load::Load;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::{throughout, until};
-
-use crate::harness::name_server::NameServer;
 
 const SERVER: &str = "192.168.71.205:80";
 
@@ -97,7 +96,7 @@ fn srv_records_are_followed_without_a_failed_request() {
     {
         name_server.set(records(priorities));
         until(&format!("the weights are {expected:?}"), || weights() == expected);
-        load.wait_for_rounds(15);
+        load.wait_for_requests(15);
     }
     let has_failed = |why: &str| {
         director.events().iter().any(|event| event.kind == "lookup_failed" && event.what.contains(why))
@@ -109,8 +108,7 @@ fn srv_records_are_followed_without_a_failed_request() {
     until("the third target is a backup again", || weights() == [1, 2]);
     drop(name_server);
     until("the lookup fails", || has_failed("no name server"));
-    let outcome = load.stop();
-    assert!(outcome.failures.is_empty(), "{outcome:?}");
+    load.stop().assert_no_failures();
     director.stop(Signal::SIGKILL);
     director.start_again();
     throughout(Duration::from_secs(3), "nothing changes", || weights() == [1, 2]);

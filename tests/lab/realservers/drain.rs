@@ -6,14 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::client::Connection;
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::client::Connection;
-use crate::harness::director::Director;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, config, service};
-use crate::harness::wait::until;
 
 const SERVER: &str = "192.168.71.205:80";
 

@@ -2,14 +2,14 @@
 
 use std::process::Command;
 
+use harness::director::Director;
+use harness::limit::Limit;
+use harness::realserver::{Forward, Realserver};
+use harness::responder::Responder;
+use harness::topology::Topology;
+use harness::wait::until;
 use lvsd::status::{RealserverState, Status};
 
-use crate::harness::director::Director;
-use crate::harness::limit::Limit;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::responder::Responder;
-use crate::harness::topology::Topology;
-use crate::harness::wait::until;
 use crate::status::status;
 
 /// Starts a director with source NAT. Each entry of `monitors` has the keys of one monitor.

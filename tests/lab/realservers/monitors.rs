@@ -8,7 +8,6 @@ mod min_serving;
 mod mon_programs;
 mod overrides;
 mod paths;
-mod probe_clients;
 pub(crate) mod programs;
 mod replacement;
 mod restarts;
@@ -21,11 +20,10 @@ mod weights;
 
 use std::{collections::BTreeMap, fs, thread, time::Duration};
 
+use harness::director::Director;
+use harness::network::Node;
+use harness::wait;
 use lvsd::status::{Realserver, RealserverState, Service, ServiceState, Status};
-
-use crate::harness::director::Director;
-use crate::harness::network::Node;
-use crate::harness::wait;
 
 /// Short intervals keep tests fast. The timeout allows for a busy guest.
 const INTERVALS: &str = "interval = '500ms', timeout = '2s', rise = 1, fall = 2";

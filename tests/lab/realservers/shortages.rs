@@ -3,13 +3,13 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, config};
+use harness::wait::{throughout, until};
 use lvsd::status::RealserverState;
 
 use super::dead_realservers::{FAST, service, until_up};
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, config};
-use crate::harness::wait::{throughout, until};
 use crate::status::status;
 
 /// Asserts that the realservers of the first service stay up for more than `fall` checks, and that the status names the cause.

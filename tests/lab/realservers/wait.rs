@@ -1,13 +1,12 @@
 //! What `lvsd realserver --wait` waits for, what `--keep` counts, and how `lvsd explain` shows the failing check.
 
+use harness::realserver::{Forward, Realserver};
+use harness::three_directors::{accept_all, drop_packets};
+use harness::topology::{Topology, VIP, named_service};
+use harness::wait::until;
 use jiff::Timestamp;
 use lvsd::status::Status;
 use serde_json::Value;
-
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{Topology, VIP, named_service};
-use crate::harness::wait::until;
 
 #[test]
 fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {

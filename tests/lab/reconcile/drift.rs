@@ -3,13 +3,12 @@
 
 use std::time::Instant;
 
-use crate::harness::director::{Director, Event};
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::standalone_director::{REPAIR_LIMIT, StandaloneDirector};
-use crate::harness::topology::{Topology, VIP, service};
-use crate::harness::wait::until;
+use harness::client::Load;
+use harness::director::{Director, Event};
+use harness::realserver::{Forward, Realserver};
+use harness::standalone_director::{REPAIR_LIMIT, StandaloneDirector};
+use harness::topology::{Topology, VIP, service};
+use harness::wait::until;
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'";
 const REALSERVERS: [&str; 2] = [
@@ -158,7 +157,7 @@ fn a_foreign_service_is_reported_and_kept() {
     host.node.run(["ipvsadm", "-D", "-t", SERVER]);
     until("lvsd's service is restored", || host.rules().contains("192.168.71.102:80"));
     let rules = host.rules();
-    guarantee(rules.contains("-A -t 192.168.71.21:8080 -s wlc"), || rules.clone());
+    assert!(rules.contains("-A -t 192.168.71.21:8080 -s wlc"), "{rules}");
 
     host.node.run(["ipvsadm", "-D", "-t", "192.168.71.21:8080"]);
     until("its removal is reported", || !foreign("foreign_gone").is_empty());
@@ -189,9 +188,9 @@ fn clients_notice_a_flushed_table_for_less_than_a_second() {
 
     topology.director.run(["ipvsadm", "-C"]);
     let start = Instant::now();
-    load.wait_for_rounds(50);
+    load.wait_for_requests(50);
     let outcome = load.stop();
 
-    let outage = outcome.failures.last().map(|(at, _)| at.saturating_duration_since(start));
-    assert!(outage.is_none_or(|outage| outage < REPAIR_LIMIT), "{outage:?}: {outcome:?}");
+    let outage = outcome.failures().last().map(|request| request.ended.saturating_duration_since(start));
+    assert!(outage.is_none_or(|outage| outage < REPAIR_LIMIT), "{outage:?}: {outcome}");
 }

@@ -5,15 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::director::{Director, error_message};
+use harness::network::Lab;
+use harness::responder::Responder;
+use harness::standalone_director::StandaloneDirector;
+use harness::tcpdump::Tcpdump;
+use harness::topology::{VIP, config};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::network::Lab;
-use crate::harness::responder::Responder;
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::tcpdump::Tcpdump;
-use crate::harness::topology::{VIP, config};
-use crate::harness::wait::until;
 
 const WRONG_MAC: &str = "02:00:00:00:00:01";
 const VIPS: [&str; 2] = ["192.168.71.205", "fd00:71::205"];

@@ -2,14 +2,13 @@
 
 use std::{thread, time::Duration};
 
+use harness::director::{Director, error_message};
+use harness::network::Node;
+use harness::realserver::Forward;
+use harness::standalone_director::StandaloneDirector;
+use harness::topology::{Topology, VIP, VIP6, service};
+use harness::wait::until;
 use serde_json::Value;
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::network::Node;
-use crate::harness::realserver::Forward;
-use crate::harness::standalone_director::StandaloneDirector;
-use crate::harness::topology::{Topology, VIP, VIP6, service};
-use crate::harness::wait::until;
 
 /// A VIP and its service. The realserver does not exist.
 fn vip(name: &str, address: &str, interface: &str) -> String {

@@ -1,10 +1,9 @@
 //! `lvsd release` removes what lvsd created and keeps everything else.
 
+use harness::director::Director;
+use harness::standalone_director::{Snapshot, StandaloneDirector};
+use harness::topology::service;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::Director;
-use crate::harness::standalone_director::{Snapshot, StandaloneDirector};
-use crate::harness::topology::service;
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'";
 const WEB6: &str = "vip = 'web6'\nport = 80\nscheduler = 'rr'\nforward = 'nat'";

@@ -8,13 +8,13 @@ mod routing_daemon;
 use std::io;
 use std::time::{Duration, Instant};
 
+use harness::client::Client;
+use harness::network::Node;
+use harness::realserver::endpoint;
+use harness::wait::until;
 use lvsd::status::Service;
 use nix::sys::signal::Signal;
 
-use crate::harness::held::Connections;
-use crate::harness::network::Node;
-use crate::harness::realserver::endpoint;
-use crate::harness::wait::until;
 use cluster::RoutedCluster;
 use network::{RoutedNetwork, VIP, VIP6, start_routing, start_routing_in};
 use routing_daemon::{Kind, RoutingDaemon};
@@ -75,7 +75,7 @@ fn a_router_in_the_same_as_gets_the_routes() {
 #[test]
 fn planned_changes_affect_no_client() {
     let mut cluster = RoutedCluster::start(1, Kind::Bird, &[Kind::Bird, Kind::Frr]);
-    let mut load = cluster.load();
+    let load = cluster.load();
     cluster.run(0, ["node", "standby"]);
     cluster.network.until_next_hops(2, "a director is in standby");
     load.assert_alive("standby");
@@ -135,7 +135,7 @@ fn no_director_sends_clients_to_a_drained_realserver() {
 #[test]
 fn open_connections_survive_failures_of_directors() {
     let mut cluster = RoutedCluster::start(1, Kind::Frr, &[Kind::Frr, Kind::Bird, Kind::Bird]);
-    let mut load = cluster.load();
+    let load = cluster.load();
     cluster.network.directors[0].eth(0).cut();
     cluster.network.until_next_hops(2, "BFD misses a director without a cable");
     load.assert_alive("a cut cable");
@@ -170,7 +170,7 @@ fn open_connections_survive_failures_of_directors() {
 #[test]
 fn no_connection_is_lost_when_one_of_two_clusters_restarts() {
     let mut cluster = RoutedCluster::start(2, Kind::Bird, &[Kind::Bird, Kind::Bird, Kind::Frr, Kind::Bird]);
-    let mut load = cluster.connect();
+    let load = cluster.connect();
     cluster.stop_all(0..3);
     cluster.network.until_next_hops(3, "one cluster has stopped");
     load.assert_alive("the stop of a cluster");
@@ -245,7 +245,8 @@ fn large_answers(cluster: &RoutedCluster, client: &Node, server: &str) -> usize 
             node.run(["ip", "route", "flush", "cache"]);
             node.run(["ip", "-6", "route", "flush", "cache"]);
         }
-        Connections::open(client, server, 3).count_large_answers()
+        let client = Client::new(client, server);
+        (0..3).filter(|_| client.open().unwrap().request_large_answer().is_ok()).count()
     };
     (0..4).map(|_| count()).sum()
 }

@@ -1,12 +1,11 @@
 //! A standalone director with a routed VIP. The router has a static route instead of a routing protocol.
 
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, VIP6, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::Director;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, VIP6, service};
-use crate::harness::wait::until;
 
 const VIPS: [&str; 2] = [VIP, VIP6];
 const SERVERS: [&str; 2] = ["192.168.71.205:80", "[fd00:71::205]:80"];

@@ -3,11 +3,10 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use harness::realserver::Forward;
+use harness::topology::{Topology, config, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::realserver::Forward;
-use crate::harness::topology::{Topology, config, service};
-use crate::harness::wait::until;
 
 #[test]
 fn timeouts_of_the_file_apply_until_a_release() {

@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::tokens;
-use crate::harness::wait::until;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use harness::tokens;
+use harness::wait::until;
 
 #[test]
 fn actions_steer_traffic_and_wrong_tokens_delay_no_heartbeat() {

@@ -1,10 +1,9 @@
 //! `lvsd connections` lists clients by name.
 
+use harness::realserver::{Forward, Realserver, endpoint};
+use harness::topology::{Topology, VIP, VIP6, config, named_service};
+use harness::wait::until;
 use serde_json::Value;
-
-use crate::harness::realserver::{Forward, Realserver, endpoint};
-use crate::harness::topology::{Topology, VIP, VIP6, config, named_service};
-use crate::harness::wait::until;
 
 #[test]
 fn clients_are_listed_with_names_and_checks_are_not() {

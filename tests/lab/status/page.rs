@@ -9,14 +9,14 @@ use std::{
     time::Duration,
 };
 
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, config};
+use harness::wait::until;
 use lvsd::status::{Health, RealserverState, Status};
 use nix::sys::signal::Signal;
 
-use crate::harness::director::Director;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, config};
-use crate::harness::wait::until;
 use crate::realservers::monitors::server::{Behaviour, Server};
 use crate::realservers::monitors::{monitored_service, until_realserver};
 

@@ -1,12 +1,11 @@
 //! What directors tell each other and operators about a routed VIP.
 
+use harness::realserver::Forward;
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, drop_packets};
+use harness::wait::until;
 use lvsd::status::{RouteState, RoutedVip};
 use nix::sys::signal::Signal;
-
-use crate::harness::realserver::Forward;
-use crate::harness::responder::Responder;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, drop_packets};
-use crate::harness::wait::until;
 
 const VIP: &str = r#"
 [[vip]]

@@ -1,8 +1,8 @@
 //! What a director shows about the others.
 
-use crate::harness::load::Load;
-use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::wait::until;
+use harness::client::Load;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use harness::wait::until;
 
 #[test]
 fn directors_show_the_traffic_and_the_problems_of_others_without_sync() {

@@ -6,15 +6,15 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use etherparse::PacketBuilder;
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::three_directors::{accept_all, drop_packets};
+use harness::topology::{Topology, service};
+use harness::wait::until;
 use lvsd::status::{Health, ServiceState};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::status;
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{Topology, service};
-use crate::harness::wait::until;
 
 const WEB: &str = "192.168.71.205:80";
 const SECOND: Duration = Duration::from_secs(1);

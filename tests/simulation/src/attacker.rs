@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use failover::NodeId;
+use fixtures::random::Random;
 
-use crate::random::Random;
 use crate::world::Datagram;
 
 /// The number of recorded datagrams.

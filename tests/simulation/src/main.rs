@@ -2,7 +2,7 @@
 //!
 //! `SEED=n` prints everything that happens with one seed, and `GUARD=name` disables a guard. `SECONDS=n` runs for this
 //! long, and `SEEDS=n` runs at least this many seeds, beginning at `FIRST`. Afterwards each guard is disabled in turn,
-//! until a seed fails without it.
+//! and its stored seed must then fail.
 //!
 //! The members change with one seed in 32, and with all seeds from 10^15 on.
 //!
@@ -12,12 +12,12 @@ mod attacker;
 mod checks;
 mod clock;
 mod faults;
+mod guards;
 mod maintenance;
 mod members;
 mod monitors;
 mod network;
 mod node;
-mod random;
 mod rollout;
 mod scenario;
 mod setup;
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
         (seeds, seconds) => (seeds.unwrap_or(0), seconds.unwrap_or(0)),
     };
     if let Some(guard) = guard {
-        return sweep::check_guards(&[guard], seeds);
+        return guards::check(&[guard], seeds);
     }
     if !rollout::sweep() {
         return ExitCode::FAILURE;
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
         Some(seed) => sweep::replay(seed, None, 60),
         None if seeds == 0 => ExitCode::SUCCESS,
         // For some guards, only one in thousands of seeds fails.
-        None => sweep::check_guards(&Guard::ALL, seeds.max(20_000)),
+        None => guards::check(&Guard::ALL, seeds.max(20_000)),
     }
 }
 

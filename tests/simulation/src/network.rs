@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use failover::{LinkId, NodeId, NodeSet};
-
-use crate::random::Random;
+use fixtures::random::Random;
 
 /// The sender, the receiver and the link of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use failover::cib::{Declaration, Resource};
 use failover::core::{LocalStatus, Recovery, Settings};
 use failover::{Guard, MemberId, NoQuorumPolicy, NodeId, Role, Score};
+use fixtures::random::Random;
 
 use crate::attacker::Attacker;
 use crate::clock::Clock;
@@ -13,7 +14,6 @@ use crate::members::{File, MACHINES};
 use crate::monitors;
 use crate::network::Network;
 use crate::node::{Disk, Node};
-use crate::random::Random;
 use crate::scenario::{Kind, REACH, Scenario};
 use crate::world::World;
 

@@ -32,8 +32,8 @@ struct Totals {
     failed: Option<(u64, Violation)>,
 }
 
-fn run(seed: u64, without: Option<Guard>, totals: &mut Totals) -> Result<(), Violation> {
-    let (mut world, mut scenario) = setup::world(seed, without);
+fn run(seed: u64, totals: &mut Totals) -> Result<(), Violation> {
+    let (mut world, mut scenario) = setup::world(seed, None);
     let outcome = world.run(&mut scenario);
     totals.seeds += 1;
     totals.voter_changes += u64::from(world.generation);
@@ -60,7 +60,7 @@ pub(crate) fn sweep(first: u64, seeds: u64, time: Duration) -> Option<u64> {
             if seed >= first + seeds && began.elapsed() >= time {
                 break;
             }
-            if let Err(violation) = run(seed, None, &mut totals) {
+            if let Err(violation) = run(seed, &mut totals) {
                 failed.store(true, Ordering::Relaxed);
                 totals.failed = Some((seed, violation));
             }
@@ -134,47 +134,4 @@ pub(crate) fn replay(seed: u64, without: Option<Guard>, lines: usize) -> ExitCod
             ExitCode::FAILURE
         }
     }
-}
-
-/// Where the search for a seed that needs a guard begins.
-const fn first_seed(guard: Guard) -> u64 {
-    if matches!(guard, Guard::CommittedVoters | Guard::FormerLeases) { setup::FIRST_OF_MEMBERS } else { 0 }
-}
-
-/// Disables each guard in turn and prints a seed that fails without it.
-pub(crate) fn check_guards(guards: &[Guard], seeds: u64) -> ExitCode {
-    let next = AtomicU64::new(0);
-    let found = Mutex::new(BTreeMap::new());
-    let work = || {
-        while let Some((index, guard)) = usize::try_from(next.fetch_add(1, Ordering::Relaxed))
-            .ok()
-            .and_then(|index| Some((index, *guards.get(index)?)))
-        {
-            let mut totals = Totals::default();
-            let failure = (0..seeds).find_map(|index| {
-                Some((index, run(first_seed(guard) + index, Some(guard), &mut totals).err()?))
-            });
-            found.lock().expect("the lock is not poisoned").insert(index, (guard, failure));
-        }
-    };
-    thread::scope(|scope| (0..THREADS).for_each(|_| drop(scope.spawn(work))));
-    let found = found.into_inner().expect("the lock is not poisoned");
-    println!("{:<16} {:<9} {:>16} {:>6}", "without", "breaks", "seed", "tries");
-    for (guard, failure) in found.values() {
-        let first = first_seed(*guard);
-        let guard = format!("{guard:?}");
-        match failure {
-            Some((index, violation)) => {
-                let seed = first + index;
-                println!(
-                    "{guard:<16} {:<9} {seed:>16} {:>6}  {}",
-                    violation.invariant,
-                    index + 1,
-                    violation.what
-                );
-            }
-            None => println!("{guard:<16} nothing   {:>16} {seeds:>6}", "-"),
-        }
-    }
-    if found.values().all(|(_, failure)| failure.is_some()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

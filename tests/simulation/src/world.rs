@@ -12,6 +12,7 @@ use failover::cib::{Cib, Document};
 use failover::core::{Event, HardState, Settings, View};
 use failover::keys::KeyRing;
 use failover::{BootTime, Guard, NodeId, VipId};
+use fixtures::random::Random;
 
 use crate::attacker::Attacker;
 use crate::checks::{Checks, Violation};
@@ -19,7 +20,6 @@ use crate::maintenance::Maintenance;
 use crate::members::File;
 use crate::network::{Network, Path};
 use crate::node::Node;
-use crate::random::Random;
 use crate::scenario::{Kind, Scenario, Step};
 use crate::trace::Trace;
 

@@ -1,14 +1,18 @@
-//! Rules 2, 3 and 7 for open connections, UDP flows and persistent clients.
+//! Rules 2, 3, 7 and 9 for open connections, UDP flows and persistent clients.
 //!
 //! The sources are "Connections of a dead realserver" in docs/health.md, and "Connections after a move" in docs/directors.md.
 
 use std::time::{Duration, Instant};
 
+use harness::client::Session;
+use harness::shared_host::Way;
+
+use super::exemptions::{Exemption, Exemptions};
+use super::gaps::Gaps;
 use super::{History, Phase, Rule, Violation};
 use crate::campaign::action::Override;
+use crate::campaign::clients::{Kind, Slot};
 use crate::campaign::model::Model;
-use crate::campaign::sessions::{Kind, Session};
-use crate::harness::shared_host::Way;
 
 /// The defaults of `expire_after` for TCP, and of `expire_quiesced_after`.
 const EXPIRE_AFTER: Duration = Duration::from_secs(30);
@@ -23,12 +27,13 @@ enum Expectation {
     Continues,
     /// It may get no answer now, but must continue when its realserver returns.
     Stalls,
-    MayEnd,
+    MayEnd(Exemption),
     Ends,
 }
 
 /// A session, with what the oracle remembers about it from earlier steps.
 pub(crate) struct Tracked {
+    pub(crate) slot: Slot,
     pub(crate) session: Session,
     /// Since when the realserver's health port has refused.
     failing_since: Option<Instant>,
@@ -37,26 +42,24 @@ pub(crate) struct Tracked {
 }
 
 impl Tracked {
-    pub(crate) const fn new(session: Session) -> Self {
-        Self { session, failing_since: None, has_other_assignment: false }
+    pub(crate) const fn new(slot: Slot, session: Session) -> Self {
+        Self { slot, session, failing_since: None, has_other_assignment: false }
     }
 
     /// Whether the session must send a request after this step.
     pub(crate) fn is_due(&self, history: &History, is_last_step: bool) -> bool {
-        let vip = history.before.scenario.service_of(self.session.realserver).vip;
+        let vip = history.before.scenario.service_of(self.slot.realserver).vip;
         match self.expectation(history) {
-            Expectation::Continues => {
-                self.session.kind != Kind::Idle || is_last_step || history.has_moved(vip)
-            }
-            Expectation::Stalls | Expectation::MayEnd => false,
-            Expectation::Ends => true,
+            Expectation::Continues => self.slot.kind != Kind::Idle || is_last_step || history.has_moved(vip),
+            Expectation::Stalls => false,
+            Expectation::MayEnd(_) | Expectation::Ends => true,
         }
     }
 
     /// Judges the session. `asked` is the time of its request, if that was due.
     pub(crate) fn judge(&self, history: &History, asked: Option<Instant>) -> Option<Violation> {
         let session = &self.session;
-        let rule = history.rule_for_harm(history.before.scenario.realservers[session.realserver].service);
+        let rule = history.rule_for_harm(history.before.scenario.realservers[self.slot.realserver].service);
         match (self.expectation(history), session.end()) {
             (Expectation::Continues | Expectation::Stalls, Some(end)) => {
                 Some(rule.violated(format!("{session} is broken: {end}")))
@@ -72,27 +75,48 @@ impl Tracked {
         }
     }
 
-    /// Remembers a finished step, and returns whether later steps can judge the session.
-    pub(crate) fn finish_step(&mut self, history: &History) -> bool {
-        let continues = matches!(self.expectation(history), Expectation::Continues | Expectation::Stalls);
-        let fails = !history.now().model.is_checked_port_open(self.session.realserver);
+    /// Judges the longest gap of a finished step.
+    pub(crate) fn judge_gap(&self, history: &History, gaps: &mut Gaps) -> Option<Violation> {
+        let gap = self.session.take_longest_gap();
+        let service = history.before.scenario.service_of(self.slot.realserver);
+        let was_removed = self.failing_since(history).is_some() && !service.quiesces;
+        if self.expectation(history) != Expectation::Continues || was_removed {
+            return None;
+        }
+        gaps.judge_session(history, self.slot.realserver, &self.session.to_string(), gap)
+    }
+
+    /// Remembers a finished step, and returns whether later steps can judge the session. `asked` is the time of the last observation.
+    pub(crate) fn finish_step(
+        &mut self,
+        history: &History,
+        asked: Instant,
+        exemptions: &mut Exemptions,
+    ) -> bool {
+        let expectation = self.expectation(history);
+        if let Expectation::MayEnd(exemption) = expectation {
+            exemptions.count(exemption, !self.session.is_answered_since(asked));
+        }
+        let continues = matches!(expectation, Expectation::Continues | Expectation::Stalls);
+        let fails = !history.now().model.is_checked_port_open(self.slot.realserver);
         self.failing_since = self.failing_since(history).filter(|_| fails);
         self.has_other_assignment = self.has_other_assignment(history);
         continues
     }
 
     fn expectation(&self, history: &History) -> Expectation {
-        let (now, realserver) = (history.now(), self.session.realserver);
+        let (now, realserver) = (history.now(), self.slot.realserver);
         if self.must_end(now) {
             return Expectation::Ends;
         }
-        if history.phases.iter().any(|phase| self.may_end(phase)) || self.may_break_in_move(history) {
-            return Expectation::MayEnd;
+        let exemption = history.phases.iter().find_map(|phase| self.exemption_in(phase));
+        if let Some(exemption) = exemption.or_else(|| self.exemption_in_move(history)) {
+            return Expectation::MayEnd(exemption);
         }
         let Some(since) = self.failing_since(history) else { return Expectation::Continues };
         // Only the health port fails. IPVS gives a persistent client another realserver as soon as its own is removed.
         let service = now.model.scenario.service_of(realserver);
-        let limit = match self.session.kind {
+        let limit = match self.slot.kind {
             _ if service.quiesces => EXPIRE_QUIESCED_AFTER,
             _ if service.is_udp => Duration::ZERO,
             Kind::Persistent => Duration::ZERO,
@@ -105,7 +129,7 @@ impl Tracked {
         let may_expire_earlier =
             !service.quiesces && history.forwarders_seen(service.vip).iter().any(has_failed_earlier);
         if until - since >= limit || may_expire_earlier {
-            Expectation::MayEnd
+            Expectation::MayEnd(Exemption::FailedHealthPort)
         } else if has_returned || service.quiesces {
             Expectation::Continues
         } else {
@@ -114,17 +138,16 @@ impl Tracked {
     }
 
     fn failing_since(&self, history: &History) -> Option<Instant> {
-        let failing =
-            history.phases.iter().find(|it| !it.model.is_checked_port_open(self.session.realserver));
+        let failing = history.phases.iter().find(|it| !it.model.is_checked_port_open(self.slot.realserver));
         self.failing_since.or_else(|| failing.map(|phase| phase.began))
     }
 
     /// Clients do not wait for a realserver that is disabled, or dead and removed.
     fn must_end(&self, now: &Phase) -> bool {
-        let (model, realserver) = (&now.model, self.session.realserver);
+        let (model, realserver) = (&now.model, self.slot.realserver);
         let (index, service) =
             (model.scenario.realservers[realserver].service, model.scenario.service_of(realserver));
-        let is_persistent = self.session.kind == Kind::Persistent;
+        let is_persistent = self.slot.kind == Kind::Persistent;
         let is_removed = match model.overrides.get(&realserver) {
             Some(kind) => *kind == Override::Disable,
             None if model.is_in_file(realserver) => model.is_dead(realserver) && !service.quiesces,
@@ -144,8 +167,8 @@ impl Tracked {
         is_removed && is_visible && !lacks_reset && !model.is_standalone && !now.has_outdated_forwarder(index)
     }
 
-    fn may_end(&self, phase: &Phase) -> bool {
-        let (model, realserver) = (&phase.model, self.session.realserver);
+    fn exemption_in(&self, phase: &Phase) -> Option<Exemption> {
+        let (model, realserver) = (&phase.model, self.slot.realserver);
         let (entry, service) =
             (&model.scenario.realservers[realserver], model.scenario.service_of(realserver));
         let forwarders = phase.forwarders_of(entry.service);
@@ -155,38 +178,48 @@ impl Tracked {
                 && forwarders.first.contains(it)
                 && !forwarders.last.contains(it)
         };
-        // docs/concepts.md, "Draining": failed realservers do not drain, and a director that boots knows no drains.
+        let is_persistent = self.slot.kind == Kind::Persistent;
+        let misses_realserver =
+            |it: &usize| !model.has_path(*it, realserver) && (is_persistent || !has_handed_over(it));
+        let has_other_server = |it: &usize| !model.serving(*it, entry.service).is_empty();
         let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver));
-        model.is_dead(realserver)
-            || forwarders.seen.iter().any(lacks_drain)
-            || model.is_standalone
-            || model.overrides.get(&realserver) == Some(&Override::Disable)
-            || (!model.is_in_file(realserver) && !service.drains)
-            || (entry.is_fallback
-                && forwarders.seen.iter().any(|it| !model.serving(*it, entry.service).is_empty()))
-            || forwarders.seen.iter().any(|it| {
-                !model.has_path(*it, realserver)
-                    && (self.session.kind == Kind::Persistent || !has_handed_over(it))
-            })
+        // The copy of a connection works without its realserver in the table. A template does not, and a deleted service has no rules.
+        let needs_drain = is_persistent || !service.is_in_file || service.way == Way::SourceNat;
+        let forgot_drain = |it: &usize| needs_drain && model.forgotten_drains.contains(&(*it, realserver));
+        let cases = [
+            (Exemption::DeadRealserver, model.is_dead(realserver)),
+            (Exemption::DisabledRealserver, model.overrides.get(&realserver) == Some(&Override::Disable)),
+            (Exemption::UnreachableRealserver, forwarders.seen.iter().any(misses_realserver)),
+            (Exemption::RetiredFallback, entry.is_fallback && forwarders.seen.iter().any(has_other_server)),
+            (Exemption::DeletedWithoutDrain, !model.is_in_file(realserver) && !service.drains),
+            (Exemption::DeletedWhileDown, forwarders.seen.iter().any(lacks_drain)),
+            (Exemption::BootDuringDrain, forwarders.seen.iter().any(forgot_drain)),
+            (Exemption::LostMajority, model.is_standalone),
+        ];
+        cases.into_iter().find_map(|(exemption, applies)| applies.then_some(exemption))
     }
 
-    fn may_break_in_move(&self, history: &History) -> bool {
+    fn exemption_in_move(&self, history: &History) -> Option<Exemption> {
         let scenario = &history.before.scenario;
-        let service = scenario.service_of(self.session.realserver);
+        let service = scenario.service_of(self.slot.realserver);
         if scenario.vips[service.vip].is_routed {
-            // docs/reference/status.md, "Different realservers".
-            return history.has_moved(service.vip) && self.has_other_assignment(history);
+            let may_differ = history.has_moved(service.vip) && self.has_other_assignment(history);
+            return may_differ.then_some(Exemption::OtherAssignment);
         }
-        let is_young = history.phases[0].began - self.session.opened < SYNC_DELAY;
-        // With source NAT, a connection breaks if the realserver sends first, as it does when its answer was lost.
-        let may_send_first = service.way == Way::SourceNat && self.session.kind == Kind::Busy;
-        history.has_lost_forwarder(service.vip)
-            && (is_young || may_send_first || history.has_quick_reboot(service.vip))
+        if !history.has_lost_forwarder(service.vip) {
+            return None;
+        }
+        if history.phases[0].began - self.session.opened < SYNC_DELAY {
+            return Some(Exemption::YoungConnection);
+        }
+        // With source NAT, a connection breaks if the realserver sends first, as it also does when its answer was lost.
+        let may_send_first = matches!(self.slot.kind, Kind::Busy | Kind::Download);
+        (service.way == Way::SourceNat && may_send_first).then_some(Exemption::SourceNatFailover)
     }
 
     fn has_other_assignment(&self, history: &History) -> bool {
         let scenario = &history.before.scenario;
-        let service = scenario.realservers[self.session.realserver].service;
+        let service = scenario.realservers[self.slot.realserver].service;
         let table = |model: &Model, director| -> Vec<_> {
             model
                 .answering(director, service)

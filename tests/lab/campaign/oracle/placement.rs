@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use harness::shared_host::Way;
+use harness::three_directors::NAMES;
+
 use super::{History, Phase, REACTION, Rule, Violation};
 use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
 use crate::campaign::scenario::{Monitor, Vip};
-use crate::harness::shared_host::Way;
-use crate::harness::three_directors::NAMES;
 
 /// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
-const WITHDRAWAL: Duration = Duration::from_secs(5);
+pub(super) const WITHDRAWAL: Duration = Duration::from_secs(5);
 
 /// Each VIP is at an eligible director, and no other one serves the same services and more. Moves and standby take effect, and a
 /// director that lacks no service advertises a routed VIP.

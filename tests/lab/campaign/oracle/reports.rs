@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use harness::three_directors::NAMES;
 use serde_json::Value;
 
 use super::{History, Phase, Rule, Violation};
 use crate::campaign::action::{Action, Fault};
 use crate::campaign::config::DEADTIME;
-use crate::harness::three_directors::NAMES;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);

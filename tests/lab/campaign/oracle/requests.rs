@@ -1,5 +1,6 @@
 //! Rules 2, 3, 5 and 7 for new clients.
 
+use super::exemptions::{Exemption, Exemptions};
 use super::{History, Rule, Violation};
 use crate::campaign::action::Override;
 use crate::campaign::clients::Request;
@@ -30,9 +31,17 @@ pub(crate) fn after_step(history: &History, request: &Request) -> Option<Violati
 }
 
 /// At any time, overrides apply, and a request fails only if the step has disturbed its service.
-pub(crate) fn during_step(history: &History, request: &Request) -> Option<Violation> {
+pub(crate) fn during_step(
+    history: &History,
+    request: &Request,
+    exemptions: &mut Exemptions,
+) -> Option<Violation> {
     let (now, service) = (history.now(), request.service);
-    if history.phases.iter().any(|phase| phase.has_outdated_forwarder(service)) {
+    let exemption = exemption(history, service);
+    if let Some(exemption) = exemption {
+        exemptions.count(exemption, request.answer.is_err());
+    }
+    if exemption == Some(Exemption::RequestAtOutdatedDirector) {
         return None;
     }
     match &request.answer {
@@ -42,7 +51,7 @@ pub(crate) fn during_step(history: &History, request: &Request) -> Option<Violat
             applies
                 .then(|| Rule::Overrides.violated(format!("rs{realserver} gets a new client after `{kind}`")))
         }
-        Err(_) if is_disturbed(history, service) => None,
+        Err(_) if exemption.is_some() => None,
         Err(error) => {
             println!(
                 "service{service}: {error}, {:?} after the step began",
@@ -57,8 +66,21 @@ pub(crate) fn during_step(history: &History, request: &Request) -> Option<Violat
     }
 }
 
-/// Whether a director or a realserver that clients used has failed, their connections had to end, or the service had no server.
-fn is_disturbed(history: &History, service: usize) -> bool {
+/// Why new clients of a service may fail in this step. Rule 9 limits for how long.
+fn exemption(history: &History, service: usize) -> Option<Exemption> {
+    if history.has_outdated_forwarder(service) {
+        Some(Exemption::RequestAtOutdatedDirector)
+    } else if lacks_realserver(history, service) {
+        Some(Exemption::RequestWithoutRealserver)
+    } else if history.has_lost_forwarder(history.before.scenario.services[service].vip) {
+        Some(Exemption::RequestDuringFailover)
+    } else {
+        None
+    }
+}
+
+/// Whether a realserver that clients used has failed, their connections had to end, or the service had no server.
+pub(super) fn lacks_realserver(history: &History, service: usize) -> bool {
     let (before, settings) = (&history.before, &history.before.scenario.services[service]);
     let is_disturbed_at = |director| {
         history.models().any(|model| {
@@ -72,6 +94,5 @@ fn is_disturbed(history: &History, service: usize) -> bool {
             answering.is_empty() || before.answering(director, service).iter().any(is_lost)
         })
     };
-    history.has_lost_forwarder(settings.vip)
-        || history.forwarders_seen(settings.vip).into_iter().any(is_disturbed_at)
+    history.forwarders_seen(settings.vip).into_iter().any(is_disturbed_at)
 }

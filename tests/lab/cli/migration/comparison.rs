@@ -6,13 +6,13 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
+use harness::director::LVSD;
+use harness::network::{Lab, Node};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::servers::{self, BAD, GOOD};
 use super::{keepalived_samples, start_keepalived, table};
-use crate::harness::director::LVSD;
-use crate::harness::network::{Lab, Node};
-use crate::harness::wait::until;
 
 /// Compares a file with the kernel until the other program has finished its checks.
 fn until_same(node: &Node, config: &str) {

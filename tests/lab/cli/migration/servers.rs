@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::thread;
 
-use crate::harness::network::{Lab, Node, Switch};
+use harness::network::{Lab, Node, Switch};
 
 pub(super) const GOOD: &str = "10.0.0.11";
 pub(super) const BAD: &str = "10.0.0.12";

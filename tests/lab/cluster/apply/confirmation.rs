@@ -3,11 +3,11 @@
 use std::thread;
 use std::time::Duration;
 
+use harness::three_directors::ThreeDirectors;
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::{ALL, assert_all_use, file, start, until_used};
-use crate::harness::three_directors::ThreeDirectors;
-use crate::harness::wait::until;
 
 fn change(cluster: &ThreeDirectors, index: usize) {
     cluster.directors[index].apply(&file("wrr"), "--confirm 10s");

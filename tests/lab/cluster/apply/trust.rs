@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use harness::three_directors::{CLUSTER, NAMES, with_witness};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 use super::{ALL, file, start};
-use crate::harness::three_directors::{CLUSTER, NAMES, with_witness};
-use crate::harness::wait::until;
 
 fn file_with_witness(scheduler: &str) -> String {
     file(scheduler).replace(CLUSTER, &with_witness())

@@ -2,12 +2,11 @@
 
 use std::fs;
 
+use harness::members::{ALONE, Machine};
+use harness::three_directors::ThreeDirectors;
+use harness::wait::until;
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-use crate::harness::members::{ALONE, Machine};
-use crate::harness::three_directors::ThreeDirectors;
-use crate::harness::wait::until;
 
 /// A cluster of one, and three new machines.
 fn machines(network: &ThreeDirectors) -> [Machine; 4] {

@@ -3,14 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::members::ALONE;
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
-
-use crate::harness::director::Director;
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::held::{Connections, Server};
-use crate::harness::members::ALONE;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness};
-use crate::harness::wait::{throughout, until};
 
 const VIP6: &str = "fd00:71::205";
 
@@ -22,7 +21,7 @@ fn reports(director: &Director, text: &str) -> bool {
 fn a_director_keeps_its_vips_while_the_new_nodes_start_first() {
     let mut cluster = ThreeDirectors::with_realservers(2);
     let _servers =
-        [0, 1].map(|it| Server::start(&cluster.realservers[it], &[format!("192.168.71.22{it}:1080")]));
+        [0, 1].map(|it| Responder::start(&cluster.realservers[it], [format!("192.168.71.22{it}:1080")]));
     let ipv4 = ALONE.replace("port = 80", "port = 1080");
     let alone = format!("{ipv4}[[vip]]\nname = 'six'\naddresses = ['{VIP6}/64']\ninterface = 'eth0'\n");
     let file = with_witness() + &alone;
@@ -33,11 +32,11 @@ fn a_director_keeps_its_vips_while_the_new_nodes_start_first() {
     }
     until("the second director leaves both VIPs to the first one", || {
         [VIP, VIP6].iter().all(|address| {
-            guarantee(!cluster.has_address(1, address), || format!("{address} has two owners"));
+            assert!(!cluster.has_address(1, address), "{address} has two owners");
             cluster.has_event(1, "vip_conflict", &format!("{address} is in use by {}", NAMES[0]))
         })
     });
-    let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), 100);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), 100);
     let watcher = cluster.watch_arp();
     cluster.stop(1, Signal::SIGKILL);
     cluster.start_again(1);
@@ -51,8 +50,8 @@ fn a_director_keeps_its_vips_while_the_new_nodes_start_first() {
     cluster.start_again(0);
     until("the first director has a lease", || cluster.status(0).vips[0].mine);
     until("no problem is left", || cluster.status(1).problems.is_empty());
-    connections.assert_all_alive("the restart with the cluster's file");
-    guarantee_one_owner(watcher);
+    connections.assert_alive("the restart with the cluster's file");
+    watcher.assert_one_owner();
 }
 
 #[test]
@@ -87,14 +86,11 @@ fn a_clone_of_the_owner_is_reported_and_gets_no_lease() {
     for name in ["authkeys", "vote.json", "cib-accepted.toml"] {
         fs::copy(cluster.nodes[0].directory().join(name), machine.directory().join(name)).unwrap();
     }
-    let boot_id = machine.directory().join("boot_id");
-    fs::write(&boot_id, "11111111-1111-4111-8111-111111111111\n").unwrap();
-    let mount = format!("mount --bind {} /proc/sys/kernel/random/boot_id; exec \"$@\"", boot_id.display());
     let mut clone = Director::new(&machine, &file);
-    clone.start_through(&["unshare", "--mount", "sh", "-ec", &mount, "sh"]);
+    clone.use_new_boot_id();
     clone.start_with(&["--node", NAMES[0]]);
     until("all machines report the duplicate", || {
-        guarantee(!machine.has_address("eth0", VIP), || "the clone has the VIP".to_owned());
+        assert!(!machine.has_address("eth0", VIP), "the clone has the VIP");
         cluster.directors.iter().chain([&clone]).all(|director| reports(director, PROBLEM))
     });
     until("the duplicate is an event", || cluster.has_event(1, "cluster_error", PROBLEM));

@@ -3,13 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::members::{ALONE, Machine};
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP};
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
-
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::load::Load;
-use crate::harness::members::{ALONE, Machine};
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP};
-use crate::harness::wait::{throughout, until};
 
 const SERVICE: &str = "192.168.71.205:80";
 
@@ -50,8 +48,7 @@ fn init_asks_about_source_nat_and_the_vip_outlasts_the_daemon() {
         first.start();
         until("the director has quorum", || first.status().cluster.is_some_and(|it| it.quorate));
     }
-    let outcome = load.stop();
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+    load.stop().assert_no_failures();
 
     restart_without_cluster_state(&mut first);
     assert!(first.lvsd.expect_exit(1, "cluster init").contains("lvsd cluster recover"));
@@ -125,7 +122,7 @@ fn the_survivor_recovers_and_two_former_members_take_nothing() {
     // Now no director can tell the former members.
     cluster.stop(2, Signal::SIGTERM);
     assert_former_members_end(&mut cluster);
-    guarantee_one_owner(watcher);
+    watcher.assert_one_owner();
 }
 
 fn assert_former_members_end(cluster: &mut ThreeDirectors) {
@@ -135,5 +132,5 @@ fn assert_former_members_end(cluster: &mut ThreeDirectors) {
         let status = String::from_utf8(director.lvsd(["status"]).stderr).unwrap();
         assert!(status.contains("litsha23 has continued without it"), "{status}");
     }
-    guarantee(cluster.owners() == [2], || format!("the owners are {:?}", cluster.owners()));
+    assert_eq!(cluster.owners(), [2], "the owners are {:?}", cluster.owners());
 }

@@ -5,11 +5,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::thread::sleep;
 use std::time::Duration;
 
+use harness::members::{ALONE, Machine};
+use harness::three_directors::ThreeDirectors;
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::members::{ALONE, Machine};
-use crate::harness::three_directors::ThreeDirectors;
-use crate::harness::wait::until;
 
 /// A cluster of one, and two new machines.
 fn machines(network: &ThreeDirectors) -> [Machine; 3] {
@@ -69,11 +68,9 @@ fn a_token_admits_one_machine_in_one_role() {
     assert_refused(&third, &token, "without an open token");
 }
 
+/// Only `scripts/test --long` runs this test.
 #[test]
 fn a_token_expires() {
-    if !crate::is_long_run() {
-        return;
-    }
     let network = ThreeDirectors::with_realservers(2);
     let [first, second, _] = machines(&network);
     let token = first.lvsd.token("");

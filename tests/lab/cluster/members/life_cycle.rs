@@ -3,23 +3,22 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::members::{ALONE, Machine};
+use harness::responder::Responder;
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, with_witness};
+use harness::wait::{throughout, until};
 use lvsd::status::Status;
 use nix::sys::signal::Signal;
-
-use crate::harness::director::Director;
-use crate::harness::guarantee::{guarantee, guarantee_one_owner};
-use crate::harness::held::{Connections, Server};
-use crate::harness::members::{ALONE, Machine};
-use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP, with_witness};
-use crate::harness::wait::{throughout, until};
 
 const COUNT: usize = 100;
 const HELD: &str = "[[service]]\nname = 'held'\nvip = 'web'\nport = 1080\nforward = 'nat'\n\
                     realservers = ['192.168.71.220']\nmonitor = 'none'\n";
 
-fn network() -> (ThreeDirectors, Server) {
+fn network() -> (ThreeDirectors, Responder) {
     let network = ThreeDirectors::with_realservers(2);
-    let server = Server::start(&network.realservers[0], &["0.0.0.0:1080".to_owned()]);
+    let server = Responder::start(&network.realservers[0], ["0.0.0.0:1080".to_owned()]);
     (network, server)
 }
 
@@ -38,12 +37,6 @@ fn assert_refused(director: &Director, command: &str, remedy: &str) {
     assert!(answer.contains(remedy), "{answer}");
 }
 
-#[track_caller]
-fn guarantee_alive(connections: &mut Connections) {
-    let alive = connections.count_alive();
-    guarantee(alive == COUNT, || format!("{alive} of {COUNT} connections are alive"));
-}
-
 #[test]
 fn a_single_director_grows_into_a_cluster_that_replaces_its_nodes() {
     let (network, _server) = network();
@@ -53,7 +46,7 @@ fn a_single_director_grows_into_a_cluster_that_replaces_its_nodes() {
     first.start();
     let (watcher, client) = (network.watch_arp(), network.probe());
     client.wait_for_answers(1);
-    let mut connections = Connections::open(&network.client, &format!("{VIP}:1080"), COUNT);
+    let connections = Load::connections(&network.client, &format!("{VIP}:1080"), COUNT);
 
     first.lvsd.expect_exit(0, "cluster init");
     second.join(&first.lvsd, "");
@@ -69,7 +62,7 @@ fn a_single_director_grows_into_a_cluster_that_replaces_its_nodes() {
     second.lvsd.expect_exit(0, "cluster remove lb1");
     until("the former member knows why", || first.lvsd.log().contains("was removed") && !first.has_vip());
     until_ready(3, || second.status());
-    guarantee_alive(&mut connections);
+    connections.assert_alive("a change of the members");
     let planned = client.stop().longest_gap();
 
     let client = network.probe();
@@ -99,8 +92,8 @@ fn a_single_director_grows_into_a_cluster_that_replaces_its_nodes() {
     let planned = planned.max(client.stop().longest_gap());
     println!("longest gap: {failover:?} in the failover, {planned:?} otherwise");
     assert!(planned < failover);
-    guarantee_alive(&mut connections);
-    guarantee_one_owner(watcher);
+    connections.assert_alive("a change of the members");
+    watcher.assert_one_owner();
 }
 
 #[test]
@@ -117,7 +110,7 @@ fn a_dead_director_of_a_handwritten_cluster_is_replaced_and_returns_in_vain() {
         cluster.run(index, ["allow-apply", "--without", NAMES[0]]);
     }
     let watcher = cluster.watch_arp();
-    let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), COUNT);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), COUNT);
     assert_refused(&cluster.directors[1], "cluster remove litsha23 --force", NAMES[0]);
 
     let mut new = Machine::new(&cluster, 4);
@@ -132,6 +125,6 @@ fn a_dead_director_of_a_handwritten_cluster_is_replaced_and_returns_in_vain() {
     cluster.stop(1, Signal::SIGKILL);
     until("the new director owns the VIP", || new.has_vip());
     throughout(Duration::from_secs(1), "the former member owns nothing", || !cluster.has_vip(0));
-    guarantee_alive(&mut connections);
-    guarantee_one_owner(watcher);
+    connections.assert_alive("a change of the members");
+    watcher.assert_one_owner();
 }

@@ -2,14 +2,14 @@
 
 use std::{fs, thread};
 
+use harness::members::{ALONE, Machine};
+use harness::three_directors::{NAMES, ThreeDirectors, with_witness};
+use harness::wait::until;
 use ipvs::{ConnectionEntry, Forward};
 use lvsd::status::Status;
 use lvsd::status::cluster::SyncState;
 
 use crate::cluster::sync::{deliver, established};
-use crate::harness::members::{ALONE, Machine};
-use crate::harness::three_directors::{NAMES, ThreeDirectors, with_witness};
-use crate::harness::wait::until;
 
 fn has_connections_of(node: &str, status: Status) -> bool {
     let node = status.cluster.unwrap().nodes.into_iter().find(|it| it.name == node);

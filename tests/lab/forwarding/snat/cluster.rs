@@ -3,13 +3,12 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use harness::network::Node;
+use harness::remote_host::Sender;
+use harness::tcpdump::Tcpdump;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::network::Node;
-use crate::harness::remote_host::Sender;
-use crate::harness::tcpdump::Tcpdump;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
-use crate::harness::wait::until;
 
 /// All UDP traffic on the interface that also carries heartbeats, and pings.
 const SNAT: &str = r#"snat = [ { out = "eth0", protocol = "udp" }, { destination = "192.168.4.0/24", protocol = "icmp" } ]

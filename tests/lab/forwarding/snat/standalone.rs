@@ -6,14 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use harness::director::{Director, error_message};
+use harness::realserver::{Forward, endpoint};
+use harness::remote_host::{RemoteHost, Sender};
+use harness::topology::{Topology, VIP, VIP6, service};
+use harness::wait::until;
 use socket2::Domain;
-
-use crate::harness::director::{Director, error_message};
-use crate::harness::guarantee::guarantee;
-use crate::harness::realserver::{Forward, endpoint};
-use crate::harness::remote_host::{RemoteHost, Sender};
-use crate::harness::topology::{Topology, VIP, VIP6, service};
-use crate::harness::wait::until;
 
 const HOST: &str = "192.168.71.21";
 
@@ -117,7 +115,7 @@ fn snat_rules_apply_to_new_and_existing_flows() {
     });
     let kinds: Vec<String> = director.events().into_iter().map(|event| event.kind).collect();
     assert!(kinds.contains(&"rules_changed".to_owned()), "{kinds:?}");
-    guarantee(foreign(&topology) == emptied, || foreign(&topology));
+    assert!(foreign(&topology) == emptied, "{}", foreign(&topology));
 
     // Another program flushes all rules.
     nft(&topology, &["flush", "ruleset"]);
@@ -159,7 +157,7 @@ fn snat_rules_apply_to_new_and_existing_flows() {
     let output = director.lvsd(["release"]);
     assert!(output.status.success(), "{output:?}");
     assert!(!has_rules(&topology));
-    guarantee(foreign(&topology) == before, || foreign(&topology));
+    assert!(foreign(&topology) == before, "{}", foreign(&topology));
     until_source(&to_snmp, &snmp, HOST, "after the release");
 }
 

@@ -1,7 +1,17 @@
 //! Many services at the same time. In each, one realserver stays healthy and the others fail in the same way.
 
-use std::{collections::BTreeSet, fs, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::{Duration, Instant},
+};
 
+use harness::client::{Client, Load, Pace, Request, Transport};
+use harness::director::Director;
+use harness::network::{Node, Process};
+use harness::nginx;
+use harness::realserver::{Forward, Realserver, endpoint};
+use harness::topology::{Topology, VIP, VIP6};
 use jiff::Timestamp;
 use lvsd::{
     config::Config,
@@ -10,15 +20,10 @@ use lvsd::{
 use nix::sys::signal::Signal;
 
 use super::faults::{Case, Fault};
-use super::probe_clients::{Destination, ProbeClients};
 use super::server::Server;
 use super::table_watcher::TableWatcher;
+use super::tls::NAME;
 use super::{all_up, event_kinds, service_with_monitor, status, until, until_saved, weights};
-use crate::harness::director::Director;
-use crate::harness::network::{Node, Process};
-use crate::harness::nginx;
-use crate::harness::realserver::{Forward, Realserver, endpoint};
-use crate::harness::topology::{Topology, VIP, VIP6};
 
 /// An address family.
 #[derive(Clone, Copy)]
@@ -79,7 +84,11 @@ struct FailingService {
 
 /// Clients of all HTTP services, and a watcher of the director's table.
 pub(super) struct Clients {
-    probes: ProbeClients,
+    /// By the port of the service.
+    loads: BTreeMap<u16, Load>,
+    /// The same moment on the clock of requests, and on the clock of events.
+    started: Instant,
+    started_at: Timestamp,
     table: TableWatcher,
 }
 
@@ -145,12 +154,17 @@ impl FailureScenario {
     /// Starts a client for each HTTP service, which sends a request at this interval.
     pub(super) fn clients(&self, interval: Duration) -> Clients {
         let web = self.failing.iter().filter(|service| service.case.is_web());
-        let destinations = web.map(|service| Destination {
-            server: endpoint(self.family.vip().1, service.port).parse().expect("an endpoint"),
-            tls: service.case.tls.clone(),
-        });
+        let start = |port, tls| {
+            let mut client = Client::new(&self.topology.client, &endpoint(self.family.vip().1, port));
+            if let Some(connector) = tls {
+                client.transport = Transport::Tls(connector, NAME.try_into().unwrap());
+            }
+            (port, Load::new(client).with_requests(Pace::Every(interval)))
+        };
         Clients {
-            probes: ProbeClients::start(&self.topology.client, destinations.collect(), interval),
+            loads: web.map(|service| start(service.port, service.case.tls.clone())).collect(),
+            started: Instant::now(),
+            started_at: Timestamp::now(),
             table: TableWatcher::start(&self.topology.director),
         }
     }
@@ -243,30 +257,36 @@ impl FailureScenario {
     /// Asserts that requests failed only between the failure and the removal, and that all realservers answer in the
     /// end.
     pub(super) fn assert_served(&self, clients: Clients) {
-        let mut results = clients.probes.stop();
+        clients.loads.values().for_each(Load::end_requests);
+        let mut reports: BTreeMap<_, _> =
+            clients.loads.into_iter().map(|(port, load)| (port, load.stop())).collect();
         let history = clients.table.stop();
-        results.sort_by_key(|result| result.began);
+        let time = |instant: Instant| clients.started_at + (instant - clients.started);
         let everybody = [&self.good].into_iter().chain(&self.bad).map(Realserver::name);
         let everybody: BTreeSet<&str> = everybody.collect();
-        assert!(results.iter().any(|result| result.answer.is_err()), "no request failed");
+        // Some broken servers answer with status 200.
+        let has_failed =
+            |request: &&Request| !request.answer.as_deref().is_ok_and(|name| everybody.contains(name));
+        assert!(reports.values().any(|report| report.failed() > 0), "no request failed");
         for service in self.failing.iter().filter(|service| service.case.is_web()) {
             let (case, began) = (service.case.name, service.began.expect("service fails"));
             let left = history.first(service.port, 1).expect("the realserver left the table");
-            let results: Vec<_> = results.iter().filter(|result| result.port == service.port).collect();
-            let failed: Vec<_> = results.iter().filter(|result| result.answer.is_err()).collect();
-            let after = results.iter().filter(|result| result.began > left).count();
-            println!(
-                "{case}: {} requests, {} failed, {after} began after the removal",
-                results.len(),
-                failed.len()
-            );
-            assert!(after > FINAL_REQUESTS, "{case}: {results:?}");
-            for result in failed {
-                assert!(result.ended >= began && result.began <= left, "{case}, left at {left}: {result:?}");
+            let mut report = reports.remove(&service.port).unwrap();
+            let after = report.requests.iter().filter(|request| time(request.began) > left).count();
+            println!("{case}: {report}; {after} requests began after the removal");
+            assert!(after > FINAL_REQUESTS, "{case}: {report}");
+            for request in report.requests.iter().filter(has_failed) {
+                let lasted = time(request.began)..time(request.ended);
+                assert!(
+                    lasted.end >= began && lasted.start <= left,
+                    "{case}, left at {left}: {lasted:?}: {:?}",
+                    request.answer
+                );
             }
-            let last =
-                results.iter().rev().take(FINAL_REQUESTS).filter_map(|result| result.answer.as_deref().ok());
-            assert_eq!(last.collect::<BTreeSet<_>>(), everybody, "{case}");
+            report.requests.sort_by_key(|request| request.began);
+            let last = report.requests.iter().rev().take(FINAL_REQUESTS);
+            let names: BTreeSet<_> = last.filter_map(|request| request.answer.as_deref().ok()).collect();
+            assert_eq!(names, everybody, "{case}");
         }
     }
 
@@ -280,8 +300,9 @@ impl FailureScenario {
 }
 
 impl Clients {
-    pub(super) fn wait_for_rounds(&self, count: usize) {
-        self.probes.wait_for_rounds(count);
+    pub(super) fn wait_for_requests(&self, count: usize) {
+        // All loads have the same pace, and this one was started last.
+        self.loads.values().last().unwrap().wait_for_requests(count);
     }
 }
 

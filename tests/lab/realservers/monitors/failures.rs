@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::network::Node;
+use harness::nginx;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use jiff::Timestamp;
 use lvsd::status::RealserverState;
 
@@ -9,11 +14,6 @@ use super::failure_scenario::{self, FailureScenario, Family};
 use super::faults::{self, Case};
 use super::server::{Behaviour, Server};
 use super::{all_up, monitored_service, service_with_monitor, until, until_realserver};
-use crate::harness::load::Load;
-use crate::harness::network::Node;
-use crate::harness::nginx;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 /// The interval between two requests to a service. TLS is expensive in an emulated guest.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -54,14 +54,14 @@ fn fail_and_recover(
 ) {
     let mut scenario = FailureScenario::new(topology, forwards, family, cases);
     let clients = scenario.clients(interval);
-    clients.wait_for_rounds(2);
+    clients.wait_for_requests(2);
     scenario.fail();
     scenario.until_removed();
     scenario.assert_removed_in_time();
-    clients.wait_for_rounds(5);
+    clients.wait_for_requests(5);
     scenario.restore();
     scenario.until_recovered();
-    clients.wait_for_rounds(failure_scenario::FINAL_REQUESTS);
+    clients.wait_for_requests(failure_scenario::FINAL_REQUESTS);
     scenario.assert_served(clients);
 }
 
@@ -80,14 +80,14 @@ fn no_request_reaches_a_dead_machine_after_its_removal() {
     assert_eq!(seen.check.unwrap().code, "L4TOUT");
     assert!(!seen.in_kernel);
     let after = Load::start(&topology.client, &server, 0);
-    after.wait_for_rounds(20);
+    after.wait_for_requests(20);
     realservers[1].node.eth(0).restore();
     until_realserver(&director, "web", "rs2", RealserverState::Up);
-    after.wait_for_rounds(20);
+    after.wait_for_requests(20);
 
     let (during, after) = (during.stop(), after.stop());
-    assert!(after.failures.is_empty(), "{after:?}");
-    assert!(during.failures.len() < during.requests, "{during:?}");
+    after.assert_no_failures();
+    assert!(during.answered() > 0, "{during}");
     let mut answers = topology.client.requests(&server, 3);
     answers.sort();
     assert_eq!(answers, ["rs1", "rs2", "rs3"]);

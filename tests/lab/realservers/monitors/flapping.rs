@@ -2,15 +2,15 @@
 
 use std::{thread, time::Duration};
 
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use lvsd::status::RealserverState;
 use nix::sys::signal::Signal;
 
 use super::server::{Behaviour, Server};
 use super::table_writes::TableWrites;
 use super::{event_kinds, realserver_status, until, until_realserver, until_saved, weights};
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 /// The number of failures, which take a minute.
 const ROUNDS: usize = 30;

@@ -1,13 +1,13 @@
 //! `min_serving` and `fallback`, when most realservers are down.
 
+use harness::director::Director;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use lvsd::status::{RealserverState, Service, ServiceState};
 use nix::sys::signal::Signal;
 
 use super::server::{Behaviour, Server};
 use super::{monitored_service, until, until_realserver, until_service, weights};
-use crate::harness::director::Director;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 const REALSERVERS: [&str; 3] = ["rs1", "rs2", "rs3"];
 

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, fs};
 
+use harness::nginx;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::Topology;
+use harness::wait::until;
 use lvsd::status::RealserverState;
 
 use super::programs::Programs;
 use super::until_realserver;
-use crate::harness::nginx;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::Topology;
-use crate::harness::wait::until;
 
 /// Writes its arguments, environment and input to a result with the name of the alert type.
 const ALERT: &str = r#"#!/bin/sh

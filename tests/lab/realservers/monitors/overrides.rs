@@ -1,12 +1,12 @@
 //! `lvsd realserver`: overrides take precedence over checks and survive restarts.
 
+use harness::director::{Director, error_message};
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use lvsd::status::RealserverState;
 use nix::sys::signal::Signal;
 
 use super::{monitored_service, until_realserver, weights};
-use crate::harness::director::{Director, error_message};
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 #[track_caller]
 fn set_override(director: &Director, word: &str, realserver: &str) -> String {

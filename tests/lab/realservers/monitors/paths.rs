@@ -3,6 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::three_directors::{accept_all, drop_packets};
+use harness::topology::{Topology, VIP, config};
+use harness::wait::throughout;
 use lvsd::status::{Health, RealserverState, ServiceState};
 use nix::sys::signal::Signal;
 
@@ -10,14 +17,6 @@ use super::{
     event_kinds, monitored_service, realserver_status, service_with_monitor, status, until, until_realserver,
     until_saved, until_service,
 };
-use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::director::Director;
-use crate::harness::guarantee::guarantee;
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{Topology, VIP, config};
-use crate::harness::wait::throughout;
 
 const SERVICE: &str = "192.168.71.205:80";
 const HTTP: &str = "type = 'http', via = 'vip'";
@@ -95,7 +94,7 @@ fn a_firewall_of_the_director_removes_no_realserver() {
     let mut all_serve = || {
         let mut names = topology.client.requests(SERVICE, 3);
         names.sort();
-        guarantee(connections.iter_mut().all(|it| it.request().is_ok()), || "a connection was lost".into());
+        assert!(connections.iter_mut().all(|it| it.request().is_ok()), "a connection was lost");
         names == ["rs1", "rs2", "rs3"]
     };
 
@@ -181,12 +180,12 @@ fn frequent_checks_reach_their_own_realserver_and_disturb_no_client() {
     let director = topology.start_director(&services);
     until_paths_work(&director);
 
-    let client = ConstantRateClient::start(&topology.client, SERVICE, 1000);
+    let client = Load::at_rate(&topology.client, SERVICE, 1000);
     let connections = || status(&director).services[0].connections_total;
     until("clients have made 2,000 connections", || connections() >= 2000);
     let results = client.stop();
-    guarantee(results.failures.is_empty(), || format!("{results:?}"));
-    let answered = u64::try_from(results.answered).unwrap();
+    results.assert_no_failures();
+    let answered = u64::try_from(results.answered()).unwrap();
     until("only clients count", || connections() == answered);
     let failures = status(&director).checks.made.into_keys().filter(|code| code != "L7OK");
     assert_eq!(failures.collect::<Vec<_>>(), Vec::<String>::new(), "{:?}", director.events());

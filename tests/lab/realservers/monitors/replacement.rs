@@ -2,15 +2,14 @@
 
 use std::fs;
 
+use harness::client::Load;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP, config};
 use lvsd::status::{RealserverState, ServiceState};
 use nix::sys::signal::Signal;
 
 use super::server::{Behaviour, Server};
 use super::{monitored_service, realserver_status, until_realserver, until_service, weights};
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP, config};
 
 #[test]
 fn old_realservers_serve_until_a_new_one_is_up() {
@@ -41,7 +40,7 @@ fn old_realservers_serve_until_a_new_one_is_up() {
     let service = until_service(&director, "web", ServiceState::Degraded);
     assert_eq!((service.serving, service.configured().count()), (0, 2), "{service:?}");
     assert_eq!(realserver_status(&director, "web", "192.168.73.101").state, RealserverState::Up);
-    load.wait_for_rounds(10);
+    load.wait_for_requests(10);
 
     servers[2].set_behaviour(Behaviour::Answer);
     until_realserver(&director, "web", "a", RealserverState::Up);
@@ -49,8 +48,7 @@ fn old_realservers_serve_until_a_new_one_is_up() {
     assert!(old.active > 0 && old.reason.contains("removed after its last connection, or in 4m "), "{old:?}");
     assert_eq!(weights(&topology.director)["8001"]["192.168.73.103:8001"], 1);
     assert_eq!(topology.client.requests(&server, 3), ["rs3"; 3]);
-    let outcome = load.stop();
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+    load.stop().assert_no_failures();
 }
 
 #[test]
@@ -70,7 +68,6 @@ fn a_start_without_verdicts_adds_no_failed_realserver() {
     fs::remove_file(director.state().with_file_name("verdicts.json")).unwrap();
     director.start_again();
     until_realserver(&director, "web", "rs2", RealserverState::Down);
-    load.wait_for_rounds(10);
-    let outcome = load.stop();
-    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+    load.wait_for_requests(10);
+    load.stop().assert_no_failures();
 }

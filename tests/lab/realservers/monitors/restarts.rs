@@ -1,5 +1,8 @@
 //! Restarts of the daemon while realservers fail.
 
+use harness::client::Load;
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use lvsd::status::{RealserverState, ServiceState};
 use nix::sys::signal::Signal;
 
@@ -9,10 +12,6 @@ use super::{
     event_kinds, faults, monitored_service, until, until_checked, until_realserver, until_saved,
     until_service, weights,
 };
-use crate::harness::guarantee::guarantee;
-use crate::harness::load::Load;
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 #[test]
 fn a_failed_realserver_stays_out_after_a_restart() {
@@ -43,9 +42,8 @@ fn a_failed_realserver_stays_out_after_a_restart() {
         assert_eq!(service.realservers[1].state, RealserverState::Down, "{signal}");
         // The first check after the restart has the same result.
         until_checked(&director, "web", "rs2");
-        load.wait_for_rounds(10);
-        let outcome = load.stop();
-        guarantee(outcome.failures.is_empty(), || format!("{signal}: {outcome:?}"));
+        load.wait_for_requests(10);
+        load.stop().assert_no_failures();
         assert_eq!(weights(&topology.director), table, "{signal}");
         assert_eq!(event_kinds(&director, "web/rs2").len(), 0, "{signal}: {:?}", director.events());
 

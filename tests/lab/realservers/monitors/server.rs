@@ -7,6 +7,9 @@ use std::{
     time::Duration,
 };
 
+use harness::network::Node;
+use harness::responder::serve_connection;
+use harness::runtime;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{self, TcpStream},
@@ -14,10 +17,6 @@ use tokio::{
     time::sleep,
 };
 use tokio_rustls::TlsAcceptor;
-
-use crate::harness::network::Node;
-use crate::harness::responder::serve_connection;
-use crate::runtime;
 
 /// How a server handles connections and datagrams.
 #[derive(Clone)]

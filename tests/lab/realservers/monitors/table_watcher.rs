@@ -7,11 +7,10 @@ use std::{
     time::Duration,
 };
 
+use harness::background::BackgroundThread;
+use harness::network::Node;
 use ipvs::{Connection, Listing, ServiceId};
 use jiff::Timestamp;
-
-use crate::harness::background::BackgroundThread;
-use crate::harness::network::Node;
 
 /// The interval between two readings.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use harness::background::BackgroundThread;
+use harness::network::Node;
 use netlink_packet_route::link::InfoKind;
 use nix::{
     errno::Errno,
@@ -14,9 +16,6 @@ use nix::{
         AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, setsockopt, socket, sockopt,
     },
 };
-
-use crate::harness::background::BackgroundThread;
-use crate::harness::network::Node;
 
 /// The type of an `nlmon` interface, which receives all netlink messages of a namespace (`linux/if_arp.h`).
 const ARPHRD_NETLINK: u16 = 824;

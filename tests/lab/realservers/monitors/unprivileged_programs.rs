@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use harness::realserver::{Forward, Realserver};
+use harness::topology::Topology;
 use lvsd::status::RealserverState;
 
 use super::programs::{Programs, set_mode};
 use super::{service_with_monitor, until_realserver, weights};
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::Topology;
 
 /// Writes a line for each attempt: its name and its output, or `succeeded`.
 const ATTACK: &str = r#"#!/bin/sh

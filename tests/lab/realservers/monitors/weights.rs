@@ -1,11 +1,11 @@
 //! Weights after failures and recoveries.
 
+use harness::realserver::{Forward, Realserver};
+use harness::topology::{Topology, VIP};
 use lvsd::status::RealserverState;
 
 use super::server::{Behaviour, Server};
 use super::{monitored_service, realserver_status, until, until_realserver, weights};
-use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, VIP};
 
 #[test]
 fn a_failure_removes_or_quiesces_and_slow_start_raises_the_weight() {

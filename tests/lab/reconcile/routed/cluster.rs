@@ -4,19 +4,18 @@ use std::fs;
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
 
+use harness::client::Load;
+use harness::director::Director;
+use harness::network::Node;
+use harness::realserver::{Forward, endpoint, tunnel6};
+use harness::responder::Responder;
+use harness::wait::until;
 use lvsd::status::{RouteState, Status};
 use nix::sys::signal::Signal;
 
 use super::network::{RoutedNetwork, VIP, VIP6};
 use super::routing_daemon::Kind;
 use crate::cluster::sync::raise_file_limit;
-use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::director::Director;
-use crate::harness::held::{Connections, Server};
-use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, endpoint, tunnel6};
-use crate::harness::responder::Responder;
-use crate::harness::wait::until;
 
 const CLUSTER_SIZE: usize = 3;
 /// To each service; 300 in total.
@@ -29,13 +28,13 @@ pub(super) struct RoutedCluster {
     pub(super) directors: Vec<Director>,
     pub(super) realservers: [Node; 6],
     _responders: Vec<Responder>,
-    _servers: Vec<Server>,
+    _servers: Vec<Responder>,
 }
 
 /// What a client does while directors fail.
-pub(super) struct Load {
-    connections: Vec<Connections>,
-    requests: Vec<ConstantRateClient>,
+pub(super) struct Traffic {
+    connections: Vec<Load>,
+    requests: Vec<Load>,
 }
 
 impl RoutedCluster {
@@ -53,7 +52,7 @@ impl RoutedCluster {
                 tunnel6(node, &format!("fd00:2::{}", 101 + index), VIP6);
             }
             let port = if index < 3 { 1080 } else { 1081 };
-            servers.push(Server::start(node, &[VIP, VIP6].map(|vip| endpoint(vip, port))));
+            servers.push(Responder::start(node, [VIP, VIP6].map(|vip| endpoint(vip, port))));
             responders.push(respond(node));
         }
         network.start_routing(router, routing);
@@ -133,28 +132,28 @@ impl RoutedCluster {
     }
 
     /// Opens 300 connections.
-    pub(super) fn connect(&self) -> Load {
+    pub(super) fn connect(&self) -> Traffic {
         let held = [1080, 1081].into_iter().flat_map(|port| [VIP, VIP6].map(|vip| endpoint(vip, port)));
-        let connect = |server: String| Connections::open(&self.network.client, &server, CONNECTIONS);
-        Load { connections: held.map(connect).collect(), requests: Vec::new() }
+        let connect = |server: String| Load::connections(&self.network.client, &server, CONNECTIONS);
+        Traffic { connections: held.map(connect).collect(), requests: Vec::new() }
     }
 
     /// Opens 300 connections and starts to send requests.
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> Traffic {
         let connections = self.connect();
         let client = &self.network.client;
         let requests = [VIP, VIP6].map(|vip| endpoint(vip, 80));
-        let requests = requests.map(|server| ConstantRateClient::start(client, &server, REQUESTS_PER_SECOND));
-        Load { requests: requests.into(), ..connections }
+        let requests = requests.map(|server| Load::at_rate(client, &server, REQUESTS_PER_SECOND));
+        Traffic { requests: requests.into(), ..connections }
     }
 }
 
-impl Load {
+impl Traffic {
     /// Panics unless all connections still answer.
     #[track_caller]
-    pub(super) fn assert_alive(&mut self, after: &str) {
-        for connections in &mut self.connections {
-            connections.assert_all_alive(after);
+    pub(super) fn assert_alive(&self, after: &str) {
+        for connections in &self.connections {
+            connections.assert_alive(after);
         }
     }
 
@@ -163,8 +162,8 @@ impl Load {
     pub(super) fn assert_answered(self) {
         for requests in self.requests {
             let results = requests.stop();
-            println!("{} answers; failures: {:?}", results.answered, results.failures);
-            assert!(results.failures.is_empty(), "{:?}", results.failures);
+            println!("{results}");
+            results.assert_no_failures();
         }
     }
 }

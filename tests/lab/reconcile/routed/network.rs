@@ -8,10 +8,11 @@
 
 use std::fs;
 
+use harness::director::LVSD;
+use harness::network::{Lab, Node, Switch};
+use harness::wait::until;
+
 use super::routing_daemon::{BFD_INTERVAL, Kind, RoutingDaemon};
-use crate::harness::director::LVSD;
-use crate::harness::network::{Lab, Node, Switch};
-use crate::harness::wait::until;
 
 pub(super) const VIP: &str = "192.0.2.1";
 pub(super) const VIP6: &str = "2001:db8::1";

@@ -1,7 +1,7 @@
 //! A director returns to its network with the failures that it has seen without a cable.
 
-use crate::harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors};
-use crate::harness::wait::until;
+use harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors};
+use harness::wait::until;
 
 const ROUTED: &str = "[[vip]]\nname = 'web'\naddresses = ['203.0.113.1']\nrouted = true\n\
     [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.99'\n\

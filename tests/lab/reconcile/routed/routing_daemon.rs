@@ -4,10 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use harness::network::{Node, Process};
+use harness::wait::until;
 use nix::sys::signal::Signal;
-
-use crate::harness::network::{Node, Process};
-use crate::harness::wait::until;
 
 /// The BFD interval in milliseconds. An emulated guest does not manage 100.
 pub(super) const BFD_INTERVAL: &str = "300";

@@ -1,0 +1,103 @@
+# shellcheck shell=bash
+# The parts of `scripts/test --extended`. After the build, each takes at most 15 minutes on two slow processors, and needs no other part.
+#
+# shellcheck disable=SC2016,SC2034 # `stage` expands its command, and scripts/test uses the list
+PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages)
+
+# Each filter leaves out those above it, and the last has the rest. A new packet test therefore always belongs to one part.
+UPGRADE="(test(/^(cluster::upgrade|compatibility)::/) - $EARLIER_RELEASE)"
+FURTHER="all() - ($CORE) - ($CONCURRENT) - $CAMPAIGN - $LONG - $UPGRADE"
+OPERATIONS="($FURTHER) & test(/^(cluster::(apply|cib_|members|deployment|drill|overrides|secrets|upgrade)|cli::|doctor::)/)"
+CLUSTER="($FURTHER) & test(/^cluster::/) - ($OPERATIONS)"
+DIRECTOR="($FURTHER) - ($OPERATIONS) - ($CLUSTER)"
+
+run_part() {
+    case $1 in
+    upgrade)
+        release_programs "${RELEASES[0]}"
+        stage "upgrade" 3 300 'virtual_time_tests "$UPGRADE"'
+        ;;
+    cluster) stage "cluster" 10 1000 'virtual_time_tests "$CLUSTER"' ;;
+    operations)
+        release_programs "$EARLIER_COMMIT"
+        stage "operations" 10 1000 'virtual_time_tests "$OPERATIONS"'
+        ;;
+    director) stage "director" 10 1000 'virtual_time_tests "$DIRECTOR"' ;;
+    races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
+    linux-6.12) stage "linux-6.12" 6 500 'LVSD_LAB_KERNEL=6.12 core_tests' ;;
+    campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
+    programs)
+        other_programs
+        release
+        installation
+        ;;
+    environments) stage "environments" 10 1000 test_in_other_environments ;;
+    packages) packages ;;
+    esac
+}
+
+# campaign_third NUMBER: runs every third seed of `campaign::extended`, beginning with the seed at this position.
+campaign_third() {
+    virtual_time_tests "$(list_tests 'test(/^campaign::extended::/)' | sed -n "$1~3s/.*/test(=&)/p" | paste -sd +)"
+}
+
+# release_programs COMMIT: builds this release, or in a long run all releases.
+release_programs() {
+    [ -z "${LVSD_LONG_TESTS:-}" ] || set -- "${RELEASES[@]}"
+    stage "programs of releases" 3 250 "build_releases $*"
+}
+
+other_programs() { stage "tests with other programs" 2 60 test_with_other_programs; }
+installation() { stage "installation of the last commit" 4 250 install_commit; }
+release() { stage "preparing a release" 1 20 tests/release; }
+packages() { stage "packages" 12 1000 'note_failed_checks tests/packages'; }
+
+test_with_other_programs() {
+    need_packages chromium chromium-driver haproxy pacemaker-cli-utils prometheus-alertmanager \
+        etcd-server freeradius freeradius-utils kamailio mariadb-client-core mariadb-server-core redis-server slapd &&
+        need_axe && run_host_tests --run-ignored only -E 'binary(host) + test(/::(browser|prometheus)::/)'
+}
+
+# The time at which the tests without a guest begin, with a time zone, a locale and a umask. Most times are just before a boundary: of a
+# year, a day, summer time, or 31 bits. The digits of the first time also occur in the counters of a sample.
+ENVIRONMENTS=(
+    "@1798700250 Asia/Kathmandu de_DE 077"
+    "2027-12-31T23:59:40Z America/St_Johns tr_TR 002"
+    "2038-01-19T03:13:50Z Pacific/Kiritimati de_DE 027"
+    "2026-01-01T00:00:00Z UTC tr_TR 022"
+    "2027-03-28T00:59:40Z Europe/Berlin de_DE 002"
+    "2027-10-31T00:59:40Z Europe/Berlin tr_TR 077"
+    "2028-02-29T23:59:40Z UTC de_DE 000"
+    "2030-07-07T10:59:40Z Pacific/Pago_Pago tr_TR 022"
+    "@1999999980 Australia/Lord_Howe de_DE 007"
+    "2050-06-15T12:00:00Z Asia/Tokyo tr_TR 022"
+)
+
+# test_in_other_environments: runs the tests without a guest in the first three ENVIRONMENTS, or in a long run in all.
+test_in_other_environments() {
+    local count=3 environment status=0
+    [ -z "${LVSD_LONG_TESTS:-}" ] || count=${#ENVIRONMENTS[@]}
+    need_packages faketime locales tzdata
+    for environment in "${ENVIRONMENTS[@]:0:count}"; do
+        say "with $environment"
+        # shellcheck disable=SC2086 # a list of words
+        test_in_environment $environment || status=1
+    done
+    return $status
+}
+
+# test_in_environment TIME ZONE LOCALE UMASK
+test_in_environment() (
+    locales=$PWD/target/locales
+    mkdir -p "$locales"
+    [ -d "$locales/$3.UTF-8" ] || localedef -i "$3" -f UTF-8 "$locales/$3.UTF-8" || exit 1
+    offset=$(printf '%+d' $(($(date --date="$1" +%s) - EPOCHSECONDS)))
+    umask "$4"
+    # Timers and the times of files keep the real clock.
+    export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER="env TZ=$2 LC_ALL=$3.UTF-8 LANGUAGE=$3 FAKETIME=$offset FAKETIME_DONT_FAKE_MONOTONIC=1 \
+        NO_FAKE_STAT=1 LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
+    # A missing library or locale causes only a warning.
+    [[ $(LOCPATH=$locales $CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER bash -c 'date -u +%F' 2>&1) = "$(date -u --date="$1" +%F)" ]] ||
+        die "programs do not get the date $1 and the locale $3"
+    LOCPATH=$locales run_host_tests
+)

@@ -1,0 +1,136 @@
+//! Rule 9: each kind of step limits how long clients get no answer.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use super::placement::WITHDRAWAL;
+use super::{History, REACTION, Rule, Violation, requests};
+use crate::campaign::action::{Action, Fault, Outage};
+use crate::campaign::clients::PAUSE;
+use crate::campaign::config::DEADTIME;
+
+/// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
+const SCHEDULING: Duration = Duration::from_millis(500);
+
+/// What a step means for a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Impact {
+    None,
+    PlannedMove,
+    /// The director that forwarded the client's packets has become silent.
+    Failover,
+    /// Checks must first notice that a realserver, a program or an uplink has failed or returned.
+    Checks,
+    /// The cluster starts, or its last director restarts alone.
+    Start,
+}
+
+/// The longest gaps of a run.
+#[derive(Default)]
+pub(crate) struct Gaps(BTreeMap<Impact, Longest>);
+
+#[derive(Default)]
+struct Longest {
+    new_clients: Duration,
+    sessions: Duration,
+}
+
+impl Impact {
+    fn of(history: &History, vip: usize, concerns_realserver: bool) -> Self {
+        let has_lost_forwarder = history.has_lost_forwarder(vip);
+        match history.phases[0].action {
+            None | Some(Action::LoseMajority(_)) => Self::Start,
+            _ if concerns_realserver => Self::Checks,
+            Some(Action::Begin(Fault::Program(_) | Fault::Node(_, Outage::WithoutUplink), _))
+                if has_lost_forwarder =>
+            {
+                Self::Checks
+            }
+            _ if has_lost_forwarder => Self::Failover,
+            _ if history.has_moved(vip) => Self::PlannedMove,
+            _ => Self::None,
+        }
+    }
+
+    /// The longest time in which packets may be lost.
+    fn outage(self, history: &History, vip: usize) -> Duration {
+        match self {
+            Self::None => Duration::ZERO,
+            // docs/directors.md, "Connections after a move": the next owner waits so long for copies.
+            Self::PlannedMove => DEADTIME / 2,
+            // The lease ends after the first `deadtime`. The second is for an election.
+            Self::Failover => 2 * DEADTIME,
+            Self::Checks if history.before.scenario.vips[vip].is_routed => REACTION + WITHDRAWAL,
+            Self::Checks | Self::Start => REACTION,
+        }
+    }
+}
+
+impl Gaps {
+    /// Judges the longest time between two answers to new clients of a service.
+    pub(crate) fn judge_new_clients(
+        &mut self,
+        history: &History,
+        service: usize,
+        gap: Duration,
+    ) -> Option<Violation> {
+        if !history.now().has_answer(service) || history.has_outdated_forwarder(service) {
+            return None;
+        }
+        let vip = history.before.scenario.services[service].vip;
+        let impact = Impact::of(history, vip, requests::lacks_realserver(history, service));
+        let gap = gap.saturating_sub(time_without_servers(history, service));
+        let longest = &mut self.0.entry(impact).or_default().new_clients;
+        *longest = gap.max(*longest);
+        let limit = impact.outage(history, vip) + PAUSE + SCHEDULING;
+        judge(&format!("service{service}"), gap, limit, impact)
+    }
+
+    /// Judges the longest wait of a session that must continue.
+    pub(super) fn judge_session(
+        &mut self,
+        history: &History,
+        realserver: usize,
+        session: &str,
+        gap: Duration,
+    ) -> Option<Violation> {
+        let vip = history.before.scenario.service_of(realserver).vip;
+        let has_failed_at = |director| history.models().any(|model| !model.passes(director, realserver));
+        let impact = Impact::of(history, vip, history.forwarders_seen(vip).into_iter().any(has_failed_at));
+        let longest = &mut self.0.entry(impact).or_default().sessions;
+        *longest = gap.max(*longest);
+        // TCP doubles its pause after each retransmission, and a download waits half a second for each block.
+        let limit = 2 * impact.outage(history, vip) + PAUSE / 2 + SCHEDULING;
+        judge(session, gap, limit, impact)
+    }
+}
+
+/// How long the step left a director that got the service's clients without any server for them.
+fn time_without_servers(history: &History, service: usize) -> Duration {
+    let directors = history.forwarders_seen(history.before.scenario.services[service].vip);
+    for model in history.models() {
+        if directors.iter().any(|director| model.answering(*director, service).is_empty()) {
+            return history.now().applied - history.phases[0].began;
+        }
+    }
+    Duration::ZERO
+}
+
+fn judge(client: &str, gap: Duration, limit: Duration, impact: Impact) -> Option<Violation> {
+    let what = format!("{client} had a gap of {gap:.1?}; the limit for the impact {impact:?} is {limit:?}");
+    (gap > limit).then(|| Rule::Gaps.violated(what))
+}
+
+impl fmt::Display for Gaps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (impact, longest) in &self.0 {
+            let [new, open] = [longest.new_clients, longest.sessions].map(|gap| gap.as_millis());
+            writeln!(
+                f,
+                "impact {impact:?}: {new} and {open} ms were the longest gaps of new clients and of sessions"
+            )?;
+        }
+        Ok(())
+    }
+}

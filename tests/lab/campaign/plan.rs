@@ -1,0 +1,32 @@
+//! All that a seed decides before its run.
+
+use fixtures::random::Random;
+
+use super::action::Step;
+use super::model::Model;
+use super::scenario::Scenario;
+use super::{members, schedule};
+
+pub(super) struct Plan {
+    pub(super) model: Model,
+    /// Each step with its number.
+    pub(super) steps: Vec<(usize, Step)>,
+    pub(super) uses_apply: bool,
+    /// The step in which a director returns as a new member.
+    pub(super) replacement: Option<usize>,
+}
+
+impl Plan {
+    pub(super) fn choose(seed: u64) -> Self {
+        // Consecutive seeds would otherwise get the same numbers, shifted by one.
+        let mut random = Random::new(Random::new(seed).number());
+        let mut scenario = Scenario::choose(&mut random);
+        // With its own random numbers, this choice changes nothing for the seeds that get neither.
+        scenario.choose_monitor_and_group(&mut Random::new(Random::new(seed + (1 << 24)).number()));
+        let model = Model::new(scenario);
+        let mut steps = (1..).zip(schedule::choose(&model, &mut random)).collect();
+        let uses_apply = seed.is_multiple_of(2);
+        let replacement = if uses_apply { members::add_steps(seed, &model, &mut steps) } else { None };
+        Self { model, steps, uses_apply, replacement }
+    }
+}
