@@ -1,14 +1,16 @@
 //! What was released keeps working: compares today's program with the files of each release in `tests/compatibility`.
 //!
 //! Those in `*.txt` are lists of facts, one in each line, on which programs of users can rely. Today's program must still have
-//! each of them. `CONTRIBUTING.md` describes how a release is frozen.
+//! each of them. `CONTRIBUTING.md` describes how a release is frozen. `tests/lab/compatibility` has the comparisons that need daemons.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use failover::BootTime;
+use futures_util::{StreamExt, stream};
 use healthcheck::Expiry;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -29,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 14] = [
+const BROKEN: [(&str, &str); 24] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -44,17 +46,37 @@ const BROKEN: [(&str, &str); 14] = [
     ("c600372: checks add no IPVS services, and leave `accept_local` alone", NO_PATH_CHECKS),
     ("c600372: a director that is a realserver gets no address, sysctls or rules", NO_PREPARATION),
     ("4222e03: `sh` and `mh` refuse the clients of a realserver with weight 0", NO_FLAGS),
+    ("4222e03: `lvsd plan` ends with 0 unless the kernel would change", KERNEL_ONLY),
+    ("4222e03: an unconfirmed override has the exit status 0 and the HTTP status 200", UNCONFIRMED),
+    ("4222e03: beside `source_nat`, conntrack tracks direct routing and tunnels", TRACKED),
+    ("4222e03: a service is up while all realservers are at `upper_threshold`", OUTAGE),
+    ("4222e03: draining or disabling all realservers sends no `down` alert", OUTAGE),
+    ("4222e03: `lvsd check` ends with 1 for an empty or missing file with realservers", LATE_LIST),
+    ("4222e03: an agent's `maint` ends connections", AS_HAPROXY),
+    ("4222e03: an override leaves `since` of a realserver alone", STATE_AGE),
+    ("4222e03: `one_packet` is ignored by NAT, also with the engine `sip`", SIP_ANSWERS),
+    ("4222e03: changed files with secrets can take effect without a reload", SECRETS_AT_RELOAD),
 ];
 const FORMER_KIND: &str = "a field has one value; `former_kind` has this one";
 const OVERRIDDEN: &str = "what it reported can no longer happen";
 const CHECK_DURATION: &str = "two releases use the name for different metrics, and the later one counts";
+const UNCONFIRMED: &str = "a script would stop a realserver to which another director still sends clients";
+const OUTAGE: &str = "no realserver takes new clients, which monitoring must report";
+const LATE_LIST: &str = "a configuration must be checkable on a machine that lacks the list";
+const AS_HAPROXY: &str = "agents are written for HAProxy, which keeps the connections";
+const STATE_AGE: &str = "`since` belongs to the state, which an override changes";
+const SIP_ANSWERS: &str = "IPVS translates the answers with this engine, so the key can do what it says";
+const SECRETS_AT_RELOAD: &str = "a new answer of DNS must not activate a key that only some nodes have";
 const LOCAL: &str = "--local";
+const KERNEL_ONLY: &str = "--kernel";
 /// In each `[[service]]`.
 const NO_EXPIRY: &str = "expire_after = 'never'\nexpire_quiesced_after = 'never'";
 const NO_FLAGS: &str = "flags = []";
 /// In a monitor of each realserver.
 const NO_PATH_CHECKS: &str = "via = 'realserver'";
 const NO_PREPARATION: &str = "[host]\nprepare_realserver = false";
+/// In `[host]`.
+const TRACKED: &str = "notrack = false";
 
 const LISTS: [List; 4] = [
     ("commands.txt", || command_facts(&cli::command(), "lvsd")),
@@ -97,13 +119,37 @@ fn every_fact_of_a_release_is_still_true() {
 #[test]
 fn every_configuration_of_a_release_is_valid() {
     for release in releases() {
-        for entry in fs::read_dir(release.join("config")).unwrap() {
-            let path = entry.unwrap().path();
-            if path.extension().is_some_and(|extension| extension == "toml") {
-                Config::load(&path).unwrap_or_else(|report| panic!("{}: {report}", path.display()));
-            }
+        load_configurations(&release.join("config"));
+        let secrets = release.join("secrets");
+        if secrets.exists() {
+            load_configurations(private_copy(&secrets).path());
         }
     }
+}
+
+fn load_configurations(directory: &Path) {
+    for path in files(directory) {
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            Config::load(&path).unwrap_or_else(|report| panic!("{}: {report}", path.display()));
+        }
+    }
+}
+
+/// The files of a directory, without its folders.
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.is_file()).collect()
+}
+
+/// Git keeps no modes, and lvsd refuses secrets that other users can read.
+fn private_copy(source: &Path) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for path in files(source) {
+        let copy = directory.path().join(path.file_name().unwrap());
+        fs::copy(&path, &copy).unwrap();
+        fs::set_permissions(&copy, fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    directory
 }
 
 #[test]
@@ -129,38 +175,47 @@ fn each_former_default_can_be_chosen() {
     for action in ["drain", "disable", "enable"] {
         cli::command().try_get_matches_from(["lvsd", "realserver", action, "web", "rs1", LOCAL]).unwrap();
     }
+    cli::command().try_get_matches_from(["lvsd", "plan", KERNEL_ONLY]).unwrap();
     for check in ["type = 'tcp'", "type = 'ping'", "type = 'exec', command = ['/bin/true']"] {
         let file = format!(
             "[[service]]\nname = 'web'\naddress = '192.0.2.10'\nport = 80\nforward = 'dr'\nrealservers = ['192.0.2.21']\n\
-             monitor = {{ {check}, {NO_PATH_CHECKS} }}\nscheduler = 'sh'\n{NO_FLAGS}\n{NO_EXPIRY}\n{NO_PREPARATION}"
+             monitor = {{ {check}, {NO_PATH_CHECKS} }}\nscheduler = 'sh'\n{NO_FLAGS}\n{NO_EXPIRY}\n{NO_PREPARATION}\n{TRACKED}"
         );
         let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
         assert_eq!(config.services[0].policy.expiry, Expiry { removed: None, quiesced: None });
         assert!(assign_slots(&config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()).is_empty());
         assert_eq!(config.services[0].definition.flags, ipvs::Flags::NONE);
         assert_eq!(config.host.prepare_realserver, Some(false));
+        assert_eq!(config.host.notrack, Some(false));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_request_of_a_release_is_accepted() {
-    let socket = api::tests::ControlSocket::without_director();
+    /// Without a director, each request for the stored versions waits for a timeout of 10 s. They all wait at the same time.
+    const CONCURRENT_REQUESTS: usize = 24;
+    let mut requests = BTreeSet::new();
     for release in releases() {
-        for request in fs::read_to_string(release.join("requests.txt")).unwrap().lines() {
-            let (method, path) = request.split_once(' ').unwrap();
-            let status = socket.request(method, path).await;
-            assert!(![400, 404, 405].contains(&status), "{}: {request}: {status}", release.display());
-        }
+        requests.extend(fs::read_to_string(release.join("requests.txt")).unwrap().lines().map(str::to_owned));
     }
+    stream::iter(requests).for_each_concurrent(CONCURRENT_REQUESTS, assert_accepted).await;
 }
 
-/// Copies of the state directories of all releases, as if a daemon had written them since this machine started.
+async fn assert_accepted(request: String) {
+    let socket = api::tests::ControlSocket::without_director();
+    let (method, path) = request.split_once(' ').unwrap();
+    let status = socket.request(method, path).await;
+    // A route that lacks a part of the daemon answers 500 before it reads its parameters.
+    assert!(![400, 404, 405, 500].contains(&status), "{request}: {status}");
+}
+
+/// Copies of the state directories of all releases, as if a daemon had written them since this machine started. They lack the folder
+/// `versions`, which `tests/lab/compatibility/state.rs` covers.
 pub(crate) fn state_directories() -> Vec<TempDir> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let copy = |release: PathBuf| {
         let directory = tempfile::tempdir().unwrap();
-        for entry in fs::read_dir(release.join("state")).unwrap() {
-            let path = entry.unwrap().path();
+        for path in files(&release.join("state")) {
             let copy = directory.path().join(path.file_name().unwrap());
             match fs::read_to_string(&path) {
                 Ok(text) => fs::write(copy, text.replace("BOOT", boot.trim())).unwrap(),

@@ -22,6 +22,7 @@ mod prometheus;
 use super::server::{MAX_RENDERING, render};
 use super::{LOCAL, Limits, REMOTE, Reply, Socket, StatusApi, control, read_only, serve, with_headers};
 use crate::director::Request;
+use crate::membership::founding::Founder;
 use crate::rollout::Rollout;
 use crate::status::sample::{self, many, rich};
 use crate::status::{Health, RealserverState, Status, metrics};
@@ -51,7 +52,8 @@ impl ControlSocket {
     fn serve(director: mpsc::Sender<Request>, events: &Events) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
-        let socket = Socket::bind(&path).unwrap();
+        let founder = Founder::new("litsha21", directory.path(), idle_rollout(), None);
+        let socket = Socket::bind(&path).unwrap().with_founder(founder);
         tokio::spawn(socket.serve(
             director,
             idle_rollout(),
