@@ -8,6 +8,7 @@ mod alert;
 mod campaign;
 mod cli;
 mod cluster;
+mod compatibility;
 mod director;
 mod doctor;
 mod forwarding;
