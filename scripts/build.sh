@@ -76,7 +76,7 @@ check_oldest_rust() (
     fi
     found=$(env "$toolchain" rustc --version)
     [[ $found = "rustc $version."* ]] || die "LVSD_OLDEST_RUST: expected Rust $version, but found $found"
-    env "$toolchain" cargo check --quiet --locked --workspace --lib --bins --tests --test kernel --bench '*' --target-dir target/oldest-rust
+    env "$toolchain" cargo check --quiet --locked --keep-going --workspace --lib --bins --tests --test kernel --bench '*' --target-dir target/oldest-rust
 )
 
 # The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,

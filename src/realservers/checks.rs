@@ -231,8 +231,8 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn programs_get_the_state_directory_of_mon() {
         // The program may run as another user than this test.
-        let everyone = Permissions::from_mode(0o755);
-        let state = tempfile::Builder::new().permissions(everyone).tempdir().unwrap();
+        let state = tempfile::tempdir().unwrap();
+        fs::set_permissions(state.path(), Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(state.path().join("mon")).unwrap();
         fs::set_permissions(state.path().join("mon"), Permissions::from_mode(0o777)).unwrap();
         let text = "[[service]]\nname = 's'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nrealservers = ['192.0.2.10']\n\

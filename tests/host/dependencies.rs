@@ -38,6 +38,8 @@ struct Dependency {
 
 fn packages(options: &[&str]) -> Vec<Package> {
     let mut cargo = Command::new(env!("CARGO"));
+    // The compiler hangs with libfaketime, which the part `environments` loads.
+    cargo.env_remove("LD_PRELOAD");
     cargo.args(["metadata", "--format-version=1", "--locked"]).args(options);
     let output = cargo.output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -364,7 +364,8 @@ fn an_alert_can_run_a_program() {
 fn program_paths_are_relative_to_the_configuration() {
     // Other users must be able to run the program.
     let everyone = Permissions::from_mode(0o755);
-    let directory = tempfile::Builder::new().permissions(everyone.clone()).tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), everyone.clone()).unwrap();
     let program = directory.path().join("program");
     fs::write(&program, "").unwrap();
     fs::set_permissions(&program, everyone).unwrap();

@@ -31,8 +31,8 @@ realservers = ["192.0.2.10"]
 "#
         );
         // Programs may run as another user than this process, which must find them.
-        let everyone = Permissions::from_mode(0o755);
-        let directory = tempfile::Builder::new().permissions(everyone).tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).expect("an own directory");
         let root = directory.path().canonicalize().expect("its path");
         fs::write(root.join("file"), file).expect("a writable directory");
         for name in ["mon.d", "programs"] {
@@ -166,10 +166,10 @@ fn root_runs_programs_if_lvsd_cannot_change_the_user() {
 fn configurations_of_releases_are_valid_in_a_checkout_with_umask_002() {
     for release in fs::read_dir(root().join("tests/compatibility")).unwrap() {
         let directory = release.unwrap().path().join("config");
-        let copy = tempfile::Builder::new().permissions(Permissions::from_mode(0o775)).tempdir().unwrap();
+        let copy = tempfile::tempdir().unwrap();
         let status = Command::new("cp").arg("-r").arg(directory.join(".")).arg(copy.path()).status();
         assert!(status.unwrap().success());
-        let status = Command::new("chmod").args(["-R", "g+w"]).arg(copy.path()).status();
+        let status = Command::new("chmod").args(["-R", "ug=rwX,o=rX"]).arg(copy.path()).status();
         assert!(status.unwrap().success());
         for path in toml_files(copy.path()) {
             let output = check(copy.path(), path.file_name().unwrap().to_str().unwrap());

@@ -102,10 +102,10 @@ fn copy_privately(source: &Path, copy: &Path) {
 fn is_settled(machine: &Machine) -> bool {
     let status = machine.status();
     let nodes = status.cluster.unwrap().nodes;
-    let states = nodes.iter().map(|node| node.state);
+    let node_states = nodes.iter().map(|node| node.state);
     let mut realservers = status.services.iter().flat_map(|service| &service.realservers);
     status.health == Health::Ok
-        && states.eq([NodeState::Online, NodeState::Standby, NodeState::Online, NodeState::Online])
+        && node_states.eq([NodeState::Online, NodeState::Standby, NodeState::Online, NodeState::Online])
         && realservers.all(|realserver| realserver.state != RealserverState::Probing)
 }
 

@@ -66,7 +66,7 @@ fn services_that_the_model_cannot_hold_are_unknown() {
     let cases: [(_, _, Option<&[u8]>, _); 17] = [
         ("no family", 1, None, "attribute 1 is missing"),
         ("family 7", 1, Some(&[7; 2]), "address family is 1799, which is not known"),
-        ("protocol 1", 2, Some(&1u16.to_ne_bytes()), "protocol is 1, which is not known"),
+        ("protocol 1", 2, Some(&const { 1u16.to_ne_bytes() }), "protocol is 1, which is not known"),
         ("no address", 3, None, "attribute 3 is missing"),
         ("a short address", 3, Some(&[10; 4]), "attribute 3 has 4 bytes"),
         ("no port", 4, None, "attribute 4 is missing"),
@@ -122,12 +122,12 @@ fn services_that_the_model_cannot_hold_are_unknown() {
 fn destinations_that_the_model_cannot_hold_are_unknown() {
     let service = tcp("192.0.2.1", 80);
     let cases: [(_, _, Option<&[u8]>, _); 8] = [
-        ("forward 7", 3, Some(&7u32.to_ne_bytes()), "forwarding method is 7, which is not known"),
+        ("forward 7", 3, Some(&const { 7u32.to_ne_bytes() }), "forwarding method is 7, which is not known"),
         ("a negative weight", 4, Some(&[0xff; 4]), "weight 4294967295 is above 2147483647"),
         (
             "a lower threshold alone",
             6,
-            Some(&1u32.to_ne_bytes()),
+            Some(&const { 1u32.to_ne_bytes() }),
             "lower threshold 1 is above the upper threshold 0",
         ),
         ("a large threshold", 5, Some(&[0xff; 4]), "threshold 4294967295 is above 2147483647"),
