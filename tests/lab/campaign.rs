@@ -25,7 +25,7 @@ use std::fmt::Write as _;
 use harness::add_to_summary;
 use harness::director::{LVSD, release_program};
 
-use action::{Action, Step};
+use action::Step;
 use plan::Plan;
 use run::Run;
 
@@ -46,14 +46,14 @@ macro_rules! seeds {
 
 /// [`coverage`] checks these seeds, and proposes others if they lack a key or a step.
 mod extended {
-    seeds!(seed_01 seed_20 seed_64 seed_82 seed_119 seed_156);
+    seeds!(seed_20 seed_34 seed_64 seed_82 seed_119 seed_156);
 }
 
 mod long {
     seeds!(
-        seed_02 seed_03 seed_04 seed_05 seed_06 seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13
+        seed_01 seed_02 seed_03 seed_04 seed_05 seed_06 seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13
         seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_21 seed_22 seed_23 seed_24 seed_25 seed_26
-        seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_34 seed_35 seed_36 seed_37 seed_38
+        seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_35 seed_36 seed_37 seed_38
         seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48 seed_49 seed_50
         seed_51 seed_52 seed_53 seed_54 seed_55 seed_56 seed_57 seed_58 seed_59 seed_60 seed_61 seed_62
         seed_63 seed_65 seed_66 seed_67 seed_68 seed_69 seed_70 seed_71 seed_72 seed_73 seed_74 seed_75
@@ -85,9 +85,7 @@ fn run_seed(seed: u64) {
 
     let mut run = Run::start(model, release.map_or_else(|| LVSD.into(), |commit| release_program(&commit)));
     let (mut report, mut numbers, mut violations) = (String::new(), Vec::new(), 0);
-    // Idle clients send their last request before the loss of the majority, which may end all connections.
-    let last = steps.iter().rfind(|(_, step)| !matches!(step.0[..], [Action::LoseMajority(_)]));
-    let last = last.map_or(0, |(number, _)| *number);
+    let last = steps.last().map_or(0, |(number, _)| *number);
     for (number, step) in [(0, Step::default())].into_iter().chain(steps) {
         if !run.allows(&step) {
             writeln!(report, "{number:3}. left out, since it needs an earlier step: {step}").unwrap();

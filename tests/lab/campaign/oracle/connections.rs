@@ -194,7 +194,6 @@ impl Tracked {
             (Exemption::DeletedWithoutDrain, !model.is_in_file(realserver) && !service.drains),
             (Exemption::DeletedWhileDown, forwarders.seen.iter().any(lacks_drain)),
             (Exemption::BootDuringDrain, forwarders.seen.iter().any(forgot_drain)),
-            (Exemption::LostMajority, model.is_standalone),
         ];
         cases.into_iter().find_map(|(exemption, applies)| applies.then_some(exemption))
     }
@@ -214,7 +213,10 @@ impl Tracked {
         }
         // With source NAT, a connection breaks if the realserver sends first, as it also does when its answer was lost.
         let may_send_first = matches!(self.slot.kind, Kind::Busy | Kind::Download);
-        (service.way == Way::SourceNat && may_send_first).then_some(Exemption::SourceNatFailover)
+        // Without `[cluster]`, the source is the address of the director instead of the VIP.
+        let has_other_source = history.now().model.is_standalone;
+        (service.way == Way::SourceNat && (may_send_first || has_other_source))
+            .then_some(Exemption::SourceNatFailover)
     }
 
     fn has_other_assignment(&self, history: &History) -> bool {

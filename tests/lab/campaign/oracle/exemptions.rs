@@ -22,8 +22,6 @@ pub(crate) enum Exemption {
     SourceNatFailover,
     /// docs/reference/status.md, "Different realservers".
     OtherAssignment,
-    /// docs/runbooks/no-quorum.md.
-    LostMajority,
     // These concern new clients.
     RequestDuringFailover,
     RequestWithoutRealserver,
