@@ -38,6 +38,7 @@ const VERSION: u8 = 1;
 /// The size of an IPVS sync record in bytes, without its addresses.
 const FIXED: usize = 24;
 
+const FORWARD_MASK: u32 = 0x7;
 const NO_OUTPUT: u32 = 0x80;
 const INACTIVE: u32 = 0x100;
 const NO_CLIENT_PORT: u32 = 0x800;
@@ -182,7 +183,28 @@ impl<'a> Record<'a> {
             Some(mark) => ServiceId::Mark { mark, family: endpoint.family() },
             None => ServiceId::Address { protocol, endpoint },
         };
-        Some((service, Endpoint::new(self.address(2), self.u16(14)).ok()?))
+        Some((service, self.realserver()?))
+    }
+
+    #[must_use]
+    pub fn client(self) -> SocketAddr {
+        (self.address(0), self.u16(10)).into()
+    }
+
+    #[must_use]
+    pub fn realserver(self) -> Option<Endpoint> {
+        Endpoint::new(self.address(2), self.u16(14)).ok()
+    }
+
+    /// The remaining lifetime in seconds.
+    #[must_use]
+    pub fn timeout(self) -> u32 {
+        self.u32(20)
+    }
+
+    #[must_use]
+    pub fn is_established_tcp_by_nat(self) -> bool {
+        self.is_tcp() && self.is_open() && self.u32(4) & FORWARD_MASK == Forward::Masquerade.number()
     }
 
     /// The fields by which the kernel finds the connection or template. Its state and its realserver are not among them.
@@ -202,10 +224,12 @@ impl<'a> Record<'a> {
     /// The client and the virtual address of a TCP connection in the state `SYN_RECV`.
     #[must_use]
     pub fn handshake(self) -> Option<(SocketAddr, SocketAddr)> {
-        let is_tcp = Protocol::from_number(self.protocol().into()) == Some(Protocol::Tcp);
-        (is_tcp && self.u32(4) & TEMPLATE == 0 && self.u16(8) == SYN_RECV).then(|| {
-            ((self.address(0), self.u16(10)).into(), (self.virtual_address(), self.virtual_port()).into())
-        })
+        (self.is_tcp() && self.u32(4) & TEMPLATE == 0 && self.u16(8) == SYN_RECV)
+            .then(|| (self.client(), (self.virtual_address(), self.virtual_port()).into()))
+    }
+
+    fn is_tcp(self) -> bool {
+        Protocol::from_number(self.protocol().into()) == Some(Protocol::Tcp)
     }
 
     fn is_udp(self) -> bool {

@@ -30,6 +30,8 @@ mod scan;
 mod schedule;
 mod sender;
 mod shortfall;
+mod tracking;
+mod unbound;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -41,7 +43,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use failover::{NodeId, VipId};
-use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
+use ipvs::ServiceId;
+use tokio::sync::{Mutex as AsyncMutex, Notify, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::peers::live::LiveSettings;
@@ -106,6 +109,8 @@ pub struct Inputs {
     pub format_level: u8,
     /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
     pub has_source_nat: bool,
+    /// The services whose connections conntrack tracks, and whose realservers see the client's address.
+    pub tracked_services: BTreeSet<ServiceId>,
     /// The firewall marks that lvsd sets, also for draining services.
     pub marks: Arc<Marks>,
     /// The sources of checks through VIPs. The kernel lists their flows without the mark, like those of clients.
@@ -261,6 +266,8 @@ struct Context {
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
     listings: Listings,
+    /// Tells `tracking` that connections were added after their VIP had arrived.
+    repaired: Notify,
     /// The latest connection sync stream to each peer.
     streams: Mutex<BTreeMap<NodeId, Stream>>,
     reporter: Reporter,
@@ -367,6 +374,7 @@ impl Worker {
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),
             listings: Listings::open().await?,
+            repaired: Notify::new(),
             streams: Mutex::default(),
             reporter: self.reporter.clone(),
             settings: live.get(),
@@ -377,6 +385,7 @@ impl Worker {
         tasks.spawn(relay(Arc::clone(&context), master));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
         tasks.spawn(connections::keep_reading(Arc::clone(&context)));
+        tasks.spawn(tracking::run(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
         tokio::select! {

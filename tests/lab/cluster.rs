@@ -17,6 +17,7 @@ mod disks;
 mod drill;
 mod failures;
 mod handshakes;
+mod inheritance;
 mod lease;
 mod maintenance;
 mod members;

@@ -17,6 +17,7 @@ use super::connections::Tally;
 use super::inventory::{Comparison, Inventory};
 use super::report::{Moved, State};
 use super::sender::COMPARE_LEVEL;
+use super::unbound::Unbound;
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
@@ -104,6 +105,7 @@ async fn receive(
 ) -> Result<(), PeerError> {
     tokio::pin!(revoked);
     writer.send(&Message::Subscribe).await?;
+    let mut unbound = Unbound::begin_copy(context).await;
     let (mut is_accepted, mut has_offered) = (false, false);
     let (mut is_copying, mut awaited) = (true, Destinations::new());
     let (mut handed_over, mut is_moving) = (None, false);
@@ -133,6 +135,7 @@ async fn receive(
             Message::Records(records) => {
                 let own = context.settings.addresses(&context.owned());
                 let removed = deliver(context, &records, &own).await?;
+                unbound.note(&records);
                 // The connections of a realserver that fails for all directors are not worth a copy.
                 if is_copying || context.inputs.borrow().misses_realservers {
                     awaited.extend(removed);
@@ -151,11 +154,16 @@ async fn receive(
             }
             Message::CopyComplete => {
                 is_copying = false;
+                unbound.end_copy();
                 drain(context).await?;
                 context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));
             }
 
             Message::Owned { total, vips } => {
+                // This comes before the counts, with which a returning director becomes ready.
+                if !is_moving && unbound.needs_new_copy(context).await {
+                    return Ok(());
+                }
                 let vips = vips.into_iter().collect();
                 let Tally { all: synced, active } =
                     context.own_connections(&vips).tally(&context.listings.latest());
@@ -199,6 +207,9 @@ async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Res
         tokio::task::spawn_blocking(move || (inventory.compare(&shared), inventory)).await?;
     deliver(&context, &missing, &BTreeSet::new()).await?;
     drain(&context).await?;
+    if records(&missing).flatten().any(Record::is_established_tcp_by_nat) {
+        context.repaired.notify_one();
+    }
     // Resets are dropped as long as the inventory exists.
     drop(inventory);
     Ok(moved)

@@ -1,10 +1,12 @@
 //! What this director and its peers tell each other about realservers.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use failover::core::{NodeView, VipView};
 use failover::{NodeId, NotReady, Role, Score, VipId};
+use ipvs::ServiceId;
 
 use super::ClusterMember;
 use crate::cluster::peers::PeerReport;
@@ -102,6 +104,16 @@ impl ClusterMember {
             check_sources: reconciler.check_sources(),
             marks: Arc::clone(&reconciler.state().marks),
             has_source_nat: reconciler.state().has_source_nat(),
+            tracked_services: tracked_services(config, reconciler),
         });
     }
+}
+
+fn tracked_services(config: &Config, reconciler: &Reconciler) -> BTreeSet<ServiceId> {
+    // Without `keep_source`, a rule of another program may have translated the client's address.
+    if !config.tracks_connections() || !config.keeps_source() {
+        return BTreeSet::new();
+    }
+    let services = reconciler.state().sources.iter();
+    services.filter(|service| !service.is_translated()).map(|service| service.id).collect()
 }

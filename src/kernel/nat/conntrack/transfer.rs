@@ -42,6 +42,8 @@ const CTA_PROTONAT_PORTS: [u16; 2] = [1, 2];
 
 /// `IPS_SEEN_REPLY | IPS_ASSURED | IPS_CONFIRMED`
 const ESTABLISHED_STATUS: u32 = 1 << 1 | 1 << 2 | 1 << 3;
+/// Without `IPS_ASSURED`, a full table evicts the entry for a new flow. The next packets of the connection set that flag.
+const EVICTABLE_STATUS: u32 = 1 << 1 | 1 << 3;
 /// `TCP_CONNTRACK_SYN_SENT` and `TCP_CONNTRACK_ESTABLISHED`
 const TCP_SYN_SENT: u8 = 1;
 const TCP_ESTABLISHED: u8 = 3;
@@ -53,7 +55,7 @@ const CLOSE_INIT: u8 = 4;
 /// `IP_CT_TCP_FLAG_BE_LIBERAL`: accepts all sequence numbers.
 const LIBERAL: u8 = 8;
 
-/// A flow from a client through a service with `source_nat` or `ftp`. In an active transfer of FTP, client and realserver change roles.
+/// A flow from a client through a service with NAT. In an active transfer of FTP, client and realserver change roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceFlow {
     /// The IP protocol number of TCP or UDP.
@@ -125,7 +127,7 @@ impl ServiceFlow {
     }
 
     /// The attributes of the ctnetlink request that creates this flow.
-    fn attributes(&self) -> io::Result<Vec<u8>> {
+    fn attributes(&self, status: u32) -> io::Result<Vec<u8>> {
         // The kernel itself puts the translated addresses into the conntrack entry's reply tuple.
         let mut attributes = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
         if self.control_connection().is_some() {
@@ -136,7 +138,7 @@ impl ServiceFlow {
         }
         attributes.extend(nat(CTA_NAT_SRC, self.source)?);
         attributes.extend(self.ftp.map(FtpFlow::attributes).transpose()?.unwrap_or_default());
-        append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
+        append_attribute(&mut attributes, CTA_STATUS, &status.to_be_bytes())?;
         attributes.extend(self.state()?);
         Ok(attributes)
     }
@@ -215,8 +217,7 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
 /// connection uses the port by now.
 pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
-    let outcomes = create(&mut requests, flows.iter())?;
-    let exists = |outcome: &io::Result<()>| matches!(outcome, Err(error) if error.raw_os_error() == Some(libc::EEXIST));
+    let outcomes = create(&mut requests, flows.iter(), ESTABLISHED_STATUS)?;
     let existing = flows.iter().zip(&outcomes).filter(|(_, outcome)| exists(outcome)).map(|(flow, _)| flow);
     let conflicting = refresh(&mut requests, &existing.collect::<Vec<_>>())?;
     let mut former = Vec::new();
@@ -228,7 +229,7 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
     }
     // Usually only one of the two deletions per flow finds an entry, so their results are ignored.
     requests.request_each(DELETE, ACKNOWLEDGE, &former)?;
-    let replaced = create(&mut requests, conflicting.into_iter())?;
+    let replaced = create(&mut requests, conflicting.into_iter(), ESTABLISHED_STATUS)?;
     outcomes
         .into_iter()
         .filter(|outcome| !exists(outcome))
@@ -236,6 +237,17 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
         .filter(Result::is_err)
         .last()
         .unwrap_or(Ok(()))
+}
+
+/// Adds the flows that have no entry yet, and changes no entry. If some cannot be added, adds the others, and returns the first error.
+pub fn add_missing(flows: &[ServiceFlow]) -> io::Result<()> {
+    let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
+    let outcomes = create(&mut requests, flows.iter(), EVICTABLE_STATUS)?;
+    outcomes.into_iter().filter(|outcome| !exists(outcome)).collect()
+}
+
+fn exists(outcome: &io::Result<()>) -> bool {
+    matches!(outcome, Err(error) if error.raw_os_error() == Some(libc::EEXIST))
 }
 
 /// Updates the entries that translate as their flows do, and returns the other flows in their order. After a late handover, such entries
@@ -266,8 +278,9 @@ fn refresh<'a>(requests: &mut NetlinkClient, flows: &[&'a ServiceFlow]) -> io::R
 fn create<'a>(
     requests: &mut NetlinkClient,
     flows: impl Iterator<Item = &'a ServiceFlow>,
+    status: u32,
 ) -> io::Result<Vec<io::Result<()>>> {
-    let body = |flow: &ServiceFlow| Ok([&header(flow.client.ip())[..], &flow.attributes()?].concat());
+    let body = |flow: &ServiceFlow| Ok([&header(flow.client.ip())[..], &flow.attributes(status)?].concat());
     let bodies = flows.map(body).collect::<io::Result<Vec<_>>>()?;
     let outcomes = requests.request_each(NEW, CREATE | ACKNOWLEDGE, &bodies)?;
     Ok(outcomes.into_iter().map(|outcome| outcome.map(drop)).collect())

@@ -1,0 +1,116 @@
+//! A new owner needs more than the copies of connections: their realservers, and their conntrack entries.
+
+use std::time::Duration;
+
+use harness::client::{Activity, Client, Load};
+use harness::director::Director;
+use harness::firewall;
+use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets};
+use harness::topology::named_service;
+use harness::wait::{throughout, until};
+use nix::sys::signal::Signal;
+
+use super::sync::established;
+
+fn service(name: &str, keys: &str) -> String {
+    let keys = format!("vip = 'web'\nforward = 'nat'\nscheduler = 'rr'\nmonitor = 'none'\n{keys}");
+    named_service(name, &keys, [220, 221].map(|host| format!("'192.168.71.{host}'")))
+}
+
+/// Two realservers at the ports 80 and 81.
+fn network() -> ThreeDirectors {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.responders.extend(cluster.realservers.iter().map(|node| Responder::start(node, ["0.0.0.0:81"])));
+    cluster
+}
+
+/// Starts the first director, whose node has just been replaced.
+fn boot_first(cluster: &mut ThreeDirectors, file: &str) {
+    cluster.directors[0] = Director::new(&cluster.nodes[0], file);
+    cluster.directors[0].use_new_boot_id();
+    cluster.start_again(0);
+}
+
+#[test]
+fn connections_survive_a_quick_reboot_of_their_owner_during_a_drain() {
+    let mut cluster = network();
+    let file = format!("{CLUSTER}{VIPS}{}", service("plain", "port = 80"));
+    cluster.start_with(&file);
+    cluster.until_settled();
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:80"), 8);
+    until("all directors have the copies", || (1..3).all(|index| established(&cluster, index).len() == 8));
+    let file = file.replace("192.168.71.221", "192.168.71.222");
+    for director in &cluster.directors {
+        assert!(director.reload(&file).status.success());
+    }
+
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.cut_off(0);
+    cluster.replace_node(0);
+    boot_first(&mut cluster, &file);
+    cluster.until_owner(0);
+    connections.assert_alive("the return of the VIP");
+}
+
+#[test]
+fn downloads_by_nat_pass_the_firewall_of_the_next_owner() {
+    let mut cluster = network();
+    for node in &cluster.nodes {
+        firewall::stateful(node, "meta l4proto { tcp, udp }");
+    }
+    let services = service("plain", "port = 80") + &service("marked", "port = [81, '90-99']");
+    let vips = VIPS.replace("litsha21 = 200", "litsha21 = 200, litsha22 = 100");
+    cluster.start_with(&format!("{CLUSTER}[host]\nconntrack = true\n{vips}{services}"));
+    cluster.until_settled();
+    let open = |port| Client::new(&cluster.client, &format!("{VIP}:{port}")).open().unwrap();
+    let downloads = [80, 80, 81, 81].map(|port| open(port).start(Activity::Download));
+    until("the next owner has the copies", || established(&cluster, 1).len() == downloads.len());
+    // A request would hide the fault, since it creates the conntrack entry.
+    let assert_flowing = || {
+        throughout(Duration::from_secs(10), "the downloads continue", || {
+            downloads
+                .iter()
+                .all(|download| download.end().is_none() && download.longest_gap() < Duration::from_secs(8))
+        });
+    };
+
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    assert_flowing();
+    cluster.run(1, ["vip", "move", "web", NAMES[2]]);
+    cluster.until_owner(2);
+    assert_flowing();
+}
+
+#[test]
+fn persistent_clients_keep_a_realserver_that_was_enabled_during_a_reboot() {
+    let mut cluster = network();
+    let services = service("plain", "port = 80\npersistent = '1h'")
+        + &service("marked", "port = [81, '90-99']\npersistent = '1h'");
+    let file = format!("{CLUSTER}{VIPS}{services}");
+    cluster.start_with(&file);
+    cluster.until_settled();
+    let answers = |cluster: &ThreeDirectors| {
+        [80, 81].map(|port| cluster.client.request(&format!("{VIP}:{port}")).unwrap())
+    };
+    cluster.run(0, ["realserver", "disable", "192.168.71.220"]);
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.cut_off(0);
+    cluster.until_dc(&[1, 2]);
+    cluster.run(1, ["realserver", "enable", "192.168.71.220"]);
+    cluster.run(1, ["realserver", "drain", "192.168.71.221"]);
+    assert_eq!(answers(&cluster), ["rs1"; 2]);
+    // From now on, only a template leads to the first realserver.
+    cluster.run(1, ["realserver", "enable", "192.168.71.221"]);
+    cluster.run(1, ["realserver", "drain", "192.168.71.220"]);
+
+    cluster.replace_node(0);
+    // The copies arrive before the heartbeats, which bring the end of the override.
+    drop_packets(&cluster.nodes[0], "input", "udp dport 694");
+    boot_first(&mut cluster, &file);
+    until("the copies have arrived", || cluster.nodes[0].run(["ipvsadm", "-Lnc"]).contains("192.168.71.220"));
+    accept_all(&cluster.nodes[0]);
+    cluster.until_owner(0);
+    assert_eq!(answers(&cluster), ["rs1"; 2]);
+}
