@@ -266,7 +266,7 @@ impl FailureScenario {
         let everybody: BTreeSet<&str> = everybody.collect();
         // Some broken servers answer with status 200.
         let has_failed =
-            |request: &&Request| !request.answer.as_deref().is_ok_and(|name| everybody.contains(name));
+            |request: &&Request| !answered_by(request).is_some_and(|name| everybody.contains(name));
         assert!(reports.values().any(|report| report.failed() > 0), "no request failed");
         for service in self.failing.iter().filter(|service| service.case.is_web()) {
             let (case, began) = (service.case.name, service.began.expect("service fails"));
@@ -285,7 +285,7 @@ impl FailureScenario {
             }
             report.requests.sort_by_key(|request| request.began);
             let last = report.requests.iter().rev().take(FINAL_REQUESTS);
-            let names: BTreeSet<_> = last.filter_map(|request| request.answer.as_deref().ok()).collect();
+            let names: BTreeSet<_> = last.filter_map(answered_by).collect();
             assert_eq!(names, everybody, "{case}");
         }
     }
@@ -304,6 +304,11 @@ impl Clients {
         // All loads have the same pace, and this one was started last.
         self.loads.values().last().unwrap().wait_for_requests(count);
     }
+}
+
+/// The name of the realserver, to which nginx adds further words.
+fn answered_by(request: &Request) -> Option<&str> {
+    request.answer.as_ref().ok()?.split_whitespace().next()
 }
 
 /// Returns the failed check of a realserver that was removed.
