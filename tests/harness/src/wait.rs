@@ -18,7 +18,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const VIRTUAL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Waits until the condition holds, and notices that after a tenth more time. In virtual time, it can also take a hundred times as long as
-/// a check, up to [`VIRTUAL_PAUSE`]. Panics after [`TIMEOUT`].
+/// a check, up to `VIRTUAL_PAUSE`. Panics after [`TIMEOUT`].
 #[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
