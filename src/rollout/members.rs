@@ -89,7 +89,7 @@ impl<'a> Members<'a> {
         let peers = node.peers.as_ref().context("this director has no cluster; run `lvsd cluster init`")?;
         ensure!(!peers.has_earlier_release(), "a node has an earlier release; upgrade all nodes first");
         ensure!(
-            peers.is_witness || peers.has_majority(),
+            peers.is_witness || peers.has_majority().await,
             "{} hears no majority of the voters; `lvsd status` shows them. If they are lost for good, run `lvsd cluster recover`",
             node.name
         );

@@ -65,7 +65,11 @@ impl Peers {
     }
 
     /// Whether the DC can change the voters.
-    pub(super) fn has_majority(&self) -> bool {
+    pub(super) async fn has_majority(&self) -> bool {
+        // A new member follows the DC one heartbeat before it gets the document that names the voters.
+        let mut report = self.report.clone();
+        let is_known = report.wait_for(|report| !report.view.quorate || report.view.hears_majority());
+        drop(tokio::time::timeout(HEARTBEAT_TIMEOUT, is_known).await);
         let view = &self.report.borrow().view;
         view.quorate && view.hears_majority()
     }

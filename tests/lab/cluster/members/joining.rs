@@ -98,7 +98,8 @@ fn a_killed_join_leaves_no_voter_and_can_be_repeated() {
     assert_eq!(status, Some(0));
     assert!(attempts > 1, "no join was killed");
     second.start();
-    until("the new member has quorum", || second.status().cluster.is_some_and(|it| it.quorate));
+    // The log shows the quorum at once, when the new member does not know the voters yet.
+    until("the new member has quorum", || second.lvsd.log().contains("quorum_gained"));
     assert_eq!(size(&first), (2, 1));
 }
 
@@ -110,7 +111,8 @@ fn a_removal_waits_until_a_new_member_may_vote() {
     fs::write(first.lvsd.config(), file.replace("[cluster]", "[cluster]\ninitdead = '55s'")).unwrap();
     first.lvsd.expect_exit(0, "reload");
     second.join(&first.lvsd, "");
-    until("the new member has quorum", || second.status().cluster.is_some_and(|it| it.quorate));
+    // The log shows the quorum at once, when the new member does not know the voters yet.
+    until("the new member has quorum", || second.lvsd.log().contains("quorum_gained"));
     second.lvsd.expect_exit(0, "cluster remove lb1");
     until("the VIP has moved", || second.has_vip());
 }
