@@ -138,7 +138,8 @@ impl Run {
     }
 
     fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {
-        let mut history = History { before: self.model.clone(), phases: Vec::new() };
+        let is_replacement = self.operator.as_ref().is_some_and(|operator| operator.replaces_in(number));
+        let mut history = History { before: self.model.clone(), phases: Vec::new(), is_replacement };
         let phase = |action, began, model: &Model| Phase {
             action,
             began,
