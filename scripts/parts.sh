@@ -17,12 +17,12 @@ run_part() {
         release_programs "${RELEASES[0]}"
         stage "upgrade" 3 300 'virtual_time_tests "$UPGRADE"'
         ;;
-    cluster) stage "cluster" 10 1000 'virtual_time_tests "$CLUSTER"' ;;
+    cluster) stage "cluster" 12 1300 'virtual_time_tests "$CLUSTER"' ;;
     operations)
         release_programs "$EARLIER_COMMIT"
-        stage "operations" 10 1000 'virtual_time_tests "$OPERATIONS"'
+        stage "operations" 12 1300 'virtual_time_tests "$OPERATIONS"'
         ;;
-    director) stage "director" 10 1000 'virtual_time_tests "$DIRECTOR"' ;;
+    director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
     races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
     linux-6.12) stage "linux-6.12" 6 500 'LVSD_LAB_KERNEL=6.12 core_tests' ;;
     campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
