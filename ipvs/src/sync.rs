@@ -202,9 +202,12 @@ impl<'a> Record<'a> {
         self.u32(20)
     }
 
+    /// Whether the record is an established TCP connection or a UDP flow, and is forwarded by NAT.
     #[must_use]
-    pub fn is_established_tcp_by_nat(self) -> bool {
-        self.is_tcp() && self.is_open() && self.u32(4) & FORWARD_MASK == Forward::Masquerade.number()
+    pub fn is_open_by_nat(self) -> bool {
+        (self.is_tcp() || self.is_udp())
+            && self.is_open()
+            && self.u32(4) & FORWARD_MASK == Forward::Masquerade.number()
     }
 
     /// The fields by which the kernel finds the connection or template. Its state and its realserver are not among them.

@@ -21,6 +21,7 @@
 //! thread passes changes of ownership and handovers through `Vips`.
 
 mod connections;
+mod conntrack;
 mod daemons;
 mod handshakes;
 mod inventory;
@@ -30,7 +31,6 @@ mod scan;
 mod schedule;
 mod sender;
 mod shortfall;
-mod tracking;
 mod unbound;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use failover::{NodeId, VipId};
-use ipvs::ServiceId;
 use tokio::sync::{Mutex as AsyncMutex, Notify, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -51,9 +50,10 @@ use super::peers::live::LiveSettings;
 use super::peers::message::Message;
 use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::config::Marks;
-use crate::kernel::Destinations;
 use crate::kernel::lease_filter::Lease;
+use crate::kernel::nat::ServiceSource;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
+use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
 
@@ -101,6 +101,8 @@ impl fmt::Debug for Handover {
 /// What the director tells the sync thread. Unlike new settings, a change does not restart the synchronisation.
 #[derive(Debug, Default)]
 pub struct Inputs {
+    /// The state of the kernel as the director has last read it.
+    pub kernel: Arc<KernelState>,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: Arc<Destinations>,
     /// Whether another director reaches a realserver that is down here.
@@ -109,8 +111,8 @@ pub struct Inputs {
     pub format_level: u8,
     /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
     pub has_source_nat: bool,
-    /// The services whose connections conntrack tracks, and whose realservers see the client's address.
-    pub tracked_services: BTreeSet<ServiceId>,
+    /// The services whose connections conntrack tracks, and whose source address no other program translates.
+    pub tracked_services: Arc<Vec<ServiceSource>>,
     /// The firewall marks that lvsd sets, also for draining services.
     pub marks: Arc<Marks>,
     /// The sources of checks through VIPs. The kernel lists their flows without the mark, like those of clients.
@@ -266,7 +268,7 @@ struct Context {
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
     listings: Listings,
-    /// Tells `tracking` that connections were added after their VIP had arrived.
+    /// Tells `conntrack` that connections were added after their VIP had arrived.
     repaired: Notify,
     /// The latest connection sync stream to each peer.
     streams: Mutex<BTreeMap<NodeId, Stream>>,
@@ -385,7 +387,7 @@ impl Worker {
         tasks.spawn(relay(Arc::clone(&context), master));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
         tasks.spawn(connections::keep_reading(Arc::clone(&context)));
-        tasks.spawn(tracking::run(Arc::clone(&context)));
+        tasks.spawn(conntrack::run(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
         tokio::select! {

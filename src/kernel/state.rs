@@ -130,6 +130,11 @@ impl KernelState {
         address.is_in(&self.addresses)
     }
 
+    #[must_use]
+    pub fn has_destination(&self, (id, endpoint): (ServiceId, Endpoint)) -> bool {
+        self.table.get(&id).is_some_and(|service| service.destinations.contains_key(&endpoint))
+    }
+
     /// The name of the interface with this index.
     #[must_use]
     pub fn interface(&self, index: u32) -> Option<&Interface> {

@@ -78,13 +78,13 @@ impl Expiry {
         }
         self.pending.retain(|it| match get(&desired.failed, *it) {
             Some(failed) => failed == Failed::Expired,
-            None => !has(observed, *it),
+            None => !observed.has_destination(*it),
         });
         self.unused.retain(|it| matches!(get(&desired.failed, *it), Some(Failed::Suspended(_))));
         let now = Instant::now();
         self.gone.extend(self.pending.iter().map(|it| (*it, now)));
         self.gone.retain(|it, since| {
-            !has(observed, *it)
+            !observed.has_destination(*it)
                 && get(&desired.failed, *it).map_or(now - *since < MEMORY, |it| it == Failed::Expired)
         });
         self.earliest.get_or_insert(now);
@@ -96,13 +96,13 @@ impl Expiry {
         let op = |(it @ (service, endpoint), failed)| match failed {
             Failed::Suspended(destination)
                 if observed.table.contains_key(&service)
-                    && !has(observed, it)
+                    && !observed.has_destination(it)
                     && !self.unused.contains(&it) =>
             {
                 let destination = Destination { weight: Weight::QUIESCED, ..destination };
                 Some(Op::AddDestination { service, endpoint, destination })
             }
-            Failed::Expired if has(observed, it) && self.pending.contains(&it) => {
+            Failed::Expired if observed.has_destination(it) && self.pending.contains(&it) => {
                 Some(Op::DeleteDestination { service, endpoint })
             }
             _ => None,
@@ -122,10 +122,6 @@ fn get(
     (id, endpoint): (ServiceId, Endpoint),
 ) -> Option<Failed> {
     failed.get(&id)?.get(&endpoint).copied()
-}
-
-fn has(observed: &KernelState, (id, endpoint): (ServiceId, Endpoint)) -> bool {
-    observed.table.get(&id).is_some_and(|service| service.destinations.contains_key(&endpoint))
 }
 
 impl Reconciler {
@@ -189,9 +185,9 @@ impl Reconciler {
         }
         let suspended =
             all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);
-        self.expiry
-            .unused
-            .extend(suspended.filter(|it| has(observed, *it) && !observed.connections.contains_key(it)));
+        self.expiry.unused.extend(
+            suspended.filter(|it| observed.has_destination(*it) && !observed.connections.contains_key(it)),
+        );
         self.kernel.lock().expire_connections(&self.expiry.pending)
     }
 

@@ -173,28 +173,18 @@ impl Services {
 
     /// Whether the table has the realserver of a connection. `None` if no service matches, as for the data connections of `ip_vs_ftp`.
     pub(super) fn has_realserver(&self, record: Record<'_>) -> Option<bool> {
-        if record.is_mark_template() {
-            return None;
-        }
         let (service, realserver) = self.destination_of(record)?;
-        Some(self.contains(service, realserver))
+        Some(self.forward(service, realserver).is_some())
     }
 
-    /// The service and the realserver of a connection or a template.
+    /// The service and the realserver of a connection.
     pub(super) fn destination_of(&self, record: Record<'_>) -> Option<(ServiceId, Endpoint)> {
-        if record.is_mark_template() {
-            return template_mark(record.virtual_address()).zip(record.realserver());
-        }
         let (service, realserver) = record.destination()?;
         let service = match service {
             ServiceId::Address { protocol, endpoint } => self.by_address(protocol, endpoint)?,
             mark @ ServiceId::Mark { .. } => mark,
         };
         Some((service, realserver))
-    }
-
-    pub(super) fn contains(&self, service: ServiceId, realserver: Endpoint) -> bool {
-        self.forward(service, realserver).is_some()
     }
 
     fn forward(&self, service: ServiceId, realserver: Endpoint) -> Option<Forward> {

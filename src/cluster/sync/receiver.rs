@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use failover::VipId;
 use ipvs::sync::{Record, records};
-use ipvs::{Endpoint, ServiceId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +16,7 @@ use super::connections::Tally;
 use super::inventory::{Comparison, Inventory};
 use super::report::{Moved, State};
 use super::sender::COMPARE_LEVEL;
-use super::unbound::Unbound;
+use super::unbound::{self, Unbound};
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
@@ -92,9 +91,7 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
-/// Receives until the stream fails, until its key is `revoked`, or until a new copy is needed because a realserver has returned. While a
-/// realserver is removed, its UDP flows are left out, and the kernel does not bind its other connections, which lvsd can then neither count
-/// nor end.
+/// Receives until the stream fails, until its key is `revoked`, or until a new copy is needed because a realserver has returned.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
@@ -105,9 +102,9 @@ async fn receive(
 ) -> Result<(), PeerError> {
     tokio::pin!(revoked);
     writer.send(&Message::Subscribe).await?;
-    let mut unbound = Unbound::begin_copy(context).await;
+    let mut unbound = Unbound::default();
     let (mut is_accepted, mut has_offered) = (false, false);
-    let (mut is_copying, mut awaited) = (true, Destinations::new());
+    let mut is_copying = true;
     let (mut handed_over, mut is_moving) = (None, false);
     let (results, mut compared) = mpsc::unbounded_channel();
     loop {
@@ -116,10 +113,10 @@ async fn receive(
             has_offered = true;
         }
         // The stream must last until the former owner has reported the result of a handover.
-        let can_copy_again = !awaited.is_empty() && !is_moving;
+        let can_copy_again = !unbound.is_empty() && !is_moving;
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
-            () = until_any_returns(context, &awaited), if can_copy_again => return Ok(()),
+            () = unbound.until_any_returns(&context.inputs), if can_copy_again => return Ok(()),
             () = &mut revoked, if !is_moving => return Ok(()),
             Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
                 writer.send(&Message::Moved { vip, to, synced, total }).await?;
@@ -133,16 +130,16 @@ async fn receive(
         }
         match message {
             Message::Records(records) => {
-                let own = context.settings.addresses(&context.owned());
-                let removed = deliver(context, &records, &own).await?;
-                unbound.note(&records);
                 // The connections of a realserver that fails for all directors are not worth a copy.
                 if is_copying || context.inputs.borrow().misses_realservers {
-                    awaited.extend(removed);
+                    let kernel = Arc::clone(&context.inputs.borrow().kernel);
+                    unbound.note(&records, &kernel);
                 }
+                let own = context.settings.addresses(&context.owned());
+                deliver(context, &records, &own).await?;
             }
             Message::Flows(flows) | Message::DetailedFlows(flows) => context.add_service_flows(flows).await?,
-            Message::Remaining(records) => drop(deliver(context, &records, &BTreeSet::new()).await?),
+            Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
             Message::Inventory(records) => {
                 if let Some(vip) = handed_over.take() {
                     inventory.begin(context, vip);
@@ -154,16 +151,11 @@ async fn receive(
             }
             Message::CopyComplete => {
                 is_copying = false;
-                unbound.end_copy();
                 drain(context).await?;
                 context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));
             }
 
             Message::Owned { total, vips } => {
-                // This comes before the counts, with which a returning director becomes ready.
-                if !is_moving && unbound.needs_new_copy(context).await {
-                    return Ok(());
-                }
                 let vips = vips.into_iter().collect();
                 let Tally { all: synced, active } =
                     context.own_connections(&vips).tally(&context.listings.latest());
@@ -193,13 +185,6 @@ async fn receive(
     }
 }
 
-async fn until_any_returns(context: &Context, realservers: &Destinations) {
-    let mut inputs = context.inputs.clone();
-    if inputs.wait_for(|it| !realservers.is_subset(&it.removed)).await.is_err() {
-        std::future::pending().await
-    }
-}
-
 /// Adds the connections of an inventory that the kernel lacks, and returns the result for each VIP.
 async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Result<Vec<Moved>> {
     let shared = Arc::clone(&context);
@@ -207,7 +192,7 @@ async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Res
         tokio::task::spawn_blocking(move || (inventory.compare(&shared), inventory)).await?;
     deliver(&context, &missing, &BTreeSet::new()).await?;
     drain(&context).await?;
-    if records(&missing).flatten().any(Record::is_established_tcp_by_nat) {
+    if records(&missing).flatten().any(Record::is_open_by_nat) {
         context.repaired.notify_one();
     }
     // Resets are dropped as long as the inventory exists.
@@ -228,31 +213,18 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
 }
 
 /// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
-/// Returns the removed realservers that the records name.
-async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<Destinations, PeerError> {
-    let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
+async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
+    let mut all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
     let removed = Arc::clone(&context.inputs.borrow().removed);
-    let awaited = all.iter().filter_map(|record| removed_realserver(*record, &removed)).collect();
-    // The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves (`ip_vs_proc_conn`). After a
-    // takeover, the entry would lead to the dead realserver for ever.
-    let others = all.into_iter().filter(|record| {
-        !own.contains(&record.virtual_address())
-            && (record.flow().is_none() || removed_realserver(*record, &removed).is_none())
-    });
-    context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)?;
-    Ok(awaited)
+    all.retain(|record| !own.contains(&record.virtual_address()) && !is_dead_flow(*record, &removed));
+    context.backup.lock().await.deliver(all.into_iter()).await.map_err(PeerError::Backup)
 }
 
-/// The realserver of a connection, if this director has removed that realserver.
-fn removed_realserver(record: Record<'_>, removed: &Destinations) -> Option<(ServiceId, Endpoint)> {
-    let (service, realserver) = record.destination()?;
-    let all_ports = match service {
-        ServiceId::Address { protocol, endpoint } => {
-            ServiceId::Address { protocol, endpoint: endpoint.any_port() }
-        }
-        mark @ ServiceId::Mark { .. } => mark,
-    };
-    [(service, realserver), (all_ports, realserver.any_port())].into_iter().find(|it| removed.contains(it))
+/// The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves (`ip_vs_proc_conn`). After a
+/// takeover, the entry would lead to the dead realserver for ever.
+fn is_dead_flow(record: Record<'_>, removed: &Destinations) -> bool {
+    record.flow().is_some()
+        && unbound::destinations(record).iter().flatten().any(|destination| removed.contains(destination))
 }
 
 async fn drain(context: &Context) -> Result<(), PeerError> {

@@ -1,74 +1,71 @@
-//! Finds copies of connections that have arrived before their realserver.
+//! Finds copies of connections that have arrived while the IPVS table lacked their realserver.
 //!
-//! The kernel binds a copy to its realserver only when a record of that copy arrives. An unbound connection is not counted, and an unbound
-//! template gives its client another realserver. For example, a director boots with a stored `disable` that the cluster has since ended.
+//! The kernel binds a copy to its realserver only when a record of that copy arrives. lvsd can neither count nor end an unbound connection,
+//! and an unbound template gives its client another realserver. For example, a check fails only on this director, or a director boots with
+//! a stored `disable` that the cluster has since ended.
 
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
 
-use ipvs::Listing;
-use ipvs::sync::records;
+use ipvs::sync::{Record, records};
+use ipvs::{Endpoint, ServiceId};
+use tokio::sync::watch;
 
-use super::Context;
-use super::connections::Services;
-use crate::config::Marks;
-use crate::kernel::Destinations;
+use super::Inputs;
+use crate::kernel::connection_table::template_mark;
+use crate::kernel::{Destinations, KernelState};
 
-/// For so long after the start of a stream, a VIP can be about to return, and the cached listing would be too old.
-const RETURN: Duration = Duration::from_secs(60);
-
+#[derive(Default)]
 pub(super) struct Unbound {
-    began: Instant,
-    /// The latest listing in which the missing realservers were sought.
-    examined: Weak<Listing>,
-    /// The IPVS table before the first record of the stream. `None` when the first copy is complete.
-    before_copy: Option<Services>,
-    /// The realservers that records have named, and that this table lacked.
+    /// The destinations to which the unbound copies could belong.
     missing: Destinations,
+    /// The latest state of the kernel that had none of these destinations.
+    examined: Weak<KernelState>,
 }
 
 impl Unbound {
-    pub(super) async fn begin_copy(context: &Context) -> Self {
-        // An outdated listing would cause a needless second copy after the return of a realserver.
-        let listing = context.listings.read().await.unwrap_or_else(|_| context.listings.latest());
-        Self {
-            began: Instant::now(),
-            examined: Weak::new(),
-            before_copy: Some(Services::new(&listing, &context.inputs.borrow().marks)),
-            missing: Destinations::new(),
-        }
-    }
-
-    pub(super) fn note(&mut self, received: &[u8]) {
-        let Some(services) = &self.before_copy else { return };
-        for record in records(received).flatten() {
-            if let Some((service, realserver)) =
-                services.destination_of(record).or_else(|| record.destination())
-                && !services.contains(service, realserver)
-            {
-                self.missing.insert((service, realserver));
+    /// Notes the realservers of `received` that `kernel` lacks.
+    pub(super) fn note(&mut self, received: &[u8], kernel: &KernelState) {
+        for candidates in records(received).flatten().filter_map(destinations) {
+            if !candidates.iter().any(|destination| kernel.has_destination(*destination)) {
+                self.missing.extend(candidates);
             }
         }
     }
 
-    pub(super) fn end_copy(&mut self) {
-        self.before_copy = None;
+    pub(super) fn is_empty(&self) -> bool {
+        self.missing.is_empty()
     }
 
-    /// Whether the table now has a missing realserver, so that a new copy would bind its connections.
-    pub(super) async fn needs_new_copy(&mut self, context: &Context) -> bool {
-        if self.before_copy.is_some() || self.missing.is_empty() {
-            return false;
+    /// Waits until the table has a missing realserver. A new copy then binds its connections.
+    pub(super) async fn until_any_returns(&mut self, inputs: &watch::Receiver<Inputs>) {
+        let mut inputs = inputs.clone();
+        loop {
+            let kernel = Arc::clone(&inputs.borrow_and_update().kernel);
+            if self.examined.as_ptr() != Arc::as_ptr(&kernel) {
+                if self.missing.iter().any(|destination| kernel.has_destination(*destination)) {
+                    return;
+                }
+                self.examined = Arc::downgrade(&kernel);
+            }
+            if inputs.changed().await.is_err() {
+                std::future::pending().await
+            }
         }
-        let mut listing = context.listings.latest();
-        if self.began.elapsed() < RETURN {
-            listing = context.listings.read().await.unwrap_or(listing);
-        }
-        if self.examined.ptr_eq(&Arc::downgrade(&listing)) {
-            return false;
-        }
-        self.examined = Arc::downgrade(&listing);
-        let services = Services::new(&listing, &Marks::default());
-        self.missing.iter().any(|(service, realserver)| services.contains(*service, *realserver))
     }
+}
+
+/// The destinations to which a connection or a template can belong: with its own ports, or in a service for all ports.
+pub(super) fn destinations(record: Record<'_>) -> Option<[(ServiceId, Endpoint); 2]> {
+    let (service, realserver) = if record.is_mark_template() {
+        template_mark(record.virtual_address()).zip(record.realserver())?
+    } else {
+        record.destination()?
+    };
+    let all_ports = match service {
+        ServiceId::Address { protocol, endpoint } => {
+            ServiceId::Address { protocol, endpoint: endpoint.any_port() }
+        }
+        mark @ ServiceId::Mark { .. } => mark,
+    };
+    Some([(service, realserver), (all_ports, realserver.any_port())])
 }

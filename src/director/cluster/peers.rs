@@ -1,17 +1,16 @@
 //! What this director and its peers tell each other about realservers.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use failover::core::{NodeView, VipView};
 use failover::{NodeId, NotReady, Role, Score, VipId};
-use ipvs::ServiceId;
 
 use super::ClusterMember;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
 use crate::config::{Config, RoutedVip, Vip};
+use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Peer, PeerHealth};
 use crate::reconcile::Reconciler;
@@ -98,6 +97,7 @@ impl ClusterMember {
         });
         let format_level = self.handle.report.borrow().view.format_level;
         sync.inputs.send_replace(Inputs {
+            kernel: Arc::clone(reconciler.observed()),
             removed: Arc::new(reconciler.removed().collect()),
             misses_realservers: peers.misses_realservers(),
             format_level,
@@ -109,11 +109,10 @@ impl ClusterMember {
     }
 }
 
-fn tracked_services(config: &Config, reconciler: &Reconciler) -> BTreeSet<ServiceId> {
+fn tracked_services(config: &Config, reconciler: &Reconciler) -> Arc<Vec<ServiceSource>> {
     // Without `keep_source`, a rule of another program may have translated the client's address.
     if !config.tracks_connections() || !config.keeps_source() {
-        return BTreeSet::new();
+        return Arc::default();
     }
-    let services = reconciler.state().sources.iter();
-    services.filter(|service| !service.is_translated()).map(|service| service.id).collect()
+    Arc::clone(&reconciler.state().sources)
 }

@@ -1,5 +1,6 @@
 //! A new owner needs more than the copies of connections: their realservers, and their conntrack entries.
 
+use std::net::UdpSocket;
 use std::time::Duration;
 
 use harness::client::{Activity, Client, Load};
@@ -81,6 +82,37 @@ fn downloads_by_nat_pass_the_firewall_of_the_next_owner() {
     cluster.run(1, ["vip", "move", "web", NAMES[2]]);
     cluster.until_owner(2);
     assert_flowing();
+}
+
+#[test]
+fn datagrams_of_a_realserver_pass_the_firewall_of_the_next_owner() {
+    let mut cluster = network();
+    for node in &cluster.nodes {
+        firewall::stateful(node, "meta l4proto { tcp, udp }");
+    }
+    let keys = "vip = 'web'\nforward = 'nat'\nmonitor = 'none'\nprotocol = 'udp'\nport = 5004";
+    let service = named_service("stream", keys, ["'192.168.71.220'".to_owned()]);
+    let vips = VIPS.replace("litsha21 = 200", "litsha21 = 200, litsha22 = 100");
+    cluster.start_with(&format!("{CLUSTER}[host]\nconntrack = true\n{vips}{service}"));
+    cluster.until_settled();
+    let [server, client] = [&cluster.realservers[0], &cluster.client].map(|node| {
+        let socket = node.enter(|| UdpSocket::bind("0.0.0.0:5004")).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+        socket
+    });
+    client.connect((VIP, 5004)).unwrap();
+    until("the next owner has the copy", || {
+        client.send(b"play").unwrap();
+        cluster.nodes[1].run(["ipvsadm", "-Lnc"]).contains(":5004")
+    });
+    let (_, receiver) = server.recv_from(&mut [0; 8]).unwrap();
+
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    until("the silent client gets a datagram", || {
+        server.send_to(b"frame", receiver).unwrap();
+        client.recv(&mut [0; 8]).is_ok()
+    });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tells conntrack about the TCP connections with plain NAT that a new owner has inherited.
+//! Tells conntrack about the connections with plain NAT that a new owner has inherited.
 //!
 //! A stateful firewall drops the packets of a realserver until conntrack knows their connection. The client's next packet would create the
 //! entry, but a client that downloads sends nothing while it receives nothing. Unlike with source NAT, the entry follows from the IPVS
@@ -43,7 +43,9 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
 
 /// Ends with the first batch that has an error, which usually means that conntrack's table is full.
 async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()> {
-    let tracked = context.inputs.borrow().tracked_services.clone();
+    let sources = Arc::clone(&context.inputs.borrow().tracked_services);
+    let untranslated = sources.iter().filter(|service| !service.is_translated());
+    let tracked: BTreeSet<ServiceId> = untranslated.map(|service| service.id).collect();
     let listing = context.listings.latest();
     if !has_nat(&listing, &tracked) {
         return Ok(());
@@ -68,11 +70,12 @@ fn has_nat(listing: &Listing, tracked: &BTreeSet<ServiceId>) -> bool {
 }
 
 fn flow(record: Record<'_>) -> Option<ServiceFlow> {
-    if !record.is_established_tcp_by_nat() {
+    if !record.is_open_by_nat() {
         return None;
     }
+    let protocol = if record.flow().is_some() { IpProtocol::Udp } else { IpProtocol::Tcp };
     Some(ServiceFlow {
-        protocol: IpProtocol::Tcp.number(),
+        protocol: protocol.number(),
         client: record.client(),
         service: (record.virtual_address(), record.virtual_port()).into(),
         realserver: record.realserver()?.into(),
