@@ -66,10 +66,14 @@ impl Peers {
 
     /// Whether the DC can change the voters.
     pub(super) async fn has_majority(&self) -> bool {
-        // A new member follows the DC one heartbeat before it gets the document that names the voters.
+        // A new member follows the DC before it has the document that names the voters, and before it has heard all of them.
         let mut report = self.report.clone();
-        let is_known = report.wait_for(|report| !report.view.quorate || report.view.hears_majority());
-        drop(tokio::time::timeout(HEARTBEAT_TIMEOUT, is_known).await);
+        let deadtime =
+            report.borrow().view.nodes.iter().filter_map(|node| node.lease).max().unwrap_or_default();
+        let knows_voters = report.wait_for(|report| !report.view.quorate || report.view.voters > 0);
+        drop(tokio::time::timeout(deadtime + DOCUMENT_TIMEOUT, knows_voters).await);
+        let hears_voters = report.wait_for(|report| !report.view.quorate || report.view.hears_majority());
+        drop(tokio::time::timeout(deadtime, hears_voters).await);
         let view = &self.report.borrow().view;
         view.quorate && view.hears_majority()
     }

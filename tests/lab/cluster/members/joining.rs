@@ -104,6 +104,22 @@ fn a_killed_join_leaves_no_voter_and_can_be_repeated() {
 }
 
 #[test]
+fn a_new_member_with_slow_heartbeats_reports_no_lost_majority() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, mut second, _] = machines(&network);
+    let timers = "[cluster]\nkeepalive = '4s'\ndeadtime = '16s'";
+    fs::write(first.lvsd.config(), first.lvsd.file().replace("[cluster]", timers)).unwrap();
+    first.lvsd.stop(Signal::SIGTERM);
+    first.start();
+    until("the founder serves again", || {
+        first.has_vip() && first.status().cluster.is_some_and(|it| it.quorate)
+    });
+    second.join(&first.lvsd, "");
+    until("the new member has quorum", || second.lvsd.log().contains("quorum_gained"));
+    second.lvsd.expect_exit(0, "cluster token");
+}
+
+#[test]
 fn a_removal_waits_until_a_new_member_may_vote() {
     let network = ThreeDirectors::with_realservers(2);
     let [first, mut second, _] = machines(&network);
