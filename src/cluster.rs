@@ -70,7 +70,7 @@ pub(crate) use storage::rewrite_cib;
 pub use storage::stored_cib;
 pub(crate) use takeover::adopt::pass_addresses;
 pub(crate) use takeover::stale::release_removed_vips;
-pub use takeover::stale::{StaleVips, release_expired_vips};
+pub use takeover::stale::{StaleVips, is_only_realserver, release_expired_vips};
 
 use driver::Driver;
 use os::Waker;

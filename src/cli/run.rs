@@ -79,11 +79,20 @@ fn execute_again() -> anyhow::Error {
 /// Removes what a former member still has in the kernel. After a failure, the next start tries again.
 fn retire(removal: &Removal) -> anyhow::Result<ExitCode> {
     log::print_error(&removal.to_string());
-    if !removal.is_witness {
+    if removal.is_witness {
+        return Ok(ExitCode::from(NO_CONFIG));
+    }
+    // The other directors still forward to such a machine. Without its preparation, it would pass their checks and serve nobody.
+    if cluster::is_only_realserver(&Store::open(&Store::default_directory())?)? {
+        tracing::warn!(
+            "this machine is also a realserver, and serves its clients until its next boot; delete it from `realservers`, and run \
+             `lvsd release` here after the drain"
+        );
+    } else {
         block_on(release_without_daemon())?;
         lease_filter::remove_all()?;
-        cluster::sync::remove()?;
     }
+    cluster::sync::remove()?;
     Ok(ExitCode::from(NO_CONFIG))
 }
 

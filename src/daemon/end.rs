@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use failover::core::Shutdown;
-use tokio::sync::oneshot;
 
 use crate::cluster::former::{Inquiry, Removal};
 use crate::director::Request;
@@ -28,7 +27,7 @@ impl End {
         match self {
             Self::Stop(shutdown) => Request::Stop(*shutdown),
             Self::Restart => Request::Stop(Shutdown::Restart),
-            Self::Removed(_) => Request::Release { reply: oneshot::channel().0 },
+            Self::Removed(_) => Request::Retire,
         }
     }
 }

@@ -143,6 +143,8 @@ pub enum Request {
     Release {
         reply: Reply,
     },
+    /// Like `Release`, for a former member. A director that is also a realserver gives up only its VIPs.
+    Retire,
 }
 
 /// Where an operator moves a VIP.
@@ -239,6 +241,12 @@ impl Director {
                 return ControlFlow::Break(Ok(()));
             }
             Request::Release { reply } => return self.on_release(reply).await,
+            // In a cluster, only a local node has addresses that do not move.
+            Request::Retire if !self.reconciler.state().addresses.is_empty() => {
+                self.leave(Shutdown::Stop, true).await;
+                return ControlFlow::Break(Ok(()));
+            }
+            Request::Retire => return self.on_release(oneshot::channel().0).await,
         }
         ControlFlow::Continue(())
     }

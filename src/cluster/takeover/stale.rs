@@ -37,6 +37,15 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
     Ok(vips)
 }
 
+/// Whether lvsd has prepared this machine as a realserver, and has left no address at which the machine could answer as a director.
+pub fn is_only_realserver(store: &Store) -> anyhow::Result<bool> {
+    let Some(state) = last_state(store)? else { return Ok(false) };
+    let kernel = Addresses::open()?.read()?;
+    let is_realserver = kernel.on_loopback().any(|ip| state.addresses.iter().any(|own| own.net.addr() == ip));
+    let has_vip = state.of_cluster(&kernel.addresses).next().is_some();
+    Ok(is_realserver && !has_vip)
+}
+
 /// Removes the addresses of VIPs that are not in the configuration any more, and all if this node has become a witness.
 pub(crate) fn release_removed_vips(store: &Store, settings: Option<&ClusterSettings>) -> anyhow::Result<()> {
     let settings = settings.filter(|settings| !settings.is_witness());

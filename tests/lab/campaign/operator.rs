@@ -53,10 +53,6 @@ impl Operator {
         Self { seed, replacement, versions: BTreeMap::new() }
     }
 
-    pub(super) fn replaces_in(&self, step: usize) -> bool {
-        self.replacement == Some(step)
-    }
-
     /// Carries out the action of a step that no fault hinders. Returns `None` if there is only the usual way.
     pub(super) fn carry_out(
         &mut self,
@@ -75,7 +71,7 @@ impl Operator {
                 self.change(&cluster.directors[..model.scenario.directors], &config::file(model), &mut random)
             }
             Action::ChangeMembers => members::change(cluster, model, &mut random),
-            Action::End(Fault::Node(node, _)) if self.replaces_in(step) => {
+            Action::End(Fault::Node(node, _)) if self.replacement == Some(step) => {
                 members::replace(cluster, model, node)
             }
             // Sessions stay open, so the time can run out.

@@ -60,8 +60,6 @@ pub(super) struct Phase {
 pub(super) struct History {
     pub(super) before: Model,
     pub(super) phases: Vec<Phase>,
-    /// Whether the director that returns in this step was first removed from the cluster.
-    pub(super) is_replacement: bool,
 }
 
 impl Rule {
@@ -114,13 +112,6 @@ impl History {
 
     fn has_outdated_forwarder(&self, service: usize) -> bool {
         self.phases.iter().any(|phase| phase.has_outdated_forwarder(service))
-    }
-
-    /// Whether the realserver is on a director that was removed in this step. A removed director deletes the addresses at which it served
-    /// clients (docs/membership.md).
-    fn was_on_removed_director(&self, realserver: usize) -> bool {
-        let host = self.before.scenario.realservers[realserver].host;
-        self.is_replacement && self.before.outage(host).is_some()
     }
 
     /// Whether a node has started or returned.

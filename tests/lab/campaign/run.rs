@@ -138,8 +138,7 @@ impl Run {
     }
 
     fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {
-        let is_replacement = self.operator.as_ref().is_some_and(|operator| operator.replaces_in(number));
-        let mut history = History { before: self.model.clone(), phases: Vec::new(), is_replacement };
+        let mut history = History { before: self.model.clone(), phases: Vec::new() };
         let phase = |action, began, model: &Model| Phase {
             action,
             began,

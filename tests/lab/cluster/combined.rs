@@ -200,6 +200,29 @@ fn a_machine_serves_whatever_happens_to_its_daemon() {
 }
 
 #[test]
+fn a_machine_serves_after_the_removal_of_its_director() {
+    let mut combined = Combined::start(CLUSTER, 3, 2);
+    combined.cluster.allow_apply();
+    let mut connections = combined.connections();
+    let watcher = combined.cluster.watch_arp();
+    let load = Load::start(&combined.cluster.client, SERVICES[0], 4);
+
+    combined.cluster.run(1, ["cluster", "remove", NAMES[0], "--force"]);
+    let removed = &mut combined.cluster.directors[0];
+    assert_eq!(removed.wait().code(), Some(78));
+    removed.expect_exit(0, "release --vips");
+    removed.launch(&["--node", NAMES[0]]);
+    assert_eq!(removed.wait().code(), Some(78));
+    assert_continue(&mut connections);
+    load.stop().assert_no_failures();
+    combined.assert_shared(&[0, 1], 20);
+    watcher.assert_one_owner();
+
+    combined.cluster.run(0, ["release"]);
+    assert!(!combined.cluster.nodes[0].has_address("lo", VIP));
+}
+
+#[test]
 fn transfers_and_datagrams_continue_in_moves_and_while_the_owner_hangs() {
     let mut cluster = ThreeDirectors::new();
     let service = |protocol| {

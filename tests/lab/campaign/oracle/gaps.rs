@@ -79,12 +79,7 @@ impl Gaps {
             return None;
         }
         let vip = history.before.scenario.services[service].vip;
-        let has_removal = history
-            .before
-            .scenario
-            .pool(service)
-            .any(|realserver| history.was_on_removed_director(realserver));
-        let impact = Impact::of(history, vip, has_removal || requests::lacks_realserver(history, service));
+        let impact = Impact::of(history, vip, requests::lacks_realserver(history, service));
         let gap = gap.saturating_sub(time_without_servers(history, service));
         let longest = &mut self.0.entry(impact).or_default().new_clients;
         *longest = gap.max(*longest);
@@ -102,8 +97,7 @@ impl Gaps {
     ) -> Option<Violation> {
         let vip = history.before.scenario.service_of(realserver).vip;
         let has_failed_at = |director| history.models().any(|model| !model.passes(director, realserver));
-        let has_failed = history.forwarders_seen(vip).into_iter().any(has_failed_at);
-        let impact = Impact::of(history, vip, has_failed || history.was_on_removed_director(realserver));
+        let impact = Impact::of(history, vip, history.forwarders_seen(vip).into_iter().any(has_failed_at));
         let longest = &mut self.0.entry(impact).or_default().sessions;
         *longest = gap.max(*longest);
         // TCP doubles its pause after each retransmission, and a download waits half a second for each block.
