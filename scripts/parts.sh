@@ -58,26 +58,26 @@ test_with_other_programs() {
         need_axe && run_host_tests --run-ignored only -E 'binary(host) + test(/::(browser|prometheus)::/)'
 }
 
-# The time at which the tests without a guest begin, with a time zone, a locale and a umask. Most times are just before a boundary: of a
-# year, a day, summer time, or 31 bits. The digits of the first time also occur in the counters of a sample.
+# The time at which the tests without a guest begin, with a time zone, a locale, a umask and a host name. Most times are just before a
+# boundary: of a year, a day, summer time, or 31 bits. The digits of the first time, and most host names, also occur in samples.
 ENVIRONMENTS=(
-    "@1798700250 Asia/Kathmandu de_DE 077"
-    "2027-12-31T23:59:40Z America/St_Johns tr_TR 002"
-    "2038-01-19T03:13:50Z Pacific/Kiritimati de_DE 027"
-    "2026-01-01T00:00:00Z UTC tr_TR 022"
-    "2027-03-28T00:59:40Z Europe/Berlin de_DE 002"
-    "2027-10-31T00:59:40Z Europe/Berlin tr_TR 077"
-    "2028-02-29T23:59:40Z UTC de_DE 000"
-    "2030-07-07T10:59:40Z Pacific/Pago_Pago tr_TR 022"
-    "@1999999980 Australia/Lord_Howe de_DE 007"
-    "2050-06-15T12:00:00Z Asia/Tokyo tr_TR 022"
+    "@1798700250 Asia/Kathmandu de_DE 077 lb1"
+    "2027-12-31T23:59:40Z America/St_Johns tr_TR 002 litsha23"
+    "2038-01-19T03:13:50Z Pacific/Kiritimati de_DE 027 LB2.Example.COM"
+    "2026-01-01T00:00:00Z UTC tr_TR 022 localhost"
+    "2027-03-28T00:59:40Z Europe/Berlin de_DE 002 litsha21"
+    "2027-10-31T00:59:40Z Europe/Berlin tr_TR 077 7002"
+    "2028-02-29T23:59:40Z UTC de_DE 000 a"
+    "2030-07-07T10:59:40Z Pacific/Pago_Pago tr_TR 022 lb3"
+    "@1999999980 Australia/Lord_Howe de_DE 007 witness"
+    "2050-06-15T12:00:00Z Asia/Tokyo tr_TR 022 ip-192-0-2-1.internal"
 )
 
 # test_in_other_environments: runs the tests without a guest in the first three ENVIRONMENTS, or in a long run in all.
 test_in_other_environments() {
     local count=3 environment status=0
     [ -z "${LVSD_LONG_TESTS:-}" ] || count=${#ENVIRONMENTS[@]}
-    need_packages faketime locales tzdata
+    need_packages faketime libnss-wrapper locales tzdata
     for environment in "${ENVIRONMENTS[@]:0:count}"; do
         say "with $environment"
         # shellcheck disable=SC2086 # a list of words
@@ -86,7 +86,7 @@ test_in_other_environments() {
     return $status
 }
 
-# test_in_environment TIME ZONE LOCALE UMASK
+# test_in_environment TIME ZONE LOCALE UMASK HOST
 test_in_environment() (
     locales=$PWD/target/locales
     mkdir -p "$locales"
@@ -95,9 +95,9 @@ test_in_environment() (
     umask "$4"
     # Timers and the times of files keep the real clock.
     export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER="env TZ=$2 LC_ALL=$3.UTF-8 LANGUAGE=$3 FAKETIME=$offset FAKETIME_DONT_FAKE_MONOTONIC=1 \
-        NO_FAKE_STAT=1 LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
+        NO_FAKE_STAT=1 NSS_WRAPPER_HOSTNAME=$5 LD_PRELOAD=/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1:libnss_wrapper.so"
     # A missing library or locale causes only a warning.
-    [[ $(LOCPATH=$locales $CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER bash -c 'date -u +%F' 2>&1) = "$(date -u --date="$1" +%F)" ]] ||
-        die "programs do not get the date $1 and the locale $3"
+    [[ $(LOCPATH=$locales $CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER bash -c 'date -u "+%F $(hostname)"' 2>&1) = "$(date -u --date="$1" +%F) $5" ]] ||
+        die "programs do not get the date $1, the locale $3 and the host name $5"
     LOCPATH=$locales run_host_tests
 )
