@@ -108,6 +108,8 @@ pub struct Findings {
     pub path: Option<PathHealth>,
     /// Whether an unreachable host refuses connections, rather than being silent.
     pub refuses: bool,
+    /// Whether a database is down only because of its role. `None` unless a monitor demands a role, and new results show why it is down.
+    pub has_other_role: Option<bool>,
     /// The result of the latest recheck.
     pub recheck: Option<Recheck>,
 }

@@ -22,6 +22,7 @@ mod checker;
 pub mod child;
 #[cfg(feature = "io")]
 mod dialer;
+pub mod encoding;
 mod expiry;
 #[cfg(feature = "io")]
 pub mod measure;
@@ -32,6 +33,8 @@ mod outcome;
 pub mod passwords;
 mod path;
 mod payload;
+#[cfg(feature = "io")]
+pub mod pem;
 #[cfg(feature = "io")]
 mod probe;
 #[cfg(feature = "io")]

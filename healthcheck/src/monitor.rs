@@ -123,6 +123,12 @@ pub enum Check {
 }
 
 impl Check {
+    /// Whether the check passes only a primary, or only a replica.
+    #[must_use]
+    pub fn demands_role(&self) -> bool {
+        matches!(self, Self::Mysql(login) | Self::Postgresql(login) | Self::Redis(login) if login.role.is_some())
+    }
+
     /// The name of this type of check in the configuration file.
     #[must_use]
     pub const fn name(&self) -> &'static str {
@@ -176,6 +182,45 @@ impl Check {
             _ => None,
         }
     }
+
+    /// The name of the site, if only one of the TLS handshake and the request has it.
+    #[must_use]
+    pub fn unpaired_name(&self) -> Option<UnpairedName<'_>> {
+        let host = match self {
+            Self::Http(http) => &http.host,
+            Self::Grpc(grpc) => &grpc.host,
+            _ => return None,
+        };
+        match (host, &self.tls()?.server_name) {
+            (None, Some(name)) => Some(UnpairedName::Sni(name)),
+            (Some(host), None) => {
+                let name = host.split(':').next()?;
+                // Clients send no server name for an address either (RFC 6066, section 3).
+                let is_address = name.starts_with('[') || name.parse::<IpAddr>().is_ok();
+                (!is_address).then_some(UnpairedName::Host(name))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A name that a check sends in only one place. Clients send it in both, so the server may give the check another site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnpairedName<'a> {
+    /// The host of the request, without its port.
+    Host(&'a str),
+    /// The server name of the TLS handshake.
+    Sni(&'a str),
+}
+
+impl UnpairedName<'_> {
+    #[must_use]
+    pub const fn cause(self) -> &'static str {
+        match self {
+            Self::Host(_) => "`host` is set, but `sni` is not",
+            Self::Sni(_) => "`sni` is set, but `host` is not",
+        }
+    }
 }
 
 /// How the certificate of a realserver is verified.
@@ -195,8 +240,21 @@ pub enum Trust {
     System,
     /// Trusts the certificate authorities in this PEM file.
     Authorities(PathBuf),
+    /// Trusts the certificate authorities in this PEM file, whichever name a certificate has.
+    AnyNameFrom(PathBuf),
     /// Any certificate is accepted: neither its issuer nor its name nor its validity period is verified.
     Anybody,
+}
+
+impl Trust {
+    /// The PEM file with the trusted certificates.
+    #[must_use]
+    pub const fn file(&self) -> Option<&PathBuf> {
+        match self {
+            Self::Authorities(file) | Self::AnyNameFrom(file) => Some(file),
+            Self::System | Self::Anybody => None,
+        }
+    }
 }
 
 /// Bytes that are sent over a connection, and the expected answer. Many servers send a greeting without being asked.
@@ -387,6 +445,10 @@ pub struct Database {
     pub name: Option<String>,
     /// `None`: both roles pass.
     pub role: Option<DatabaseRole>,
+    /// Whether the check sends no query. Only for PostgreSQL.
+    pub login_only: bool,
+    /// How many replicas a primary must have. Only for Redis.
+    pub min_replicas: u32,
 }
 
 /// The part that a database server has in replication.

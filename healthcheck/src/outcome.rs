@@ -84,6 +84,8 @@ pub struct Outcome {
     pub error: Option<io::ErrorKind>,
     /// Whether a limit of this machine may have caused the failure. Such a result changes no verdict.
     pub is_inconclusive: bool,
+    /// Whether a database works, and fails only because the monitor demands another role.
+    pub has_other_role: bool,
 }
 
 impl Outcome {
@@ -100,7 +102,17 @@ impl Outcome {
             reply: None,
             error: None,
             is_inconclusive: false,
+            has_other_role: false,
         }
+    }
+
+    /// Appends a short remark to the description, which is shortened if both do not fit.
+    #[must_use]
+    pub fn with_hint(mut self, hint: &str) -> Self {
+        let ending = format!("; {hint}");
+        shorten(&mut self.detail, Self::MAX_DETAIL.saturating_sub(ending.len()));
+        self.detail.push_str(&ending);
+        self
     }
 
     /// Whether the checked host has answered in any way, also with a refusal or a wrong response.
@@ -135,17 +147,27 @@ fn sanitize(text: &str) -> String {
     }
     let line = text.trim().lines().next().unwrap_or_default();
     let mut clean = line.replace(char::is_control, "\u{fffd}");
-    if clean.len() > Outcome::MAX_DETAIL {
-        let end = (0..=Outcome::MAX_DETAIL - 3).rev().find(|&end| clean.is_char_boundary(end));
-        clean.truncate(end.unwrap_or(0));
-        clean.push_str("...");
-    }
+    shorten(&mut clean, Outcome::MAX_DETAIL);
     clean
+}
+
+fn shorten(text: &mut String, max_bytes: usize) {
+    if text.len() > max_bytes {
+        let end = (0..=max_bytes.saturating_sub(3)).rev().find(|&end| text.is_char_boundary(end));
+        text.truncate(end.unwrap_or(0));
+        text.push_str("...");
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_detail_leaves_room_for_its_hint() {
+        let outcome = Outcome::new(Code::L7Status, "x".repeat(300), Duration::ZERO).with_hint("hint");
+        assert_eq!(outcome.detail, format!("{}...; hint", "x".repeat(191)));
+    }
 
     #[test]
     fn a_detail_is_one_printable_line_of_bounded_length() {

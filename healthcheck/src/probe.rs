@@ -46,11 +46,13 @@ use self::tls::TlsConfigs;
 use crate::shortage::{self, SHORTAGE};
 use crate::{Check, CheckContext, Code, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
 
-/// Runs health checks. It holds what they share: TLS configurations, read when first needed, and the limit on concurrent monitor programs.
+/// Runs health checks. It holds what they share: TLS configurations, read when first needed, the limit on concurrent monitor programs, and
+/// the main processes of systemd's units.
 #[derive(Debug)]
 pub struct Prober {
     tls_configs: Arc<TlsConfigs>,
     programs: exec::Programs,
+    units: Arc<systemd::Units>,
 }
 
 impl Prober {
@@ -58,13 +60,27 @@ impl Prober {
     /// Rechecks have further slots.
     #[must_use]
     pub fn new(max_programs: usize) -> Self {
-        Self { tls_configs: Arc::default(), programs: exec::Programs::new(max_programs) }
+        Self {
+            tls_configs: Arc::default(),
+            programs: exec::Programs::new(max_programs),
+            units: Arc::default(),
+        }
     }
 
     /// Creates a prober that has forgotten earlier runs of monitor programs, but keeps the CA certificates that this prober has read.
     #[must_use]
     pub fn with_same_authorities(&self) -> Self {
-        Self { tls_configs: Arc::clone(&self.tls_configs), programs: self.programs.with_same_slots() }
+        Self { tls_configs: Arc::clone(&self.tls_configs), ..self.with_new_authorities() }
+    }
+
+    /// Creates a prober that has forgotten earlier runs of monitor programs, and reads CA certificates again.
+    #[must_use]
+    pub fn with_new_authorities(&self) -> Self {
+        Self {
+            tls_configs: Arc::default(),
+            programs: self.programs.with_same_slots(),
+            units: Arc::clone(&self.units),
+        }
     }
 
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
@@ -93,7 +109,9 @@ impl Prober {
             Check::Redis(login) => Box::pin(redis::check(&attempt, login, &self.tls_configs)).await,
             Check::Grpc(grpc) => Box::pin(grpc::check(&attempt, grpc, &self.tls_configs)).await,
             Check::Process(name) => Box::pin(process::check(&attempt, name)).await,
-            Check::Systemd(unit) => Box::pin(systemd::check(&attempt, unit, &self.programs, &context)).await,
+            Check::Systemd(unit) => {
+                Box::pin(self.units.check(&attempt, unit, &self.programs, &context)).await
+            }
         };
         let (Ok(mut result) | Err(mut result)) = result;
         // Servers and programs can echo a password. Layer 4 failures and passed HTTP checks, the most frequent result, quote no server text
@@ -109,7 +127,13 @@ impl Prober {
                 result.detail = redact(&result.detail, &passwords).into();
             }
         }
-        attempt.outcome(&result)
+        let outcome = Outcome { has_other_role: result.has_other_role, ..attempt.outcome(&result) };
+        if matches!(outcome.code, Code::L6Response | Code::L7Response | Code::L7Status)
+            && let Some(name) = monitor.check.unpaired_name()
+        {
+            return outcome.with_hint(name.cause());
+        }
+        outcome
     }
 }
 
@@ -122,16 +146,21 @@ struct ProbeResult {
     may_quote: bool,
     reply: Option<Reply>,
     error: Option<io::ErrorKind>,
+    has_other_role: bool,
 }
 
 impl ProbeResult {
     fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, detail: detail.into(), may_quote: true, reply: None, error: None }
+        Self { code, detail: detail.into(), may_quote: true, reply: None, error: None, has_other_role: false }
     }
 
     /// A result in lvsd's own words. It is not redacted, because a gap in a known text would disclose a part of the password.
     fn own(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
         Self { may_quote: false, ..Self::new(code, detail) }
+    }
+
+    fn with_remark(self, remark: &str) -> Self {
+        Self { detail: format!("{}; {remark}", self.detail).into(), ..self }
     }
 
     fn io_error(code: Code, error: &io::Error) -> Self {

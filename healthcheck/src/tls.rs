@@ -24,9 +24,8 @@ pub(crate) fn client_with(verifier: Arc<dyn ServerCertVerifier>) -> Result<Clien
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
-/// The usual reason why a server ends a handshake. OpenSSL also accepts RSA key exchange, DHE and CBC.
-pub(crate) const TOO_OLD: &str =
-    "it may have only old ciphers: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20";
+/// The usual reason why a server ends a handshake. OpenSSL also accepts RSA key exchange, DHE and CBC, and the curve P-521, which ring lacks.
+pub(crate) const TOO_OLD: &str = "it may have only old ciphers or a P-521 key: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20";
 
 /// The certificates that this machine trusts. There may be none.
 #[must_use]
@@ -42,13 +41,27 @@ pub fn system_store() -> RootCertStore {
 pub struct Verifier {
     trusted: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
+    verifies_name: bool,
 }
 
 impl Verifier {
     /// Creates a verifier that trusts these certificates and the authorities among them.
     #[must_use]
     pub fn new(trusted: RootCertStore) -> Self {
-        Self { trusted, algorithms: ring::default_provider().signature_verification_algorithms }
+        Self {
+            trusted,
+            algorithms: ring::default_provider().signature_verification_algorithms,
+            verifies_name: true,
+        }
+    }
+
+    /// Creates a verifier that ignores the names in certificates, like `sslmode=verify-ca` of PostgreSQL's clients.
+    pub(crate) fn for_any_name(trusted: RootCertStore) -> Self {
+        Self { verifies_name: false, ..Self::new(trusted) }
+    }
+
+    fn verify_name(&self, certificate: &ParsedCertificate<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        if self.verifies_name { verify_server_name(certificate, name) } else { Ok(()) }
     }
 
     /// Whether the certificate is itself in the trust store, and valid for `name`. A CA certificate with name constraints does not count,
@@ -60,7 +73,7 @@ impl Verifier {
             return Ok(false);
         }
         let is_named = || own.roots.iter().all(|it| has_common_name(&it.subject, &name.to_str()));
-        match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
+        match self.verify_name(&ParsedCertificate::try_from(certificate)?, name) {
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented, ..
             })) if presented.is_empty() && is_named() => Ok(true),
@@ -100,7 +113,7 @@ impl ServerCertVerifier for Verifier {
                 if self.trusts(certificate, name)? => {}
             result => {
                 result?;
-                verify_server_name(&parsed, name)?;
+                self.verify_name(&parsed, name)?;
             }
         }
         Ok(ServerCertVerified::assertion())

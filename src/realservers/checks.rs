@@ -152,7 +152,7 @@ impl Checks {
 
     /// Makes the checks read their CA certificates again. Only a reload may do this, since only a reload validates these files.
     pub fn reload_authorities(&self) {
-        self.replace_prober(|_| Prober::new(MAX_PROGRAMS));
+        self.replace_prober(Prober::with_new_authorities);
     }
 
     #[must_use]

@@ -84,7 +84,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 44] = [
+const KEYS: [(&str, &[Kind]); 47] = [
     ("type", Kind::VARIANTS),
     ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
@@ -119,12 +119,15 @@ const KEYS: [(&str, &[Kind]); 44] = [
     ("version", WITH_HTTP),
     ("database", &[Mysql, Postgresql]),
     ("role", &[Mysql, Postgresql, Redis]),
+    ("login_only", &[Postgresql]),
+    ("min_replicas", &[Redis]),
     ("service", &[Grpc]),
     ("unit", &[Systemd]),
     ("tls", &[Mysql, Postgresql, Redis, Grpc]),
     ("ca", WITH_TLS),
     ("sni", WITH_TLS),
     ("verify", WITH_TLS),
+    ("verify_name", WITH_TLS),
     ("send", WITH_PAYLOAD),
     ("send_hex", WITH_PAYLOAD),
     ("name", &[Dns, Process]),
@@ -310,6 +313,7 @@ fn spec(
         check_via_vip(section, &monitor)?;
     }
     note_passwords(section, &monitor);
+    http::warn_of_unpaired_name(section, &monitor.check);
     local::warn_of_hidden_processes(section, &monitor.check);
     warn_of_unfinished_logins(section.problems, section.span, &monitor, []);
     let addresses = [address, source].into_iter().flatten().collect();
@@ -332,7 +336,11 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
         Check::Exchange(_) => "type = \"tls\", or an account without rights",
         _ => "an account without rights",
     };
-    section.problems.warn(section.span, "this monitor sends a password without TLS", format!("use {remedy}"));
+    section.problems.advise(
+        section.span,
+        "this monitor sends a password without TLS",
+        format!("use {remedy}"),
+    );
 }
 
 /// Refuses `via = "vip"` for a monitor that cannot test the path through the VIP.

@@ -32,6 +32,10 @@ pub(super) struct CheckState<K> {
     is_cumulative: bool,
     /// How many times in a row a realserver's agent has not answered.
     silences: u32,
+    /// The failures in a row that have another cause than the role of a database.
+    faults: u32,
+    /// Whether the role explains the failures. It takes `fall` faults to change that, so that one lost packet fails no replica.
+    has_other_role: Option<bool>,
 }
 
 impl<K> CheckState<K> {
@@ -51,6 +55,8 @@ impl<K> CheckState<K> {
             agent_report: AgentReport::default(),
             is_cumulative: false,
             silences: 0,
+            faults: 0,
+            has_other_role: None,
         }
     }
 
@@ -137,7 +143,11 @@ impl<K> CheckState<K> {
     /// The health, confirmed kind of failure and agent report that this check contributes to the hosts that it checks.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let failure_kind = self.confirmed.filter(|_| self.health() == Health::Down);
-        (self.health(), Findings { failure_kind, agent_report: self.agent_report, ..Findings::default() })
+        let has_other_role = if self.health() == Health::Down { self.has_other_role } else { None };
+        (
+            self.health(),
+            Findings { failure_kind, has_other_role, agent_report: self.agent_report, ..Findings::default() },
+        )
     }
 
     /// Records the result of a health check, and returns whether it counts as a pass.
@@ -161,6 +171,10 @@ impl<K> CheckState<K> {
             outcome.code.passed()
         };
         self.rise_fall.record(&pace, passed);
+        self.faults = if passed || outcome.has_other_role { 0 } else { self.faults.saturating_add(1) };
+        if outcome.has_other_role || self.faults >= pace.fall.get() {
+            self.has_other_role = Some(outcome.has_other_role);
+        }
         self.is_unconfirmed |= passed && self.health() == Health::Up;
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
         let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));

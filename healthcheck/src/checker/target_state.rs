@@ -98,6 +98,11 @@ impl TargetState {
             findings.failure_kind = findings.failure_kind.max(found.failure_kind);
             findings.agent_report = findings.agent_report.and(found.agent_report);
         }
+        if self.deciding(checks).any(|check| check.monitor.check.demands_role()) {
+            // A fault that any monitor finds outweighs the role.
+            findings.has_other_role =
+                self.deciding(checks).filter_map(|check| check.verdict().1.has_other_role).min();
+        }
         if health != self.health {
             self.since = now;
         }

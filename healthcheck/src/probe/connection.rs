@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout_at;
 use tokio_rustls::client::TlsStream;
 
-use super::tls::{self, TlsConfigs};
+use super::tls::{self, TlsClient};
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Tls, dialer};
 
@@ -57,13 +57,13 @@ impl Connection {
         self,
         attempt: &Attempt<'_>,
         tls: &Tls,
-        tls_configs: &TlsConfigs,
+        client: TlsClient,
         alpn: Option<&str>,
     ) -> Result<Self> {
         let Transport::Tcp(stream) = self.transport else { return Ok(self) };
         let protocols = alpn.into_iter().map(Vec::from).collect();
         // Boxed, so that checks without TLS do not need the memory of a handshake.
-        let stream = Box::pin(tls::handshake_with_alpn(attempt, tls, tls_configs, stream, protocols)).await?;
+        let stream = Box::pin(tls::handshake_with_alpn(attempt, tls, client, stream, protocols)).await?;
         Ok(Self::new(Transport::Tls(Box::new(stream))))
     }
 

@@ -2,7 +2,7 @@
 
 use tokio::sync::Semaphore;
 
-use super::{ProbeResult, Result, in_background};
+use super::{Attempt, ProbeResult, Result, in_background};
 use crate::{Code, Database, DatabaseRole};
 
 /// Runs the slow cryptography of a login in the background. Without a limit, each simultaneous check would start a thread.
@@ -16,11 +16,24 @@ pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     .await
 }
 
+/// Fails if `queries` find a reason why the server refuses clients. Their own failure does not count: an account may lack the right to
+/// them, and a proxy may close the connection or stay silent.
+pub(super) async fn fail_on_refusal(
+    attempt: &Attempt<'_>,
+    queries: impl Future<Output = Result<Option<&'static str>>>,
+) -> Result<()> {
+    match attempt.step(Code::L7Timeout, "no answer", queries).await {
+        Ok(Some(reason)) => Err(ProbeResult::own(Code::L7Status, reason)),
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
 /// Compares the role of a server with the one that the monitor demands.
 pub(super) fn judge_role(login: &Database, found: DatabaseRole) -> Result {
     match login.role {
         Some(role) if role != found => {
-            Err(ProbeResult::own(Code::L7Status, format!("server is a {found}, not a {role}")))
+            let failure = ProbeResult::own(Code::L7Status, format!("server is a {found}, not a {role}"));
+            Err(ProbeResult { has_other_role: true, ..failure })
         }
         _ => Ok(ProbeResult::own(Code::L7Ok, <&str>::from(found))),
     }

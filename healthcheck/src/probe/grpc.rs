@@ -26,7 +26,8 @@ pub(super) async fn check(attempt: &Attempt<'_>, grpc: &Grpc, tls_configs: &TlsC
     let request = request(attempt, grpc)?;
     let mut server = Connection::open(attempt).await?;
     if let Some(tls) = &grpc.tls {
-        server = server.start_tls(attempt, tls, tls_configs, Some("h2")).await?;
+        let client = tls_configs.get(attempt, &tls.trust).await?;
+        server = server.start_tls(attempt, tls, client, Some("h2")).await?;
     }
     let result =
         attempt.step(Code::L7Timeout, "no response", converse(&mut server, request, &grpc.service)).await;

@@ -1,8 +1,9 @@
-//! Logs in to MySQL or MariaDB, and asks whether the server is read-only.
+//! Logs in to MySQL or MariaDB, and asks whether the server is read-only, or a Galera node that refuses queries.
 //!
 //! These servers block a host after `max_connect_errors` unfinished logins, and log each session that ends without `COM_QUIT`.
 
 mod authentication;
+mod galera;
 
 use bytes::{Buf, BytesMut};
 use mysql_common::collations::CollationId;
@@ -12,10 +13,11 @@ use mysql_common::packets::{
     AuthPlugin, AuthSwitchRequest, ErrPacket, HandshakePacket, HandshakeResponse, SslRequest,
 };
 use mysql_common::proto::MySerialize;
+use rustls::{CertificateError, Error};
 
 use self::authentication::Authentication;
 use super::connection::{Connection, MAX_RECEIVED};
-use super::database::{judge_role, no_tls};
+use super::database::{fail_on_refusal, judge_role, no_tls};
 use super::tls::TlsConfigs;
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Database, DatabaseRole};
@@ -40,25 +42,60 @@ const MAX_LOGIN_PACKETS: usize = 8;
 const WRONG_PASSWORD: [u8; 64] = [0; 64];
 
 pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: &TlsConfigs) -> Result {
+    // The authorities are read first, so that a missing file leaves no login unfinished.
+    let client = match &login.tls {
+        Some(tls) => Some(tls_configs.get(attempt, &tls.trust).await?),
+        None => None,
+    };
     let mut session = Session { connection: Connection::open(attempt).await?, sequence: 0 };
     let greeting = attempt.step(Code::L7Timeout, "no greeting", session.receive()).await?;
     let greeting: HandshakePacket<'_> = ParseBuf(&greeting).parse(()).map_err(|_| invalid())?;
-    if let Some(tls) = &login.tls {
+    if let Some(tls) = &login.tls
+        && let Some(mut client) = client
+    {
         if !greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL) {
-            session.abandon(attempt, &greeting).await;
+            session.abandon(attempt, &greeting, Database::default()).await;
             return Err(no_tls());
         }
         let request = SslRequest::new(capabilities(login), MAX_PACKET, CollationId::UTF8MB4_GENERAL_CI as u8);
         attempt.step(Code::L6Timeout, "no TLS handshake", session.send(&encode(&request))).await?;
-        session.connection = session.connection.start_tls(attempt, tls, tls_configs, None).await?;
+        let verifier = client.defer_verdict();
+        let encrypted = session.connection.start_tls(attempt, tls, client, None).await;
+        session.connection =
+            encrypted.map_err(|failure| failure.with_remark("this counts towards max_connect_errors"))?;
+        if let Some(refusal) = verifier.refusal() {
+            // The server expects a database if the request for TLS has announced one.
+            let name = login.name.is_some().then(|| "information_schema".to_owned());
+            let announced = Database { tls: Some(tls.clone()), name, ..Database::default() };
+            session.abandon(attempt, &greeting, announced).await;
+            return Err(refused_certificate(refusal));
+        }
     }
     attempt.step(Code::L7Timeout, "no login", session.log_in(&greeting, login)).await?;
-    let role = attempt.step(Code::L7Timeout, "no answer to the query", session.role()).await;
+    let result = examine(attempt, &mut session, login).await;
     session.connection.close(attempt, &QUIT).await;
-    match role? {
+    result
+}
+
+async fn examine(attempt: &Attempt<'_>, session: &mut Session, login: &Database) -> Result {
+    let role = attempt.step(Code::L7Timeout, "no answer to the query", session.role()).await?;
+    fail_on_refusal(attempt, galera::refusal(session, login)).await?;
+    match role {
         Some(role) => judge_role(login, role),
         None if login.role.is_none() => Ok(ProbeResult::own(Code::L7Ok, "role is unknown")),
         None => Err(ProbeResult::own(Code::L7Response, "`read_only` is neither on nor off")),
+    }
+}
+
+fn refused_certificate(error: &Error) -> ProbeResult {
+    let failure = ProbeResult::new(Code::L6Response, crate::tls::describe(error).unwrap_or_default());
+    match error {
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })
+            if presented.is_empty() =>
+        {
+            failure.with_remark("for a certificate that MySQL has generated, add verify_name = false")
+        }
+        _ => failure,
     }
 }
 
@@ -120,13 +157,11 @@ impl Session {
         Err(invalid())
     }
 
-    /// Finishes the login without the monitor's account, which wrong passwords could lock.
-    async fn abandon(mut self, attempt: &Attempt<'_>, greeting: &HandshakePacket<'_>) {
-        let nobody = Database {
-            user: Some("lvsd-needs-tls".into()),
-            password: Some("none".into()),
-            ..Database::default()
-        };
+    /// Finishes the login without the monitor's account, which wrong passwords could lock. `announced` has the settings that the server
+    /// already knows from the request for TLS.
+    async fn abandon(mut self, attempt: &Attempt<'_>, greeting: &HandshakePacket<'_>, announced: Database) {
+        let nobody =
+            Database { user: Some("lvsd-needs-tls".into()), password: Some("none".into()), ..announced };
         if attempt.step(Code::L7Timeout, "no login", self.log_in(greeting, &nobody)).await.is_ok() {
             self.connection.close(attempt, &QUIT).await;
         }
@@ -134,19 +169,33 @@ impl Session {
 
     /// Reads `read_only`, which needs no privilege, unlike the state of replication.
     async fn role(&mut self) -> Result<Option<DatabaseRole>> {
-        self.sequence = 0;
-        self.send(&[&[Command::COM_QUERY as u8], &b"SELECT @@global.read_only"[..]].concat()).await?;
-        // The description of the column precedes the row.
-        while self.receive().await?.first() != Some(&EOF) {}
-        let row = self.receive().await?;
-        if self.receive().await?.first() != Some(&EOF) {
-            return Err(invalid());
-        }
+        let rows = self.query("SELECT @@global.read_only").await?;
+        let [row] = rows.as_slice() else { return Err(invalid()) };
         // Since MariaDB 12, the value is a word.
-        match ParseBuf(&row).checked_eat_lenenc_str().ok_or_else(invalid)? {
+        match ParseBuf(row).checked_eat_lenenc_str().ok_or_else(invalid)? {
             b"0" | b"OFF" => Ok(Some(DatabaseRole::Primary)),
             b"1" | b"ON" | b"NO_LOCK" | b"NO_LOCK_NO_ADMIN" => Ok(Some(DatabaseRole::Replica)),
             _ => Ok(None),
+        }
+    }
+
+    /// Returns the rows of the result. [`MAX_RECEIVED`] bounds their size.
+    async fn query(&mut self, statement: &str) -> Result<Vec<BytesMut>> {
+        self.sequence = 0;
+        self.send(&[&[Command::COM_QUERY as u8], statement.as_bytes()].concat()).await?;
+        let mut rows = Vec::new();
+        // A proxy can acknowledge a statement without a result.
+        if self.receive().await?.first() == Some(&OK) {
+            return Ok(rows);
+        }
+        // The descriptions of the columns precede the rows.
+        while self.receive().await?.first() != Some(&EOF) {}
+        loop {
+            let row = self.receive().await?;
+            if row.first() == Some(&EOF) {
+                return Ok(rows);
+            }
+            rows.push(row);
         }
     }
 

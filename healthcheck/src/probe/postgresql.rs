@@ -6,7 +6,7 @@ use bytes::{Buf, BytesMut};
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use postgres_protocol::message::backend::{Header, Message};
+use postgres_protocol::message::backend::{Header, Message, ParameterStatusBody};
 use postgres_protocol::message::frontend;
 
 use super::connection::{Connection, MAX_RECEIVED};
@@ -19,14 +19,35 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
     let mut server = Connection::open(attempt).await?;
     if let Some(tls) = &login.tls {
         attempt.step(Code::L6Timeout, "no TLS handshake", request_tls(&mut server)).await?;
-        server = server.start_tls(attempt, tls, tls_configs, None).await?;
+        let client = tls_configs.get(attempt, &tls.trust).await?;
+        server = server.start_tls(attempt, tls, client, None).await?;
     }
-    attempt.step(Code::L7Timeout, "no login", log_in(&mut server, login)).await?;
-    let role = attempt.step(Code::L7Timeout, "no answer to the query", role(&mut server)).await;
+    let peer = attempt.step(Code::L7Timeout, "no login", log_in(&mut server, login)).await?;
+    let result =
+        attempt.step(Code::L7Timeout, "no answer to the query", examine(&mut server, login, peer)).await;
     let mut quit = BytesMut::new();
     frontend::terminate(&mut quit);
     server.close(attempt, &quit).await;
-    judge_role(login, role?)
+    result
+}
+
+/// What has accepted a login.
+#[derive(Clone, Copy)]
+enum Peer {
+    Database,
+    /// The database `pgbouncer` of that pooler, which understands no SQL.
+    PoolerConsole,
+}
+
+async fn examine(server: &mut Connection, login: &Database, peer: Peer) -> Result {
+    match peer {
+        Peer::Database if !login.login_only => judge_role(login, role(server).await?),
+        Peer::PoolerConsole if login.role.is_some() => {
+            let cause = "PgBouncer's own database has no role; name another `database`, or take `role` out";
+            Err(ProbeResult::own(Code::L7Status, cause))
+        }
+        _ => Ok(ProbeResult::own(Code::L7Ok, "login accepted")),
+    }
 }
 
 async fn request_tls(server: &mut Connection) -> Result<()> {
@@ -40,7 +61,7 @@ async fn request_tls(server: &mut Connection) -> Result<()> {
     }
 }
 
-async fn log_in(server: &mut Connection, login: &Database) -> Result<()> {
+async fn log_in(server: &mut Connection, login: &Database) -> Result<Peer> {
     let [user, database] = [&login.user, &login.name].map(|text| text.as_deref().unwrap_or_default());
     let password = || match &login.password {
         Some(password) => Ok(password.expose().as_bytes()),
@@ -66,8 +87,22 @@ async fn log_in(server: &mut Connection, login: &Database) -> Result<()> {
         }
         _ => return Err(invalid()),
     }
-    while !matches!(receive(server).await?, Message::ReadyForQuery(_)) {}
-    Ok(())
+    let mut peer = Peer::Database;
+    loop {
+        match receive(server).await? {
+            Message::ParameterStatus(parameter) if is_version_of_pooler(&parameter) => {
+                peer = Peer::PoolerConsole
+            }
+            Message::ReadyForQuery(_) => return Ok(peer),
+            _ => {}
+        }
+    }
+}
+
+/// For its other databases, the pooler passes on the version of PostgreSQL.
+fn is_version_of_pooler(parameter: &ParameterStatusBody) -> bool {
+    matches!(parameter.name(), Ok("server_version"))
+        && parameter.value().is_ok_and(|version| version.ends_with("/bouncer"))
 }
 
 async fn scram(server: &mut Connection, password: &[u8]) -> Result<()> {

@@ -46,7 +46,43 @@ fn state_if_named(process: &Path, name: &[u8]) -> io::Result<Option<u8>> {
     {
         return Ok(None);
     }
-    // The state follows the name, which is in parentheses and can contain some.
-    let stat = fs::read(process.join("stat"))?;
-    Ok(stat.rsplit(|&byte| byte == b')').next().and_then(|fields| fields.get(1)).copied())
+    Ok(Stat::read(process)?.map(|stat| stat.state))
+}
+
+/// Fields of `/proc/PID/stat`.
+struct Stat {
+    state: u8,
+    /// In clock ticks since the boot.
+    start_time: u64,
+}
+
+impl Stat {
+    fn read(process: &Path) -> io::Result<Option<Self>> {
+        Ok(Self::parse(&String::from_utf8_lossy(&fs::read(process.join("stat"))?)))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        // The state follows the name, which is in parentheses and can contain some.
+        let mut fields = text.rsplit(')').next()?.split_ascii_whitespace();
+        let state = fields.next()?.bytes().next()?;
+        // The state is field 3 in proc(5), and the start time is field 22.
+        let start_time = fields.nth(18)?.parse().ok()?;
+        Some(Self { state, start_time })
+    }
+}
+
+/// A process. Its start time tells it from a later process with the same id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Process {
+    pub(super) id: u32,
+    start_time: u64,
+}
+
+impl Process {
+    /// The process with this id, unless it is stopped or a zombie.
+    pub(super) fn running(id: u32) -> Option<Self> {
+        let stat = Stat::read(Path::new(&format!("/proc/{id}"))).ok()??;
+        let runs = !matches!(stat.state, b'T' | b'Z' | b'X');
+        runs.then_some(Self { id, start_time: stat.start_time })
+    }
 }

@@ -1,12 +1,15 @@
-//! Logs in to Redis, sends `PING`, and asks for the server's role.
+//! Logs in to Redis, sends `PING`, and asks for the server's role and whether it serves clients.
+
+mod info;
 
 use bytes::{Buf, BytesMut};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::encode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
+use self::info::Info;
 use super::connection::Connection;
-use super::database::judge_role;
+use super::database::{fail_on_refusal, judge_role};
 use super::tls::TlsConfigs;
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Database, DatabaseRole};
@@ -19,14 +22,29 @@ const MAX_LENGTH_LINE: usize = 16;
 pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: &TlsConfigs) -> Result {
     let mut server = Connection::open(attempt).await?;
     if let Some(tls) = &login.tls {
-        server = server.start_tls(attempt, tls, tls_configs, None).await?;
+        let client = tls_configs.get(attempt, &tls.trust).await?;
+        server = server.start_tls(attempt, tls, client, None).await?;
     }
-    let result = attempt.step(Code::L7Timeout, "no answer", converse(&mut server, login)).await;
+    let result = converse(attempt, &mut server, login).await;
     server.close(attempt, &command(&["QUIT"])?).await;
     result
 }
 
-async fn converse(server: &mut Connection, login: &Database) -> Result {
+async fn converse(attempt: &Attempt<'_>, server: &mut Connection, login: &Database) -> Result {
+    attempt.step(Code::L7Timeout, "no answer", log_in_and_ping(server, login)).await?;
+    let replication =
+        attempt.step(Code::L7Timeout, "no answer", info(server, &["INFO", "replication"])).await;
+    if let Ok(replication) = &replication {
+        fail_on_refusal(attempt, refusal(server, login, replication)).await?;
+    }
+    // An account or a proxy may allow only `PING`.
+    if login.role.is_none() && login.min_replicas == 0 {
+        return Ok(ProbeResult::own(Code::L7Ok, "PONG"));
+    }
+    judge_replication(login, &replication?)
+}
+
+async fn log_in_and_ping(server: &mut Connection, login: &Database) -> Result<()> {
     match (&login.user, &login.password) {
         (Some(user), Some(password)) => drop(call(server, &["AUTH", user, password.expose()]).await?),
         (None, Some(password)) => drop(call(server, &["AUTH", password.expose()]).await?),
@@ -36,26 +54,77 @@ async fn converse(server: &mut Connection, login: &Database) -> Result {
     if call(server, &["PING"]).await? != b"PONG" {
         return Err(invalid());
     }
-    // An account or a proxy may allow no other command.
-    if login.role.is_none() {
-        return Ok(ProbeResult::own(Code::L7Ok, "PONG"));
+    Ok(())
+}
+
+fn judge_replication(login: &Database, replication: &Info) -> Result {
+    let role = match replication.get("role") {
+        Some("master") => DatabaseRole::Primary,
+        Some("slave" | "replica") => DatabaseRole::Replica,
+        _ => return Err(ProbeResult::own(Code::L7Status, "server is neither a primary nor a replica")),
+    };
+    let replicas = replication.good_replicas();
+    if role == DatabaseRole::Primary && replicas < login.min_replicas as usize {
+        let cause = format!("primary has {replicas} of {} replicas (min_replicas)", login.min_replicas);
+        return Err(ProbeResult::own(Code::L7Status, cause));
     }
-    let info = call(server, &["INFO", "replication"]).await?;
-    match String::from_utf8_lossy(&info).lines().find_map(|line| line.strip_prefix("role:")) {
-        Some("master") => judge_role(login, DatabaseRole::Primary),
-        Some("slave" | "replica") => judge_role(login, DatabaseRole::Replica),
-        _ => Err(ProbeResult::own(Code::L7Status, "server is neither a primary nor a replica")),
+    judge_role(login, role)
+}
+
+/// Why a server that answers `PING` cannot serve the clients that the monitor stands for.
+async fn refusal(
+    server: &mut Connection,
+    login: &Database,
+    replication: &Info,
+) -> Result<Option<&'static str>> {
+    let is_for_writers = login.role == Some(DatabaseRole::Primary);
+    if replication.get("master_link_status") == Some("down") {
+        // Redis 6.0 answers `PING` in spite of `replica-serve-stale-data no`.
+        if error_of_read(server).await?.as_deref() == Some("MASTERDOWN") {
+            return Ok(Some("MASTERDOWN: replica has lost its primary, and serves no stale data"));
+        }
+        // A replica that has restarted can have data from its disk.
+        if replication.was_never_linked() && !info(server, &["INFO", "keyspace"]).await?.has_keys() {
+            return Ok(Some("replica has no data: it has not yet synchronised with its primary"));
+        }
+    }
+    if info(server, &["INFO", "cluster"]).await?.get("cluster_enabled") != Some("1") {
+        return Ok(None);
+    }
+    if info(server, &["CLUSTER", "INFO"]).await?.get("cluster_state") != Some("fail") {
+        return Ok(None);
+    }
+    // With `cluster-allow-reads-when-down`, a node serves or redirects readers.
+    if !is_for_writers && matches!(error_of_read(server).await?.as_deref(), None | Some("MOVED" | "ASK")) {
+        return Ok(None);
+    }
+    Ok(Some("CLUSTERDOWN: cluster_state is fail; a slot has no node, or this node reaches no majority"))
+}
+
+/// The first word of the error that a reader gets. It does not matter whether the key exists.
+async fn error_of_read(server: &mut Connection) -> Result<Option<String>> {
+    match request(server, &["EXISTS", "lvsd"]).await? {
+        OwnedFrame::Error(text) => Ok(text.split(' ').next().map(str::to_owned)),
+        _ => Ok(None),
     }
 }
 
-/// Sends a command whose reply is a string. An error reply fails the check.
+async fn info(server: &mut Connection, words: &[&str]) -> Result<Info> {
+    Ok(Info::new(&call(server, words).await?))
+}
+
+/// Sends a command whose reply is a string. An error reply is a failure.
 async fn call(server: &mut Connection, words: &[&str]) -> Result<Vec<u8>> {
-    server.send(&command(words)?).await?;
-    match server.receive(take_reply).await? {
+    match request(server, words).await? {
         OwnedFrame::SimpleString(text) | OwnedFrame::BulkString(text) => Ok(text),
         OwnedFrame::Error(text) => Err(ProbeResult::new(Code::L7Status, text)),
         _ => Err(invalid()),
     }
+}
+
+async fn request(server: &mut Connection, words: &[&str]) -> Result<OwnedFrame> {
+    server.send(&command(words)?).await?;
+    server.receive(take_reply).await
 }
 
 fn command(words: &[&str]) -> Result<Vec<u8>> {

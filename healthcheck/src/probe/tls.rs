@@ -1,23 +1,25 @@
 //! Completes a TLS handshake, and describes why it failed.
 
+mod verifiers;
+
 use std::collections::HashMap;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, ProtocolVersion, RootCertStore, SignatureScheme};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, pem};
+use rustls::{ClientConfig, ProtocolVersion, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{Attempt, ProbeResult, Result};
+use self::verifiers::{DeferredVerifier, NoVerification};
+use super::{Attempt, ProbeResult, Result, in_background};
+use crate::tls::Verifier;
 use crate::{Code, Tls, Trust, dialer, tls};
 
 pub(super) async fn check(attempt: &Attempt<'_>, tls: &Tls, tls_configs: &TlsConfigs) -> Result {
@@ -40,14 +42,15 @@ pub(super) async fn handshake(
     tls_configs: &TlsConfigs,
     connection: TcpStream,
 ) -> Result<TlsStream<TcpStream>> {
-    handshake_with_alpn(attempt, tls, tls_configs, connection, Vec::new()).await
+    let client = tls_configs.get(attempt, &tls.trust).await?;
+    handshake_with_alpn(attempt, tls, client, connection, Vec::new()).await
 }
 
 /// Establishes TLS, and offers these application protocols (RFC 7301).
 pub(super) async fn handshake_with_alpn(
     attempt: &Attempt<'_>,
     tls: &Tls,
-    tls_configs: &TlsConfigs,
+    client: TlsClient,
     connection: TcpStream,
     protocols: Vec<Vec<u8>>,
 ) -> Result<TlsStream<TcpStream>> {
@@ -63,8 +66,8 @@ pub(super) async fn handshake_with_alpn(
             connection
                 .set_nodelay(true)
                 .map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))?;
-            let config = tls_configs.get(&tls.trust).await.map_err(failed)?;
-            let stream = TlsConnector::from(config).with_alpn(protocols).connect(name, connection).await;
+            let stream =
+                TlsConnector::from(client.config).with_alpn(protocols).connect(name, connection).await;
             stream.map_err(|error| failed(describe(&error)))
         })
         .await
@@ -95,12 +98,12 @@ fn describe(error: &io::Error) -> String {
 /// The TLS configuration for each set of trusted certificate authorities, created when it is first needed.
 #[derive(Debug, Default)]
 pub(super) struct TlsConfigs {
-    configs: Mutex<HashMap<Trust, Arc<OnceCell<Arc<ClientConfig>>>>>,
+    configs: Mutex<HashMap<Trust, Arc<OnceCell<TlsClient>>>>,
 }
 
 impl TlsConfigs {
     /// Returns the TLS client configuration, or why it cannot be created. After an error, the next call tries again.
-    async fn get(&self, trust: &Trust) -> Result<Arc<ClientConfig>, String> {
+    pub(super) async fn get(&self, attempt: &Attempt<'_>, trust: &Trust) -> Result<TlsClient> {
         let cell = {
             let mut configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner);
             match configs.get(trust) {
@@ -108,83 +111,63 @@ impl TlsConfigs {
                 None => Arc::clone(configs.entry(trust.clone()).or_default()),
             }
         };
-        let config = cell.get_or_try_init(|| async {
+        let client = cell.get_or_try_init(|| async {
             let trust = trust.clone();
             // Loading CA certificates reads files, which must not block the other checks.
-            let config = spawn_blocking(move || client_config(&trust)).await;
-            config.map_err(|error| error.to_string())?.map(Arc::new)
+            let client = in_background(move || TlsClient::new(&trust)).await?;
+            client.map_err(|reason| ProbeResult::new(Code::L6Response, reason))
         });
-        config.await.cloned()
+        attempt.step(Code::L6Timeout, "no TLS handshake", client).await.cloned()
     }
 }
 
-fn client_config(trust: &Trust) -> Result<ClientConfig, String> {
-    let client = match trust {
-        Trust::Anybody => tls::client_with(Arc::new(NoVerification(ring::default_provider()))),
-        Trust::System => {
-            let remedy = "; install the package ca-certificates, or set `ca` in the monitor";
-            tls::client(not_empty(tls::system_store(), "this machine's store").map_err(|it| it + remedy)?)
-        }
-        Trust::Authorities(path) => {
-            let source = path.display().to_string();
-            let certificates =
-                CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-            let certificates = certificates.map_err(|error| match error {
-                pem::Error::Io(error) => format!("cannot read {source}: {}", dialer::describe(&error)),
-                other => format!("cannot read {source}: {other}"),
-            })?;
-            let mut store = RootCertStore::empty();
-            store.add_parsable_certificates(certificates);
-            tls::client(not_empty(store, &source)?)
-        }
-    };
-    let mut config = client.map_err(|error| error.to_string())?;
-    // In a resumed session the server sends no certificate, so a realserver could pass on another realserver's certificate.
-    config.resumption = Resumption::disabled();
-    Ok(config)
+/// A client configuration and its verifier, which rustls does not return.
+#[derive(Clone, Debug)]
+pub(super) struct TlsClient {
+    config: Arc<ClientConfig>,
+    verifier: Arc<dyn ServerCertVerifier>,
+}
+
+impl TlsClient {
+    fn new(trust: &Trust) -> Result<Self, String> {
+        let verifier: Arc<dyn ServerCertVerifier> = match trust {
+            Trust::Anybody => Arc::new(NoVerification),
+            Trust::System => Arc::new(Verifier::new(system_authorities()?)),
+            Trust::Authorities(path) => Arc::new(Verifier::new(read_authorities(path)?)),
+            Trust::AnyNameFrom(path) => Arc::new(Verifier::for_any_name(read_authorities(path)?)),
+        };
+        let mut config = tls::client_with(Arc::clone(&verifier)).map_err(|error| error.to_string())?;
+        // In a resumed session the server sends no certificate, so a realserver could pass on another realserver's certificate.
+        config.resumption = Resumption::disabled();
+        Ok(Self { config: Arc::new(config), verifier })
+    }
+
+    /// Lets this client finish a handshake with any server. The caller must ask the result for a refusal before it sends a secret.
+    #[must_use]
+    pub(super) fn defer_verdict(&mut self) -> Arc<DeferredVerifier> {
+        let deferred = Arc::new(DeferredVerifier::new(Arc::clone(&self.verifier)));
+        Arc::make_mut(&mut self.config).dangerous().set_certificate_verifier(deferred.clone());
+        deferred
+    }
+}
+
+fn system_authorities() -> Result<RootCertStore, String> {
+    let remedy = "; install the package ca-certificates, or set `ca` in the monitor";
+    not_empty(tls::system_store(), "this machine's store").map_err(|cause| cause + remedy)
+}
+
+fn read_authorities(path: &Path) -> Result<RootCertStore, String> {
+    let source = path.display().to_string();
+    let certificates = crate::pem::read_certificates(path);
+    let certificates = certificates.map_err(|error| match error {
+        pem::Error::Io(error) => format!("cannot read {source}: {}", dialer::describe(&error)),
+        other => format!("cannot read {source}: {other}"),
+    })?;
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(certificates);
+    not_empty(store, &source)
 }
 
 fn not_empty(store: RootCertStore, source: &str) -> Result<RootCertStore, String> {
     if store.is_empty() { Err(format!("no certificate in {source}")) } else { Ok(store) }
-}
-
-/// Accepts every certificate.
-#[derive(Debug)]
-struct NoVerification(CryptoProvider);
-
-impl ServerCertVerifier for NoVerification {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    // A valid signature proves nothing if the certificate may be anybody's. Checking it would only refuse old
-    // certificates with algorithms that rustls does not support.
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

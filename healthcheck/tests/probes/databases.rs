@@ -9,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 
-use crate::check;
 use crate::server::{Step, serve};
+use crate::{SHORT, check, monitor, probe};
 
 type Kind = fn(Box<Database>) -> Check;
 
@@ -141,7 +141,7 @@ fn mysql_without_tls_gets_a_login_that_does_not_depend_on_the_password() {
     greeting[21] &= !0x08; // CLIENT_SSL
     let answers = [packet(&greeting), packet(b"\xff\x15\x04Access denied")].concat();
     let [first, second] = [PASSWORD, "another"].map(|password| {
-        let tls = Some(Tls { server_name: None, trust: Trust::System });
+        let tls = Some(Tls { server_name: None, trust: Trust::Anybody });
         let login = Database { tls, password: Some(password.into()), ..account() };
         let (outcome, sent) = converse(Check::Mysql(Box::new(login)), &answers);
         assert!(outcome.detail.starts_with("server does not offer TLS"), "{outcome:?}");
@@ -149,6 +149,73 @@ fn mysql_without_tls_gets_a_login_that_does_not_depend_on_the_password() {
     });
     assert!(String::from_utf8_lossy(&first).contains("lvsd-needs-tls"));
     assert_eq!(first, second);
+}
+
+/// The result of `SHOW`, from words of the form `name=value`.
+fn shown(variables: &str) -> Vec<u8> {
+    let column = |text: &str| [&text.len().to_le_bytes()[..1], text.as_bytes()].concat();
+    let mut result = [packet(b"\x02"), packet(b"\x03def"), packet(b"\x03def"), packet(b"\xfe")].concat();
+    for variable in variables.split_whitespace() {
+        result.extend(packet(&variable.split('=').flat_map(column).collect::<Vec<_>>()));
+    }
+    result.extend(packet(b"\xfe"));
+    result
+}
+
+#[test]
+fn only_a_galera_node_that_reports_a_refusal_fails() {
+    let denied = || packet(b"\xff\x76\x04denied");
+    let unready = || shown("wsrep_ready=OFF");
+    let cases = [
+        (shown("wsrep_on=ON"), unready(), "wsrep_ready is OFF"),
+        (shown("wsrep_on=ON wsrep_reject_queries=ALL_KILL"), denied(), "wsrep_reject_queries is set"),
+        (shown("wsrep_on=ON wsrep_reject_queries=NONE"), shown("wsrep_ready=ON"), "primary"),
+        (shown("wsrep_on=ON wsrep_provider=none"), unready(), "primary"),
+        (shown("wsrep_on=OFF"), unready(), "primary"),
+        (shown("wsrep_on=ON"), denied(), "primary"),
+        (shown(""), unready(), "primary"),
+        (denied(), unready(), "primary"),
+    ];
+    for (settings, status, expected) in cases {
+        let (outcome, _) = converse(login(Check::Mysql), &[mysql(&[], b"\x010"), settings, status].concat());
+        assert!(outcome.detail.contains(expected), "{outcome:?}, not {expected}");
+        assert_eq!(outcome.code.passed(), expected == "primary");
+    }
+}
+
+#[test]
+fn only_a_redis_node_that_cannot_serve_readers_fails() {
+    let lost = "master_link_status:down\r\nmaster_link_down_since_seconds:5";
+    let new_of_6_0 = "master_link_status:down\r\nmaster_link_down_since_seconds:1800000000";
+    let cases: [(&[&str], &str); 8] = [
+        (&["-NOPERM"], "L7OK PONG"),
+        (&[lost, "-MASTERDOWN no link"], "L7STS MASTERDOWN"),
+        (&[lost, "-NOPERM", "cluster_enabled:0"], "L7OK PONG"),
+        (&[new_of_6_0, "-NOPERM", "# Keyspace"], "L7STS replica has no data"),
+        (&[new_of_6_0, "-NOPERM", "db0:keys=1"], "L7OK PONG"),
+        (&["role:master", "cluster_enabled:1", "-NOPERM"], "L7OK PONG"),
+        (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-NOPERM"], "L7STS CLUSTERDOWN"),
+        (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-MOVED 1 a:1"], "L7OK PONG"),
+    ];
+    let frame = |text: &&str| {
+        if text.starts_with('-') { format!("{text}\r\n") } else { format!("${}\r\n{text}\r\n", text.len()) }
+    };
+    for (replies, expected) in cases {
+        let answers: String = ["PONG"].iter().chain(replies).map(frame).collect();
+        let (Outcome { code, detail, .. }, _) = converse(Check::Redis(Box::default()), answers.as_bytes());
+        assert!(format!("{code} {detail}").starts_with(expected), "{replies:?}: {code} {detail}");
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_that_answers_only_ping_passes() {
+    for script in [
+        &[Step::Read, Step::Write("+PONG\r\n"), Step::Read],
+        &[Step::Read, Step::Write("+PONG\r\n"), Step::Hang],
+    ] {
+        let outcome = probe(serve(script).await, &monitor(Check::Redis(Box::default()), 3 * SHORT)).await;
+        assert_eq!(outcome.detail, "PONG");
+    }
 }
 
 #[tokio::test]

@@ -270,6 +270,12 @@ async fn the_request_follows_the_settings() {
             "GET / HTTP/1.0\r\nHost: [::1]:PORT\r\nUser-Agent: lvsd\r\nConnection: close\r\n\r\n",
         ),
         (
+            "POST",
+            "127.0.0.1:0",
+            Http { method: "POST".to_owned(), ..http() },
+            "POST / HTTP/1.1\r\nHost: 127.0.0.1:PORT\r\nUser-Agent: lvsd\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+        ),
+        (
             "all settings",
             "127.0.0.1:0",
             Http {
@@ -326,9 +332,15 @@ async fn https_checks_the_certificate_and_the_response() {
             good,
             "other.example",
             Code::L6Response,
-            "certificate is for www.example, not other.example",
+            "certificate is for www.example, not other.example; `sni` is set, but `host` is not",
         ),
-        ("no TLS", plain, "www.example", Code::L6Response, "peer does not speak TLS"),
+        (
+            "no TLS",
+            plain,
+            "www.example",
+            Code::L6Response,
+            "peer does not speak TLS; `sni` is set, but `host` is not",
+        ),
         ("silent", silent, "www.example", Code::L7Timeout, NO_ANSWER),
     ];
     for (name, target, server_name, code, detail) in cases {

@@ -100,6 +100,7 @@ async fn certificates_are_verified_according_to_trust() {
     let forged = Authority::new("ours").serve("www.example", &[Read]).await;
     let theirs = Authority::new("theirs").serve("www.example", &[Read]).await;
     let www = Some("www.example");
+    let any_name = || Trust::AnyNameFrom(ours.file.path().to_owned());
 
     // (name, target, server name, trust, code, detail)
     let cases = [
@@ -132,6 +133,9 @@ async fn certificates_are_verified_according_to_trust() {
             Code::L6Response,
             "certificate is not signed with the key of the trusted authority of this name",
         ),
+        ("any name", good, None, any_name(), Code::L6Ok, "TLS 1.3"),
+        ("any name, expired", expired, None, any_name(), Code::L6Response, "certificate expired 3 days ago"),
+        ("any name, another authority", theirs, None, any_name(), Code::L6Response, "unknown authority"),
         ("another authority, nobody cares", theirs, www, Trust::Anybody, Code::L6Ok, "TLS 1.3"),
         ("expired, nobody cares", expired, www, Trust::Anybody, Code::L6Ok, "TLS 1.3"),
         ("another name, nobody cares", good, None, Trust::Anybody, Code::L6Ok, "TLS 1.3"),
@@ -264,7 +268,7 @@ async fn a_missing_file_of_authorities_is_read_again_later() {
 async fn a_failed_handshake_has_a_description() {
     let too_old = |what| {
         format!(
-            "{what}; it may have only old ciphers: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20"
+            "{what}; it may have only old ciphers or a P-521 key: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20"
         )
     };
     // (name, script, code, detail)

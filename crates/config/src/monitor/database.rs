@@ -1,6 +1,6 @@
 //! Monitors of the types `mysql`, `postgresql` and `redis`.
 
-use healthcheck::{Check, Database, Exchange, Monitor};
+use healthcheck::{Check, Database, DatabaseRole, Exchange, Monitor};
 use toml::de::DeValue;
 
 use super::http::optional_tls;
@@ -18,14 +18,27 @@ pub(super) fn mysql(section: &Section<'_>) -> Result<Database, Reported> {
 
 pub(super) fn postgresql(section: &Section<'_>) -> Result<Database, Reported> {
     const HELP: &str = "write { type = \"postgresql\", user = \"lvsd\", password_file = \"postgresql\" }";
+    let login_only = section.optional("login_only", value::boolean);
     let mut login = login(section, &["user"], HELP)?;
+    login.login_only = login_only?.unwrap_or_default();
+    if login.login_only {
+        section.exclusive("login_only", "role")?;
+    }
     login.name.get_or_insert_with(|| "postgres".to_owned());
     Ok(login)
 }
 
 pub(super) fn redis(section: &Section<'_>) -> Result<Database, Reported> {
     let required = section.get("user").map(|_| "password_file");
-    login(section, required.as_slice(), "add password_file = \"redis\", or take `user` out")
+    let min_replicas = section.optional("min_replicas", value::integer(0..=100));
+    let mut login = login(section, required.as_slice(), "add password_file = \"redis\", or take `user` out")?;
+    login.min_replicas = min_replicas?.unwrap_or_default();
+    if login.min_replicas > 0 && login.role == Some(DatabaseRole::Replica) {
+        let what = "`min_replicas` concerns only a primary";
+        let help = "take it out, or write role = \"primary\"";
+        return Err(section.problems.add(section.key_or_table_span("min_replicas"), what, help));
+    }
+    Ok(login)
 }
 
 /// Reads the keys of a database monitor. `help` is the remedy if one of the `required` keys is missing.
@@ -39,7 +52,14 @@ fn login(section: &Section<'_>, required: &[&'static str], help: &'static str) -
     if let Some(key) = required.iter().find(|key| section.get(key).is_none()) {
         return Err(section.missing(key, help));
     }
-    Ok(Database { tls: tls?, user: user?, password: password?.map(|at| at.value), name: name?, role: role? })
+    Ok(Database {
+        tls: tls?,
+        user: user?,
+        password: password?.map(|at| at.value),
+        name: name?,
+        role: role?,
+        ..Database::default()
+    })
 }
 
 fn identifier(value: &DeValue<'_>, what: &'static str, help: &'static str) -> Result<String, Fault> {

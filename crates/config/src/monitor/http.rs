@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use healthcheck::{Expected, Grpc, Http, HttpVersion, Statuses, Tls, Trust};
+use healthcheck::{Check, Expected, Grpc, Http, HttpVersion, Statuses, Tls, Trust, UnpairedName};
 use reqwest::Method;
 use reqwest::header::HeaderName;
 use rustls::pki_types::DnsName;
@@ -13,7 +13,7 @@ use super::payload::hexadecimal;
 use crate::credentials::credentials;
 use crate::report::{Reported, quoted};
 use crate::secret;
-use crate::section::{Section, collect_all, one_or_many, read};
+use crate::section::{At, Section, collect_all, one_or_many, read};
 use crate::value::{self, Fault, wrong_type};
 
 const VERSIONS: [(&str, HttpVersion); 2] = [("1.0", HttpVersion::Http10), ("1.1", HttpVersion::Http11)];
@@ -187,7 +187,10 @@ pub(super) fn optional_tls(section: &Section<'_>) -> Result<Option<Tls>, Reporte
         return tls(section).map(Some);
     }
     section.not_misspelt("tls")?;
-    match ["ca", "sni", "verify"].into_iter().find_map(|key| Some((key, section.key_span(key)?))) {
+    match ["ca", "sni", "verify", "verify_name"]
+        .into_iter()
+        .find_map(|key| Some((key, section.key_span(key)?)))
+    {
         Some((key, span)) => {
             let what = format!("`{key}` has no effect without TLS");
             Err(section.problems.add(span, what, "write tls = true, or take it out"))
@@ -200,6 +203,7 @@ pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
     const CA_HELP: &str = "write ca = \"/etc/ssl/certs/our-authority.pem\"";
     let ca = section.optional_at("ca", |value| section.directory.authorities(value::text(value, CA_HELP)?));
     let server_name = section.optional("sni", server_name);
+    let verify_name = section.optional_at("verify_name", value::boolean);
     let verify = section.optional_at("verify", value::boolean)?;
     let trust = match (ca?, verify.filter(|verify| !verify.value)) {
         (Some(ca), Some(verify)) => {
@@ -211,7 +215,43 @@ pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
         (None, Some(_)) => Trust::Anybody,
         (None, None) => Trust::System,
     };
+    let trust = match verify_name? {
+        Some(verify_name) => with_verify_name(section, trust, verify_name)?,
+        None => trust,
+    };
     Ok(Tls { server_name: server_name?, trust })
+}
+
+fn with_verify_name(section: &Section<'_>, trust: Trust, verify_name: At<bool>) -> Result<Trust, Reported> {
+    match trust {
+        Trust::Anybody => {
+            let what = "no certificate is looked at, so `verify_name` means nothing";
+            Err(section.problems.add(verify_name.span, what, "take `verify` or `verify_name` out"))
+        }
+        _ if verify_name.value => Ok(trust),
+        Trust::Authorities(file) | Trust::AnyNameFrom(file) => Ok(Trust::AnyNameFrom(file)),
+        Trust::System => {
+            section.not_misspelt("ca")?;
+            let what = "without `ca`, the certificate of any public site would pass";
+            Err(section.problems.add(
+                verify_name.span,
+                what,
+                "add `ca` with the certificate of your own authority",
+            ))
+        }
+    }
+}
+
+/// Warns if only one of `host` and `sni` names the site.
+pub(super) fn warn_of_unpaired_name(section: &Section<'_>, check: &Check) {
+    let Some(unpaired) = check.unpaired_name() else { return };
+    let what =
+        format!("{}, so the server may refuse the check, or answer for another site", unpaired.cause());
+    let help = match unpaired {
+        UnpairedName::Host(name) => format!("add sni = \"{name}\""),
+        UnpairedName::Sni(name) => format!("add host = \"{name}\""),
+    };
+    section.problems.advise(section.span, &what, help);
 }
 
 fn server_name(value: &DeValue<'_>) -> Result<String, Fault> {

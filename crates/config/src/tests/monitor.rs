@@ -430,3 +430,43 @@ fn a_policy_that_leaves_writers_on_a_replica_gets_a_warning() {
         assert_eq!(warnings.iter().filter(|it| it.message.contains("to a replica")).count(), count, "{text}");
     }
 }
+
+fn parse_with_monitor(keys: &str) -> Result<Config, String> {
+    super::parse(&format!(
+        "[[service]]\nname = 's'\naddress = 'none'\nrealservers = ['192.0.2.10:443']\nmonitor = {{ {keys} }}"
+    ))
+}
+
+#[test]
+fn only_one_of_host_and_sni_gets_a_warning() {
+    let cases = [
+        ("type = 'https', sni = 'a.example'", "add host = \"a.example\""),
+        ("type = 'https', host = 'a.example:8443'", "add sni = \"a.example\""),
+        ("type = 'grpc', tls = true, host = 'a.example'", "add sni = \"a.example\""),
+        ("type = 'https', host = 'a.example', sni = 'b.example'", ""),
+        ("type = 'https', host = '192.0.2.1:8443'", ""),
+        ("type = 'https', host = '[2001:db8::1]'", ""),
+        ("type = 'grpc', host = 'a.example'", ""),
+        ("type = 'tls', sni = 'a.example'", ""),
+    ];
+    for (keys, expected) in cases {
+        let warnings = parse_with_monitor(keys).unwrap().warnings();
+        let remedies: String = warnings.iter().map(|warning| &*warning.help).collect();
+        assert_eq!(remedies, expected, "{keys}");
+    }
+}
+
+#[test]
+fn keys_that_defeat_each_other_are_refused() {
+    let cases = [
+        ("type = 'tls', verify_name = false", "add `ca`"),
+        ("type = 'tls', verify = false, verify_name = true", "`verify_name` means nothing"),
+        ("type = 'redis', verify_name = false", "no effect without TLS"),
+        ("type = 'redis', role = 'replica', min_replicas = 1", "concerns only a primary"),
+        ("type = 'postgresql', user = 'u', role = 'primary', login_only = true", "exclude each other"),
+    ];
+    for (keys, expected) in cases {
+        let report = parse_with_monitor(keys).unwrap_err();
+        assert!(report.contains(expected), "{report}");
+    }
+}

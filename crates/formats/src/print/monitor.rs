@@ -1,4 +1,5 @@
-//! Writes monitors as TOML, with all defaults filled in.
+//! Writes monitors as TOML, with the defaults filled in. `verify_name`, `login_only` and `min_replicas` are written only if they have an
+//! effect, because earlier releases refuse these keys.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -111,11 +112,16 @@ fn http(keys: Keys, http: &Http) -> Keys {
     expected(credentials(keys, access.as_ref()), body.as_ref())
 }
 
-fn database(keys: Keys, Database { tls, user, password, name, role }: &Database) -> Keys {
+fn database(
+    keys: Keys,
+    Database { tls, user, password, name, role, login_only, min_replicas }: &Database,
+) -> Keys {
     keys.with_some("user", user.as_deref())
         .with_some("password_file", password.as_ref().and_then(Secret::file))
         .with_some("database", name.as_deref())
         .with_some("role", role.map(<&str>::from))
+        .with_some("login_only", login_only.then_some(true))
+        .with_some("min_replicas", (*min_replicas > 0).then_some(*min_replicas))
         .with("tls", tls.is_some())
 }
 
@@ -132,6 +138,7 @@ fn tls(keys: Keys, Tls { server_name, trust }: &Tls) -> Keys {
     let keys = keys.with_some("sni", server_name.as_deref()).with("verify", *trust != Trust::Anybody);
     match trust {
         Trust::Authorities(file) => keys.with("ca", file.as_path()),
+        Trust::AnyNameFrom(file) => keys.with("ca", file.as_path()).with("verify_name", false),
         Trust::System | Trust::Anybody => keys,
     }
 }

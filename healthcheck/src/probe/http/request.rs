@@ -40,6 +40,10 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
     if lacks("Connection") {
         request.push_str("Connection: close\r\n");
     }
+    // Servers can demand a length for the methods that are defined with content (RFC 9110, section 8.6).
+    if matches!(http.method.as_str(), "POST" | "PUT" | "PATCH") && lacks("Content-Length") {
+        request.push_str("Content-Length: 0\r\n");
+    }
     if let Some(Credentials { user, password }) = &http.credentials
         && lacks("Authorization")
     {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use healthcheck::{Monitor, Origin, Trust, Via};
+use healthcheck::{Monitor, Origin, Via};
 use ipvs::Forward;
 
 use crate::config::{Config, Realserver, VirtualService};
@@ -48,11 +48,7 @@ impl Numbers {
 pub(super) fn new_probes(config: &Config, active: &Config) -> BTreeMap<Key, Vec<Probe>> {
     let files = config.files.changed_since(&active.files);
     let has_new_authorities = |probe: &Probe| {
-        probe
-            .monitor
-            .check
-            .tls()
-            .is_some_and(|tls| matches!(&tls.trust, Trust::Authorities(file) if files.contains(file)))
+        probe.monitor.check.tls().and_then(|tls| tls.trust.file()).is_some_and(|file| files.contains(file))
     };
     let mut numbers = Numbers::default();
     let [mut new, running] = [config, active].map(|config| all_probes(config, &mut numbers));

@@ -124,7 +124,8 @@ pub(super) fn of_http() -> Vec<Case> {
 pub(super) fn of_tls(directory: &Path) -> Vec<Case> {
     let (ours, ca) = Authority::new("ours", directory);
     let (others, _) = Authority::new("theirs", directory);
-    let https = &format!("type = 'https', sni = '{NAME}', ca = '{}', {TLS_PACE}", ca.display());
+    let https =
+        &format!("type = 'https', host = '{NAME}', sni = '{NAME}', ca = '{}', {TLS_PACE}", ca.display());
     let healthy = Behaviour::AnswerTls(ours.server(NAME));
     let over = |server| Fault::Behave(Behaviour::AnswerTls(server));
     let cases = [
