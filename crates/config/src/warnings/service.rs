@@ -1,6 +1,6 @@
 //! Warnings about services that are valid, but cannot work as intended.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use healthcheck::{Check, DatabaseRole, Exec, MinServing, Monitor, OnFailure};
@@ -20,8 +20,7 @@ impl VirtualService {
             let port = Some(realserver.endpoint.port())
                 .filter(|port| *port != 0)
                 .unwrap_or_else(|| self.ports.first());
-            let tests_udp = monitors.iter().any(|monitor| monitor.check.uses_udp());
-            misfits.extend(monitors.iter().filter_map(|monitor| self.misfit(monitor, port, tests_udp)));
+            misfits.extend(monitors.iter().filter_map(|monitor| misfit(monitor, port)));
         }
         if self.all_monitors().any(|it| matches!(&it.check, Check::Exec(exec) if expects_expansion(exec))) {
             misfits.insert((
@@ -43,6 +42,7 @@ impl VirtualService {
         self.loopback_warning()
             .into_iter()
             .chain(misfits.into_iter().map(|(what, help)| self.warning(what, help)))
+            .chain(self.transport_warnings())
     }
 
     fn loopback_warning(&self) -> Option<Diagnostic> {
@@ -55,35 +55,62 @@ impl VirtualService {
         Some(self.warning(what, "write the director's own address, and let the server listen there"))
     }
 
-    /// The problem and the remedy if a monitor speaks the wrong protocol to a realserver's `port`.
-    fn misfit(&self, monitor: &Monitor, port: u16, tests_udp: bool) -> Option<(&'static str, &'static str)> {
-        // A monitor with its own port or address shows that the operator has chosen the target.
-        if monitor.port.is_some() || monitor.address.is_some() {
-            return None;
-        }
-        match (monitor.check.name(), port, self.ports.protocols.as_slice()) {
-            ("http", 443, _) => Some((
-                "the monitor sends plain HTTP to port 443, which usually expects TLS",
-                "did you mean \"https\"? If not, add port = 443 to the monitor",
-            )),
-            ("https" | "tls", 80, _) => Some((
-                "the monitor uses TLS at port 80, which usually expects plain HTTP",
-                "did you mean \"http\"? If not, add port = 80 to the monitor",
-            )),
-            ("udp", _, [Protocol::Tcp]) => Some((
-                "the service uses TCP, but its monitor sends UDP",
-                "use \"tcp\", add protocol = \"udp\" to the service, or give the monitor a `port`",
-            )),
-            (_, _, [Protocol::Udp])
-                if !tests_udp && !matches!(monitor.check, Check::Ping | Check::Exec(_)) =>
+    /// Warns about each type of monitor that uses a transport protocol which the service does not have.
+    fn transport_warnings(&self) -> impl Iterator<Item = Diagnostic> {
+        let protocols = &self.ports.protocols;
+        let mut misfits = BTreeMap::new();
+        for monitor in self.all_monitors().filter(|monitor| !has_own_target(monitor)) {
+            // The protocols behind an operator's firewall mark are unknown.
+            if let Some(transport) = transport(&monitor.check)
+                && !protocols.is_empty()
+                && !protocols.contains(&transport)
             {
-                Some((
-                    "the service uses UDP, but its monitor connects by TCP",
-                    "use \"udp\", \"dns\" or \"ping\"; if the realservers also listen on TCP, give the monitor a `port`",
-                ))
+                misfits.insert(monitor.check.name(), transport);
             }
-            _ => None,
         }
+        misfits.into_iter().map(move |(kind, transport)| {
+            let names: Vec<_> = protocols.iter().map(|protocol| protocol.name().to_uppercase()).collect();
+            let action = if transport == Protocol::Udp { "sends UDP" } else { "connects by TCP" };
+            let what = format!("the service uses {}, but its monitor {kind:?} {action}", names.join(" and "));
+            let types = match protocols.as_slice() {
+                [Protocol::Tcp, ..] => "\"tcp\"",
+                [Protocol::Sctp] => "\"ping\" or a program",
+                _ => "\"udp\", \"dns\" or \"ping\"",
+            };
+            let help = format!("add \"{transport}\" to `protocol` of the service, or check with {types}; if this is intended, give the monitor a `port`");
+            self.warning(what, help)
+        })
+    }
+}
+
+/// A monitor with its own port or address shows that the operator has chosen the target.
+const fn has_own_target(monitor: &Monitor) -> bool {
+    monitor.port.is_some() || monitor.address.is_some()
+}
+
+const fn transport(check: &Check) -> Option<Protocol> {
+    match check {
+        Check::Ping | Check::Exec(_) | Check::Process(_) | Check::Systemd(_) => None,
+        _ if check.uses_udp() => Some(Protocol::Udp),
+        _ => Some(Protocol::Tcp),
+    }
+}
+
+/// The problem and the remedy if a monitor speaks the wrong protocol to a realserver's `port`.
+fn misfit(monitor: &Monitor, port: u16) -> Option<(&'static str, &'static str)> {
+    if has_own_target(monitor) {
+        return None;
+    }
+    match (monitor.check.name(), port) {
+        ("http", 443) => Some((
+            "the monitor sends plain HTTP to port 443, which usually expects TLS",
+            "did you mean \"https\"? If not, add port = 443 to the monitor",
+        )),
+        ("https" | "tls", 80) => Some((
+            "the monitor uses TLS at port 80, which usually expects plain HTTP",
+            "did you mean \"http\"? If not, add port = 80 to the monitor",
+        )),
+        _ => None,
     }
 }
 
