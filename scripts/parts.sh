@@ -55,7 +55,14 @@ packages() { stage "packages" 12 1000 'note_failed_checks tests/packages'; }
 test_with_other_programs() {
     need_packages chromium chromium-driver haproxy pacemaker-cli-utils prometheus-alertmanager \
         etcd-server freeradius freeradius-utils kamailio mariadb-client-core mariadb-server-core redis-server slapd &&
-        need_axe && run_host_tests --run-ignored only -E 'binary(host) + test(/::(browser|prometheus)::/)'
+        need_axe && run_host_tests --run-ignored only -E "(binary(host) - $FURTHER_SERVERS) + test(/::(browser|prometheus)::/)"
+}
+
+FURTHER_SERVERS='test(/^servers::long::/)'
+
+test_with_further_servers() {
+    need_packages apache2-bin curl galera-4 galera-arbitrator-4 lighttpd mariadb-client-core mariadb-server-core openssl pgbouncer redis-server &&
+        run_host_tests --run-ignored only -E "binary(host) & $FURTHER_SERVERS"
 }
 
 # The time at which the tests without a guest begin, with a time zone, a locale, a umask and a host name. Most times are just before a

@@ -4,6 +4,7 @@
 
 mod databases;
 mod grpc;
+mod long;
 mod recipes;
 
 use std::fs::{self, File, Permissions};
@@ -26,8 +27,14 @@ const NOBODY: u32 = 65534;
 /// The password in the file `right`. The file `wrong` has another one.
 const PASSWORD: &str = "sésame ouvre";
 
+const LOGIN: &str = "user = 'lvsd', password_file = 'right'";
+const WRONG_LOGIN: &str = "user = 'lvsd', password_file = 'wrong'";
+
 /// The keys with which a monitor accepts the certificate of the servers.
 const TLS: &str = "tls = true, ca = 'cert.pem', sni = 'server.example'";
+
+/// How long a server may take to reach a state.
+const PATIENCE: Duration = Duration::from_secs(45);
 
 /// A directory with passwords and a certificate, and the servers that run in it.
 struct Site {
@@ -74,6 +81,23 @@ impl Site {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Runs a client that may fail, and returns all its output.
+    fn output(&self, line: &str) -> String {
+        String::from_utf8(self.shell(&format!("{line} 2>&1")).output().unwrap().stdout).unwrap()
+    }
+
+    fn until_prints(&self, line: &str, text: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let output = self.output(line);
+            if output.contains(text) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{line}: {output}\n{}", self.log());
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+
     fn start(&mut self, line: &str) {
         let log = File::options().create(true).append(true).open(self.directory.path().join("log")).unwrap();
         self.servers.push(self.shell(line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
@@ -110,7 +134,7 @@ impl Site {
     }
 
     async fn until(&self, port: u16, keys: &str, beginning: &str) {
-        let deadline = Instant::now() + Duration::from_secs(45);
+        let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             if Box::pin(self.check(port, keys)).await.starts_with(beginning) {
                 return;

@@ -1,9 +1,6 @@
 //! MariaDB, PostgreSQL and Redis.
 
-use super::{PASSWORD, Site, TLS, free_ports};
-
-const LOGIN: &str = "user = 'lvsd', password_file = 'right'";
-const WRONG_LOGIN: &str = "user = 'lvsd', password_file = 'wrong'";
+use super::{LOGIN, PASSWORD, Site, TLS, WRONG_LOGIN, free_ports};
 
 /// Asserts that only a monitor for this role passes.
 async fn expect_role(site: &Site, port: u16, login: &str, role: &str) {
@@ -18,24 +15,33 @@ async fn expect_role(site: &Site, port: u16, login: &str, role: &str) {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs MariaDB"]
-async fn mariadb_tells_its_role_and_counts_no_aborted_connection() {
-    let (mut site, [port]) = (Site::new(), free_ports());
-    let options = "--no-defaults --datadir=$PWD/data --skip-name-resolve --innodb-log-file-size=4M";
+/// Creates the data of a server, and `users.sql` with the monitor's account. Returns the command that starts the server.
+pub(super) fn install_mariadb(site: &Site, port: u16) -> String {
+    let options =
+        "--no-defaults --datadir=$PWD/data --tmpdir=$PWD --skip-name-resolve --innodb-log-file-size=4M";
     site.run(&format!(
         "mariadb-install-db {options} --auth-root-authentication-method=normal --skip-test-db"
     ));
     site.write("users.sql", &format!("SET NAMES utf8mb4;\nCREATE USER lvsd IDENTIFIED BY '{PASSWORD}';\n"));
-    let mariadbd = format!(
+    format!(
         "mariadbd {options} --bind-address=127.0.0.1 --port={port} --socket=$PWD/socket --pid-file=$PWD/pid"
-    );
+    )
+}
+
+/// The command that runs statements in MariaDB as its administrator.
+pub(super) fn mariadb(statements: &str) -> String {
+    format!("mariadb --no-defaults -S socket -u root -Ne \"{statements}\"")
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn mariadb_tells_its_role_and_counts_no_aborted_connection() {
+    let (mut site, [port]) = (Site::new(), free_ports());
+    let mariadbd = install_mariadb(&site, port);
     site.start(&format!(
         "{mariadbd} --init-file=$PWD/users.sql --ssl-cert=$PWD/cert.pem --ssl-key=$PWD/key.pem"
     ));
-    let sql = |site: &Site, statement: &str| {
-        site.run(&format!("mariadb --no-defaults -S socket -u root -Ne \"{statement}\""))
-    };
+    let sql = |site: &Site, statement: &str| site.run(&mariadb(statement));
     let login = format!("type = 'mysql', {LOGIN}");
     site.until(port, &login, "L7OK").await;
     expect_role(&site, port, &login, "primary").await;
@@ -51,7 +57,12 @@ async fn mariadb_tells_its_role_and_counts_no_aborted_connection() {
 
     site.expect(port, &format!("type = 'mysql', {WRONG_LOGIN}"), "L7STS ERROR 1045").await;
     site.expect(port, &format!("{login}, database = 'mysql'"), "L7STS ERROR 1044").await;
-    site.expect(port, &format!("{login}, tls = true, ca = 'cert.pem'"), "L6RSP certificate is for").await;
+    let unnamed = format!("{login}, tls = true, ca = 'cert.pem'");
+    site.expect(port, &format!("{unnamed}, verify_name = false"), "L7OK").await;
+    site.expect(port, &unnamed, "L6RSP certificate is for").await;
+    site.expect(port, &format!("{unnamed}, database = 'shop'"), "L6RSP certificate is for").await;
+    // Both logins were finished, and an untrusted server has not learnt the account.
+    site.until_prints("grep -c 'Access denied for user .lvsd-needs-tls' log", "2");
     assert_ne!(sql(&site, aborted), none);
     site.stop();
     site.expect(port, &login, "L4CON").await;
@@ -127,7 +138,9 @@ async fn redis_tells_its_role() {
     site.expect(port, "type = 'redis'", "L7STS NOAUTH").await;
     site.expect(port, &format!("type = 'redis', {WRONG_LOGIN}"), "L7STS WRONGPASS").await;
 
-    // Without the password of the primary, the replica's data stays stale.
+    // Without the password of the primary, the replica has only the data in the file.
+    site.run(&format!("redis-cli -p {port} -a '{PASSWORD}' set key value"));
+    site.run(&format!("redis-cli -p {port} -a '{PASSWORD}' save"));
     site.start(&format!("redis-server redis.conf --port {replica} --replicaof 127.0.0.1 {port}"));
     site.until(replica, "type = 'redis'", "L7OK").await;
     expect_role(&site, replica, &login, "replica").await;
