@@ -5,9 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use healthcheck::pem::read_certificates;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -44,7 +44,7 @@ impl Certificate {
     /// Reads the end-entity certificate, without the rest of the chain.
     #[must_use]
     pub fn end_entity(&self) -> Option<CertificateDer<'static>> {
-        CertificateDer::from_pem_file(&self.files.certificate).ok()
+        read_certificates(&self.files.certificate).ok()?.into_iter().next()
     }
 
     /// Returns the TLS acceptor for a new connection, after reloading the certificate if its files have changed.

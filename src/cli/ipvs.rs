@@ -12,6 +12,7 @@ use formats::ipvsadm::{
 };
 use ipvs::{Connection, ConnectionEntry, Error, Info, Op, Refusal, Unknown};
 
+use crate::config::text::{decode, readable};
 use crate::kernel::connection_table::CONNECTIONS;
 use crate::kernel::error_text;
 
@@ -66,7 +67,7 @@ fn perform(program: &str, arguments: &[&str], output: &mut Output<'_>) -> Result
         Command::Restore => {
             let mut input = Vec::new();
             io::stdin().lock().read_to_end(&mut input).map_err(CommandError::Input)?;
-            let commands = ipvsadm::restore(program, &String::from_utf8_lossy(&input), &names)
+            let commands = ipvsadm::restore(program, &readable(&decode(&input)), &names)
                 .map_err(CommandError::BadLines)?;
             return Session::open(output, &names)?.restore(commands);
         }

@@ -8,7 +8,7 @@ mod files;
 mod start;
 mod state;
 
-use std::io;
+use std::io::{self, BufRead};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::{self, Path, PathBuf};
 use std::process::ExitCode;
@@ -22,6 +22,7 @@ use crate::cli::apply::print_reply;
 use crate::cli::client::block_on;
 use crate::cli::output::Format;
 use crate::cluster::peers::{Identity, pin_keys_of};
+use crate::config::text::{decode, operand};
 use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use crate::daemon::node_name;
 use crate::membership::joining::{Applicant, Joiner};
@@ -157,7 +158,8 @@ fn enter(
 
 fn unfinished(name: &str, error: &anyhow::Error) -> anyhow::Error {
     anyhow!(
-        "{error:#}\nThe cluster lists {name} now. Correct this and repeat the command, or run `lvsd cluster remove {name}` on a director."
+        "{error:#}\nThe cluster lists {name} now. Correct this and repeat the command, or run `lvsd cluster remove {}` on a director.",
+        operand(&name)
     )
 }
 
@@ -174,11 +176,19 @@ fn next_step(cluster: &Cluster) -> &'static str {
 fn read_token(argument: &str) -> anyhow::Result<Token> {
     let mut line = String::new();
     if argument == "-" {
-        io::stdin().read_line(&mut line).context("read the token from standard input")?;
+        line = first_line(io::stdin().lock()).context("read the token from standard input")?;
     }
     Token::parse(if argument == "-" { &line } else { argument }).context(
         "the token is incomplete or malformed; copy the whole command that `lvsd cluster token` has printed",
     )
+}
+
+/// Reads no further than the line, so that a terminal needs no end of input.
+fn first_line(mut input: impl BufRead) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    input.read_until(b'\n', &mut bytes)?;
+    // In UTF-16LE, the second byte of the line feed is still unread, and the first alone is invalid.
+    Ok(decode(&bytes).trim_end_matches(char::REPLACEMENT_CHARACTER).to_owned())
 }
 
 fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
@@ -191,4 +201,18 @@ fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
     found.ok().and_then(|mut it| it.next()).with_context(|| {
         format!("cannot find {address}; use the address that `lvsd cluster token` has printed")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::text::encode_like;
+
+    #[test]
+    fn a_token_from_a_file_can_have_any_encoding() {
+        for mark in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
+            let file = encode_like(mark, "token\r\nmore");
+            assert_eq!(first_line(file.as_slice()).unwrap().trim(), "token");
+        }
+    }
 }

@@ -12,7 +12,7 @@ use healthcheck::{Group, User};
 use nix::errno::Errno;
 use nix::unistd::{self, Gid};
 
-use crate::names;
+use crate::{names, text};
 
 /// How long callers wait for a user account lookup before they use the previous answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,9 +72,11 @@ fn lookups() -> MutexGuard<'static, BTreeMap<String, Lookup>> {
 
 fn look_up(name: &str) {
     let complete = |(uid, gid): (u32, u32)| {
-        let file = fs::read_to_string("/etc/group").unwrap_or_default();
+        let file = fs::read("/etc/group").unwrap_or_default();
+        let file = text::decode(&file);
         let group = |gid, is_named: bool| {
-            let entry = entries(&file).find(|(_, other, _)| is_named && *other == gid);
+            let entry = entries(&file)
+                .find(|(name, other, _)| is_named && *other == gid && !name.contains(text::is_raw));
             Group { gid, name: entry.map(|(name, ..)| name.to_owned()) }
         };
         let user = |groups: Vec<u32>| User {

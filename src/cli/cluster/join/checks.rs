@@ -12,6 +12,7 @@ use super::{Machine, files};
 use crate::cli::client::block_on;
 use crate::cli::{check, plan};
 use crate::cluster::peers::KeyHash;
+use crate::config::text::{decode, operand};
 use crate::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Role, edit, read_limited};
 use crate::kernel::address::Addresses;
 use crate::kernel::missing_interface;
@@ -61,9 +62,10 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
         Some(me) if welcome.member == Some(me.id) => {
             ensure!(
                 me.name.as_str() == machine.name && me.role == machine.role,
-                "this machine has the node key of the {} {1}; to change its name or role, run `lvsd cluster remove {1}` on a director first",
+                "this machine has the node key of the {} {}; to change its name or role, run `lvsd cluster remove {}` on a director first",
                 me.role.name(),
-                me.name
+                me.name,
+                operand(&me.name)
             );
             Ok(Past::Joined)
         }
@@ -119,7 +121,7 @@ pub(super) fn key_file(machine: &Machine, path: &Path) -> anyhow::Result<()> {
         text => {
             let text = text.with_context(|| format!("cannot read {shown}"))?;
             ensure!(
-                KeyRing::parse(&String::from_utf8_lossy(&text)).is_ok(),
+                KeyRing::parse(&decode(&text)).is_ok(),
                 "the cluster needs {shown} for its keys, but that is another file here; move it away"
             );
         }
