@@ -86,6 +86,17 @@ fn values_expressions_and_pipes_exhaust_nothing() {
 }
 
 #[test]
+fn tables_are_counted_before_they_are_built() {
+    let inline = format!("a = [{}]", "{a=1},".repeat(1_300_000));
+    let dotted = lines(30_000, |number| format!("k{number}{} = 1", ".a".repeat(50)));
+    for file in [inline, dotted] {
+        assert_refused(CHECK, &file, "the limit for its size");
+    }
+    let valid = with_pool(1, 1, &realservers(1)) + "# " + &"{.".repeat(100_000);
+    assert_eq!(run(CHECK, &valid).0, Some(0));
+}
+
+#[test]
 fn importers_count_ranges_and_groups_before_they_expand_them() {
     let group = lines(200, |it| format!("172.16.{it}.1-250 80"));
     let servers = lines(100, |it| format!("real_server {} 80 {{\n}}", address(it)));

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use regex::{Match, Regex};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
+use toml_parser::lexer::TokenKind;
 
 use crate::files::read_limited;
 use crate::report::{Problems, Report, Reported, Span, quoted};
@@ -18,6 +19,13 @@ pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// The limit on value and line separators, each of which costs the TOML parser about 200 bytes. 16 MiB of realservers stay below the limit.
 const MAX_SEPARATORS: usize = 4_000_000;
+
+/// Any file can have this many tables, each of which costs the TOML parser about 1.1 kB.
+const MIN_TABLE_LIMIT: usize = 100_000;
+
+/// A larger file can have a table for each so many bytes outside comments and indentation. No valid file is denser:
+/// `monitor.headers.a.file="a"` takes 9 bytes for each table.
+const BYTES_PER_TABLE: usize = 8;
 
 /// Above this file size, only the first syntax error is reported: the parser allocates each error, and a binary file has millions.
 const MAX_RECOVERABLE_BYTES: usize = 1024 * 1024;
@@ -52,6 +60,7 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
         let what = format!("the file has more values and lines than the limit of {MAX_SEPARATORS}");
         return Err(problems.add_to_file(what, "move realservers into a [[pool]] or a `file`"));
     }
+    check_tables(text, problems)?;
     let parsed = DeTable::parse(text);
     if let Some(span) = first_raw_byte(text, parsed.as_ref().ok().map(Spanned::get_ref)) {
         return Err(problems.add(
@@ -96,6 +105,31 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
         }
     }
     readable.map(|()| file.into_inner())
+}
+
+/// Refuses a file whose tables would take much more memory than those of any valid file of its size.
+fn check_tables(text: &str, problems: &Problems) -> Result<(), Reported> {
+    let mut tables = 0;
+    let mut bytes = 0;
+    let mut previous = TokenKind::Newline;
+    for token in toml_parser::Source::new(text).lex() {
+        match token.kind() {
+            TokenKind::Whitespace | TokenKind::Comment => continue,
+            TokenKind::LeftCurlyBracket | TokenKind::Dot => tables += 1,
+            TokenKind::LeftSquareBracket if previous == TokenKind::Newline => tables += 1,
+            _ => {}
+        }
+        bytes += token.span().len();
+        previous = token.kind();
+    }
+    let limit = MIN_TABLE_LIMIT.max(bytes / BYTES_PER_TABLE);
+    if tables > limit {
+        let what = format!(
+            "the file has {tables} tables and dots outside quotes; the limit for its size is {limit}"
+        );
+        return Err(problems.add_to_file(what, "put addresses in quotes, or is it the right file?"));
+    }
+    Ok(())
 }
 
 /// Returns the byte ranges of the `[[tables]]` that have `name` twice, up to as many as a report shows.
