@@ -18,6 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::client::{Daemon, converse, within};
 use super::doctor::examine;
 use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
+use crate::config::text::{operand, operands};
 use crate::config::{Interface, Purpose};
 use crate::doctor::drill::{Drill, Losses, Target, forecast};
 use crate::doctor::predicts_loss;
@@ -106,10 +107,10 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
         drop(command(daemon, "/v1/vip/move", &query).await);
     }
     if let Err(error) = restore(daemon, vip).await {
-        let undo = vip
-            .moved_to
-            .as_ref()
-            .map_or_else(|| format!("release {name}"), |node| format!("move {name} {node}"));
+        let undo = vip.moved_to.as_ref().map_or_else(
+            || format!("release {}", operand(&name)),
+            |node| format!("move {}", operands(&[&name, &node])),
+        );
         eprintln!("the drill could not undo its moves; run `lvsd vip {undo}` on any node");
         return Err(moves.err().unwrap_or(error));
     }
@@ -133,7 +134,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip
     let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.role == "witness");
     ensure!(!is_witness, "a witness knows no services; run the drill on a director");
     let vip = find(status, name)?;
-    let explain = format!("see `lvsd vip explain {name}`");
+    let explain = format!("see `lvsd vip explain {}`", operand(&name));
     let owner = vip.owner.as_deref().with_context(|| format!("vip {name} has no owner; {explain}"))?;
     let is_resting = vip.awaits.is_none() && vip.moved_to.as_ref().is_none_or(|node| node == owner);
     ensure!(is_resting, "vip {name} is about to leave {owner}; {explain}");

@@ -18,3 +18,18 @@ pub(super) fn realserver(service: Option<String>, name: String) -> anyhow::Resul
     }
     Ok(RealserverQuery { service: Some(prefix.to_owned()), realserver: realserver.to_owned() })
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::status::explain::{Subject, SubjectKind};
+
+    #[test]
+    fn the_suggested_command_works_for_a_name_with_a_hyphen() {
+        for name in ["-x", "-h", "--json", "--"] {
+            let command = Subject { kind: SubjectKind::Service, name: name.to_owned() }.command();
+            let matches = crate::cli::command().try_get_matches_from(command.split(' ')).unwrap();
+            let arguments = matches.subcommand_matches("explain").unwrap();
+            assert_eq!(arguments.get_one::<String>("name").unwrap(), name);
+        }
+    }
+}

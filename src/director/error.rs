@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::cluster::{EditError, SettingsError};
+use crate::config::text::operand;
 use crate::config::{Config, Report, Source};
 use crate::kernel::KernelError;
 use crate::realservers::minimum::TooFew;
@@ -37,7 +38,8 @@ pub enum RequestError {
     Nowhere { vip: String, node: String, why: String },
     #[error(
         "vip {vip} is routed: several directors serve it at the same time, so it has no owner. To take a director out of \
-         service, run `lvsd node standby NODE`; `lvsd vip explain {vip}` shows who advertises it"
+         service, run `lvsd node standby NODE`; `lvsd vip explain {}` shows who advertises it",
+        operand(.vip)
     )]
     Routed { vip: String },
     /// A VIP cannot be managed or unmanaged now.

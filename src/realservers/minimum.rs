@@ -7,12 +7,14 @@ use jiff::Timestamp;
 use super::capacity::Capacity;
 use super::health::HealthTracker;
 use super::overrides::{Override, Overrides};
+use crate::config::text::operand;
 use crate::config::{Config, Name, VirtualService};
 
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
     "service {service}: {left} of its realservers would serve, but --keep needs {minimum}; nothing was changed. Try again when \
-     more are up and enabled: `lvsd explain service {service}` lists them"
+     more are up and enabled: `lvsd explain service {}` lists them",
+    operand(.service)
 )]
 pub struct TooFew {
     service: Name,

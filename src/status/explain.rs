@@ -12,7 +12,7 @@ use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::{Level, joined};
 use super::{Finding, Realserver, RoutedVip, Service, Status, Vip, VipMonitor};
-use crate::config::text::shell_word;
+use crate::config::text::operand;
 use crate::support::format::{connection_count, duration, listed, rate, short_age};
 use crate::support::object::Object;
 
@@ -54,7 +54,7 @@ impl Subject {
     /// The `lvsd explain` command for this object.
     #[must_use]
     pub fn command(&self) -> String {
-        format!("lvsd explain {} {}", self.kind.into_str(), shell_word(&self.name))
+        format!("lvsd explain {} {}", self.kind.into_str(), operand(&self.name))
     }
 
     /// Whether a problem or an event is about the explained object or a part of it.
@@ -244,7 +244,7 @@ impl Realserver {
             ("so far at this director", total),
             ("last check", check),
         ];
-        Explanation::new(self.state.level(), self.state.into_str(), self.since, &self.reason, facts)
+        Explanation::new(self.level(), self.state.into_str(), self.since, &self.reason, facts)
     }
 }
 

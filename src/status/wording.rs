@@ -8,6 +8,7 @@ use strum::IntoStaticStr;
 
 use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
 use super::{Awaited, Finding, Health, Realserver, RealserverState, Service, ServiceState, Status, Vip};
+use crate::config::text::operand;
 use crate::support::format::{connections, span, truncated};
 
 /// The most names in a sentence, and the most characters of each.
@@ -148,7 +149,7 @@ impl Service {
     #[must_use]
     pub fn realservers_by_level(&self) -> Vec<&Realserver> {
         let mut realservers: Vec<&Realserver> = self.realservers.iter().collect();
-        realservers.sort_by_key(|realserver| Reverse(realserver.state.level()));
+        realservers.sort_by_key(|realserver| Reverse(realserver.level()));
         realservers
     }
 }
@@ -282,13 +283,13 @@ impl Vip {
             } else {
                 format!("should be on {node}")
             };
-            remarks.push(format!("{effect} until `lvsd vip release {}`", self.name));
+            remarks.push(format!("{effect} until `lvsd vip release {}`", operand(&self.name)));
         }
         if let Some(Awaited { node, why }) = &self.awaits {
             remarks.push(format!("moves to {node} later: {why}"));
         }
         if let Some(node) = &self.unmanaged_at {
-            remarks.push(format!("stays on {node} until `lvsd vip manage {}`", self.name));
+            remarks.push(format!("stays on {node} until `lvsd vip manage {}`", operand(&self.name)));
         }
         if let Some(announced) = &self.announced {
             remarks.push(format!("announced {} times", announced.times));

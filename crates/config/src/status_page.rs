@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use healthcheck::Credentials;
 use toml::de::DeValue;
 
-use crate::certificate::CertificateFiles;
+use crate::certificate::{CertificateFiles, read_pem, skipped_certificate};
 use crate::credentials::credentials;
 use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section};
@@ -45,7 +45,13 @@ impl StatusPage {
             let services: BTreeSet<_> = services.iter().map(|it| it.name.as_str()).collect();
             tokens::warning(path, |name| services.contains(name))
         });
-        self.tls_warning().into_iter().chain(of_tokens).collect()
+        self.tls_warning().into_iter().chain(self.chain_warning()).chain(of_tokens).collect()
+    }
+
+    fn chain_warning(&self) -> Option<Diagnostic> {
+        let path = &self.certificate.as_ref()?.certificate;
+        let fault = skipped_certificate(&read_pem(path).ok()?)?;
+        Some(Diagnostic::warning(Place::Named(path.display().to_string()), fault.what, fault.help))
     }
 
     fn tls_warning(&self) -> Option<Diagnostic> {

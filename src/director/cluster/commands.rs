@@ -16,6 +16,7 @@ use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::{Proposer, Report, Tense, sync};
+use crate::config::text::operand;
 use crate::director::Prediction;
 use crate::support::object::Object;
 
@@ -108,7 +109,7 @@ impl ClusterMember {
         if leader != vip && !matches!(target, MoveTarget::Anywhere) {
             return Err(nowhere(
                 "another node".to_owned(),
-                format!("it stays with {leader}; `lvsd vip move {leader}` moves both"),
+                format!("it stays with {leader}; `lvsd vip move {}` moves both", operand(&leader)),
             ));
         }
         let to = match target {
@@ -422,7 +423,7 @@ impl ExpectedEffect {
                 format!("moved to {}", names.node(*node))
             }
             Self::Move { vip, to: Some(node) } => {
-                format!("moved to {}, until `lvsd vip release {vip}`", names.node(*node))
+                format!("moved to {}, until `lvsd vip release {}`", names.node(*node), operand(&vip))
             }
             Self::Move { vip, to: None } => {
                 let id = VipId::of(vip);

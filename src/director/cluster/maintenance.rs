@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Names, RequestError};
 use crate::cluster::{Proposer, Report};
+use crate::config::text::operand;
 use crate::support::object::Object;
 
 /// How long to wait for a node to commit a new version of the CIB.
@@ -50,7 +51,8 @@ impl Maintenance {
         if let Some(other) = before.iter().flatten().find(|it| it.node != node) {
             return Err(self.refuse(&format!(
                 "a vip of its group is reserved for {}; run `lvsd vip manage {}` first",
-                other.node, self.vip
+                other.node,
+                operand(&self.vip)
             )));
         }
         if before.iter().any(|it| it.as_ref() != Some(&unmanaged)) {
@@ -64,7 +66,8 @@ impl Maintenance {
         let is_required = self.proposer.committed().cib().declaration.has_required_monitor(vip);
         let monitor = if is_required { " or a required monitor fails" } else { "" };
         Ok(format!(
-            "vip {vip}: stays on {node}, even while lvsd is stopped{monitor} there, until `lvsd vip manage {vip}`"
+            "vip {vip}: stays on {node}, even while lvsd is stopped{monitor} there, until `lvsd vip manage {}`",
+            operand(&vip)
         ))
     }
 

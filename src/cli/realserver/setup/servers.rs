@@ -9,7 +9,7 @@ use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 use super::Options;
 use super::machine::Machine;
 use super::needs::{self, Need, Needs};
-use crate::config::text::shell_word;
+use crate::config::text::operands;
 use crate::config::{Config, Vip, VirtualService};
 use crate::realservers::names::is_named;
 
@@ -75,11 +75,10 @@ impl<'a> Servers<'a> {
             let peer = peer.unwrap_or(first);
             ensure!(
                 self.needs_of(peer)? == self.needs_of(server)?,
-                "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {} {}",
+                "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {}",
                 peer.name,
                 server.name,
-                self.service.name,
-                shell_word(server.name)
+                operands(&[&self.service.name, &server.name])
             );
         }
         Ok(all)

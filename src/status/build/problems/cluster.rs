@@ -1,7 +1,7 @@
 //! Finds the problems of a cluster that an operator has to resolve.
 
 use super::{Kind, List, SHOW_LOG};
-use crate::config::text::shell_word;
+use crate::config::text::{operand, shell_word};
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Topic, Vip};
@@ -75,7 +75,8 @@ impl List<'_> {
         let object = || Object::Node(node.name.clone());
         let file = shell_word(file);
         // Quote the path twice, because the remote shell parses it again.
-        let compare_files = || format!("ssh {} cat {} | diff {file} -", node.name, shell_word(&file));
+        let compare_files =
+            || format!("ssh {} cat {} | diff {file} -", operand(&node.name), shell_word(&file));
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),
             NodeState::Suspect => Some("suspect: silent for longer than warntime"),
@@ -129,7 +130,7 @@ impl List<'_> {
     /// Adds the problems that keep an active director from taking over VIPs.
     fn abilities(&mut self, node: &Node) {
         let object = || Object::Node(node.name.clone());
-        let command = || format!("lvsd explain node {}", node.name);
+        let command = || format!("lvsd explain node {}", operand(&node.name));
         if let Some(why) = &node.not_ready {
             let what = format!("is not ready to take over vips: {why}");
             self.degraded(Kind::NotReady, object(), what, command());
@@ -149,7 +150,7 @@ impl List<'_> {
         let object = || Object::Vip(vip.name.clone());
         if let Some(owner) = &vip.unmanaged_at {
             let is_heard = cluster.nodes.iter().any(|node| node.name == *owner && node.state.is_heard());
-            let manage = format!("lvsd vip manage {}", vip.name);
+            let manage = format!("lvsd vip manage {}", operand(&vip.name));
             let (severity, what, command) = if is_heard {
                 let what = format!("is unmanaged and stays on {owner} until `{manage}`");
                 (Health::Degraded, what, manage)
@@ -163,7 +164,7 @@ impl List<'_> {
             let what = format!(
                 "reserved for {node}: `lvsd vip unmanage` or `lvsd vip manage` has not finished; if neither is running, run the command again"
             );
-            self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", vip.name));
+            self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", operand(&vip.name)));
         }
         if vip.owner.is_none() && cluster.quorate {
             let directors = cluster.nodes.iter().filter(|node| node.role == "director");
@@ -177,7 +178,7 @@ impl List<'_> {
                 Health::Critical,
                 object(),
                 what,
-                format!("lvsd vip explain {}", vip.name),
+                format!("lvsd vip explain {}", operand(&vip.name)),
                 vip.since,
             );
         }

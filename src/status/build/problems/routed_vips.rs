@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Kind, List};
-use crate::config::text::shell_word;
+use crate::config::text::{operand, shell_word};
 use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::{Health, RouteState, RoutedVip, Topic};
@@ -39,7 +39,7 @@ impl RoutedVipContext<'_> {
 }
 
 fn explain(vip: &RoutedVip) -> String {
-    format!("lvsd explain vip {}", vip.name)
+    format!("lvsd explain vip {}", operand(&vip.name))
 }
 
 impl List<'_> {

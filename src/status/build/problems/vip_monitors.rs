@@ -5,6 +5,7 @@ use healthcheck::{Check, DatabaseRole};
 
 use super::{Kind, List};
 use crate::config;
+use crate::config::text::operand;
 use crate::status::build::snapshot::Snapshot;
 use crate::status::cluster::{Cluster, NodeState};
 use crate::status::{Health, Status, Topic, Vip};
@@ -43,7 +44,7 @@ impl List<'_> {
                     Kind::Primaries,
                     Object::Vip(vip.name.clone()),
                     what,
-                    format!("lvsd explain vip {}", vip.name),
+                    format!("lvsd explain vip {}", operand(&vip.name)),
                 );
             }
         }
@@ -62,7 +63,7 @@ impl List<'_> {
                 continue;
             };
             let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
-            let command = format!("lvsd explain vip {}", vip.name);
+            let command = format!("lvsd explain vip {}", operand(&vip.name));
             let object = Object::Vip(vip.name.clone());
             let kinds = monitor.fails_on.iter().map(|node| Kind::Monitor(position, node.clone()));
             let since = kinds.map(|kind| self.start(kind, &object)).min().unwrap_or(self.now);

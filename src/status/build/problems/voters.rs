@@ -1,7 +1,7 @@
 //! Finds the problems of a cluster whose nodes have ids: too few voters, and changes of members that have not ended.
 
 use super::{Kind, List};
-use crate::config::text::shell_word;
+use crate::config::text::operand;
 use crate::status::cluster::Cluster;
 use crate::support::object::Object;
 
@@ -19,7 +19,7 @@ impl List<'_> {
         }
         for node in cluster.nodes.iter().filter(|node| node.retiring) {
             let what = "its removal has not finished; if `lvsd cluster remove` is not running, run it again";
-            let command = format!("lvsd cluster remove {}", shell_word(&node.name));
+            let command = format!("lvsd cluster remove {}", operand(&node.name));
             self.degraded(Kind::Retiring, Object::Node(node.name.clone()), what, command);
         }
     }
