@@ -105,7 +105,7 @@ impl Rollout {
             // Without any `[[cluster.nodes]]` left, the file would have no list to extend.
             let text = with_nodes(&text, &staying)
                 .and_then(|it| with_nodes(&it, &present))
-                .or_else(|| with_nodes(&text, &present));
+                .or_else(|_| with_nodes(&text, &present));
             let text = text.context("lvsd cannot edit [cluster] nodes in that version")?;
             ensure!(
                 !Difference::between(&current, &text).is_empty(),

@@ -5,7 +5,7 @@
 
 #[cfg(test)]
 mod tests;
-mod value;
+pub(crate) mod value;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;

@@ -1,134 +1,164 @@
-//! Changes the nodes in the text of `lvsd.toml`. Comments and all other settings stay as the operator wrote them.
+//! Changes the nodes in the text of `lvsd.toml`. The encoding, the comments and all other settings stay as the operator wrote them.
 
+mod expected;
 #[cfg(test)]
 mod tests;
+mod tokens;
+
+use std::fmt;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use failover::Role;
-use toml_edit::{Array, DocumentMut, InlineTable, Item, TableLike, Value};
+use toml::de::DeTable;
 
 use crate::cluster::CLUSTER;
 use crate::file_cache::FileCache;
 use crate::files::Directory;
 use crate::node::{self, ClusterContext, Node};
 use crate::report::{Problems, Span};
-use crate::section::Section;
+use crate::section::{Section, Value, one_or_many};
 use crate::{FILE, source, text};
+use tokens::{Tokens, usual_newline};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    #[error("the file has no valid list of nodes; `lvsd check` shows why")]
+    NoNodes,
+    #[error(
+        "the edit would change other values too; write `nodes` as a list with one node in each line, and try again"
+    )]
+    OtherValues,
+}
+
+/// A key of a node's table, with its value.
+struct Pair {
+    key: &'static str,
+    value: toml_edit::Value,
+}
+
+impl fmt::Display for Pair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} = {}", self.key, self.value)
+    }
+}
 
 /// Reads only the nodes of a file. Returns `None` if the file has no cluster, or invalid nodes.
 #[must_use]
 pub fn nodes(bytes: &[u8]) -> Option<Vec<Node>> {
     let (text, problems, files) = (text::decode(bytes), Problems::default(), FileCache::default());
     let file = source::document(&text, &problems).ok()?;
-    let directory = Directory { base: "".as_ref(), cache: &files.0, has_secrets: false, is_witness: true };
+    let directory = Directory {
+        base: "".as_ref(),
+        cache: &files.0,
+        has_secrets: false,
+        is_witness: true,
+        problems: &problems,
+    };
     let root = Section::new(&FILE, Span { start: 0, end: 0 }, &file, &problems, directory);
     node::nodes(&root.table("cluster", &CLUSTER).ok()??, &mut ClusterContext::without_cluster()).ok()
 }
 
 /// Appends a cluster of one node to a file without a cluster.
-#[must_use]
-pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Option<Vec<u8>> {
-    let text = text::decode(bytes);
-    let text = format!("{}\n\n[cluster]\nname = {}\nnodes = []\n", text.trim_end(), Value::from(name));
-    with_nodes(&text::to_bytes(&text), std::slice::from_ref(node))
+pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Result<Vec<u8>, EditError> {
+    let original = text::decode(bytes);
+    let name = toml_edit::Value::from(name);
+    let cluster = format!("\n\n[cluster]\nname = {name}\nnodes = [\n  {},\n]\n", inline_table(node));
+    let edited = original.trim_end().to_owned() + &cluster.replace('\n', usual_newline(&original));
+    expected::verify(text::encode_like(bytes, &edited), &expected::with_text(bytes, &cluster))
 }
 
 /// Gives a file these nodes, with their ids and keys. A node that the file has keeps its place, links and role. The preferences of VIPs
-/// for other nodes are removed. Returns `None` if the file has no list of nodes.
-#[must_use]
-pub fn with_nodes(bytes: &[u8], nodes: &[Node]) -> Option<Vec<u8>> {
-    let original = text::decode(bytes);
-    let mut file: DocumentMut = original.parse().ok()?;
-    let find = |name: &str| nodes.iter().find(|node| node.name.as_str() == name);
-    let list = file.get_mut("cluster")?.get_mut("nodes")?;
-    let mut new: Vec<&Node> = nodes.iter().collect();
-    let mut stays = Vec::new();
-    for table in tables(list) {
-        let node = table.get("name").and_then(Item::as_str).and_then(find);
-        if let Some(node) = node {
-            identify(table, node);
-        }
-        new.retain(|it| Some(*it) != node);
-        stays.push(node.is_some());
+/// for other nodes are removed.
+pub fn with_nodes(bytes: &[u8], nodes: &[Node]) -> Result<Vec<u8>, EditError> {
+    let edited = edit(&text::decode(bytes), nodes).ok_or(EditError::NoNodes)?;
+    expected::verify(text::encode_like(bytes, &edited), &expected::with_nodes(bytes, nodes))
+}
+
+fn edit(text: &str, nodes: &[Node]) -> Option<String> {
+    let file = DeTable::parse(text).ok()?.into_inner();
+    let mut tokens = Tokens::new(text);
+    for vip in file.get("vip").into_iter().flat_map(one_or_many) {
+        remove_preferences(&mut tokens, vip, nodes);
     }
-    let (mut stays, new) = (stays.into_iter(), new.into_iter().map(new_entry));
-    if let Item::ArrayOfTables(list) = list {
-        list.retain(|_| stays.next() == Some(true));
-        list.extend(new.map(InlineTable::into_table));
+    let list = file.get("cluster")?.get_ref().get("nodes")?;
+    let tables = list.get_ref().as_array()?;
+    let end_of_tables =
+        tables.last().filter(|table| tokens.has_header(table)).map(|table| tokens.end_of_table(table));
+    let mut new: Vec<_> = nodes.iter().collect();
+    let mut staying = Vec::new();
+    for table in tables {
+        let name = table.get_ref().get("name")?.get_ref().as_str()?;
+        if let Some(node) = find(nodes, name) {
+            identify(&mut tokens, table, node);
+            new.retain(|other| other.name != node.name);
+            staying.push(table);
+        } else {
+            tokens.remove_element(table);
+        }
+    }
+    if let Some(end) = end_of_tables {
+        for node in new {
+            tokens.add_lines(end, &format!("[[cluster.nodes]]\n{}", pairs(node).join("\n")));
+        }
     } else {
-        edit_lines(list.as_array_mut()?, stays, new);
+        let new: Vec<_> = new.into_iter().map(inline_table).collect();
+        tokens.extend_array(list, &staying, &new);
     }
+    Some(tokens.into_text())
+}
 
-    for vip in file.as_table_mut().get_mut("vip").into_iter().flat_map(tables) {
-        let Some(prefer) = vip.get_mut("prefer").and_then(Item::as_table_like_mut) else { continue };
-        let absent: Vec<_> =
-            prefer.iter().map(|(name, _)| name.to_owned()).filter(|it| find(it).is_none()).collect();
-        for name in absent {
-            prefer.remove(&name);
+fn remove_preferences(tokens: &mut Tokens<'_>, vip: &Value<'_>, nodes: &[Node]) {
+    let Some(prefer) = vip.get_ref().get("prefer") else { return };
+    let Some(scores) = prefer.get_ref().as_table() else { return };
+    for (name, score) in scores {
+        if find(nodes, name.get_ref()).is_none() {
+            tokens.remove_pair(score);
         }
-        if prefer.is_empty() {
-            vip.remove("prefer");
+    }
+    if scores.keys().all(|name| find(nodes, name.get_ref()).is_none()) {
+        tokens.remove_empty_table(prefer);
+    }
+}
+
+fn identify(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
+    let mut missing = Vec::new();
+    for pair in identity(node) {
+        match table.get_ref().get(pair.key) {
+            Some(value) => tokens.replace(value, &pair.value.to_string()),
+            None => missing.push(pair),
         }
     }
-    let mut text = file.to_string();
-    if original.lines().next().is_some_and(|line| original.as_bytes().get(line.len()) == Some(&b'\r')) {
-        text = text.replace("\r\n", "\n").replace('\n', "\r\n");
-    }
-    Some(text::to_bytes(&text))
-}
-
-/// Removes and appends entries of an array, and puts each entry on its own line.
-fn edit_lines(list: &mut Array, stays: impl Iterator<Item = bool>, new: impl Iterator<Item = InlineTable>) {
-    // A comment at the end of an entry's line is stored in front of the next entry.
-    let raw =
-        |text: Option<&toml_edit::RawString>| text.and_then(|it| it.as_str()).unwrap_or_default().to_owned();
-    let mut gaps = vec![String::new()];
-    for entry in list.iter() {
-        gaps.last_mut().into_iter().for_each(|gap| gap.push_str(&raw(entry.decor().prefix())));
-        gaps.push(raw(entry.decor().suffix()));
-    }
-    gaps.last_mut().into_iter().for_each(|gap| gap.push_str(&raw(Some(list.trailing()))));
-    let gaps: Vec<(&str, &str)> = gaps.iter().map(|gap| gap.split_once('\n').unwrap_or(("", "  "))).collect();
-
-    let old =
-        list.iter().cloned().zip(gaps.iter().zip(gaps.iter().skip(1))).zip(stays).filter(|(_, stays)| *stays);
-    let old = old.map(|((entry, (before, after)), _)| (before.1, entry, after.0));
-    let lines: Vec<_> = old.chain(new.map(|entry| ("  ", entry.into(), ""))).collect();
-    list.clear();
-    let mut comment = gaps.first().map_or("", |gap| gap.0);
-    for (above, mut entry, behind) in lines {
-        entry.as_inline_table_mut().into_iter().for_each(InlineTable::fmt);
-        list.push_formatted(entry.decorated(format!("{comment}\n{above}"), ""));
-        comment = behind;
-    }
-    list.set_trailing_comma(true);
-    list.set_trailing(format!("{comment}\n{}", gaps.last().map_or("", |gap| gap.1.trim_end_matches(' '))));
-}
-
-fn tables(list: &mut Item) -> Vec<&mut dyn TableLike> {
-    match list {
-        Item::ArrayOfTables(list) => list.iter_mut().map(|it| it as _).collect(),
-        Item::Value(Value::Array(list)) => {
-            list.iter_mut().filter_map(Value::as_inline_table_mut).map(|it| it as _).collect()
-        }
-        _ => Vec::new(),
+    // A new pair joins the token of the last value, so no replacement may follow.
+    for pair in missing {
+        tokens.add_pair(table, &pair.to_string());
     }
 }
 
-fn new_entry(node: &Node) -> InlineTable {
-    let mut table = InlineTable::new();
-    table.insert("name", node.name.as_str().into());
-    table.insert("links", node.links.iter().map(ToString::to_string).collect());
-    if node.role == Role::Witness {
-        table.insert("role", node.role.name().into());
-    }
-    identify(&mut table, node);
-    table
+fn find<'a>(nodes: &'a [Node], name: &str) -> Option<&'a Node> {
+    nodes.iter().find(|node| node.name.as_str() == name)
 }
 
-fn identify(table: &mut dyn TableLike, node: &Node) {
-    table.insert("id", toml_edit::value(i64::from(node.id.get())));
+fn identity(node: &Node) -> Vec<Pair> {
+    let mut pairs = vec![Pair { key: "id", value: i64::from(node.id.get()).into() }];
     if let Some(key) = node.key {
-        table.insert("key", toml_edit::value(BASE64_STANDARD.encode(key)));
+        pairs.push(Pair { key: "key", value: BASE64_STANDARD.encode(key).into() });
     }
+    pairs
+}
+
+/// Each `key = value` of a new node.
+fn pairs(node: &Node) -> Vec<String> {
+    let mut pairs = vec![
+        Pair { key: "name", value: node.name.as_str().into() },
+        Pair { key: "links", value: node.links.iter().map(ToString::to_string).collect() },
+    ];
+    if node.role == Role::Witness {
+        pairs.push(Pair { key: "role", value: node.role.name().into() });
+    }
+    pairs.extend(identity(node));
+    pairs.iter().map(ToString::to_string).collect()
+}
+
+fn inline_table(node: &Node) -> String {
+    format!("{{ {} }}", pairs(node).join(", "))
 }

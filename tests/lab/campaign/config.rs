@@ -30,7 +30,7 @@ pub(super) fn file(model: &Model) -> String {
     lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
     lines.extend(model.services().flat_map(|index| service(scenario, index)));
     let file = lines.join("\n") + "\n";
-    let edited = model.members.as_ref().and_then(|it| edit::with_nodes(file.as_bytes(), it));
+    let edited = model.members.as_ref().map(|nodes| edit::with_nodes(file.as_bytes(), nodes).unwrap());
     edited.map_or(file, |it| String::from_utf8(it).unwrap())
 }
 

@@ -12,7 +12,7 @@ const SECRET_KEYS: [&str; 8] =
     ["args", "environment", "headers", "routing_key", "send", "send_hex", "smtp", "webhook"];
 
 #[derive(PartialEq, Eq, Hash)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Text(String),
     Secret(String),
     /// A number, a boolean or a time.
@@ -24,7 +24,7 @@ pub(super) enum Value {
 
 impl Value {
     /// Parses the content of a valid configuration file.
-    pub(super) fn parse(bytes: &[u8]) -> Self {
+    pub(crate) fn parse(bytes: &[u8]) -> Self {
         let text = text::decode(bytes);
         Self::new("", &DeValue::Table(DeTable::parse_recoverable(&text).0.into_inner()), false)
     }
@@ -74,7 +74,7 @@ impl Value {
         self.entries().iter().map(|(key, _)| key.as_str())
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
         let position = self.entries().binary_search_by_key(&key, |(key, _)| key).ok()?;
         self.entries().get(position).map(|(_, value)| value)
     }

@@ -52,11 +52,87 @@ fn a_single_director_becomes_a_cluster_once() {
     let file = with_cluster(VIP.trim_end().as_bytes(), "web", &node(1)).unwrap();
     assert_valid(&file, &[node(1)]);
     assert!(file.starts_with(VIP.as_bytes()));
-    assert_eq!(with_cluster(&file, "web", &node(1)), None);
+    assert!(with_cluster(&file, "web", &node(1)).is_err());
 }
 
 #[test]
 fn the_order_of_nodes_with_ids_makes_no_difference() {
     let (file, expected) = (with_cluster(VIP.as_bytes(), "web", &node(2)).unwrap(), [node(1), node(2)]);
     assert_valid(&with_nodes(&file, &expected).unwrap(), &expected);
+}
+
+#[test]
+fn all_bytes_outside_the_nodes_stay() {
+    let mixed = "# Windows\r\na.x = \"\"\"1\n2\r\n3\"\"\"\nb = 'caf\u{e9}'\na.y = 2\n";
+    for mark in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
+        for content in [mixed, "a = 1\r\nb = 2\r\n", "a = 1\rb = 2\r"] {
+            let original = text::encode_like(mark, content);
+            let founded = with_cluster(&original, "web", &node(1)).unwrap();
+            let joined = with_nodes(&founded, &[node(1), node(2)]).unwrap();
+            assert!(joined.starts_with(&original), "{mark:x?} {content:?}");
+            assert_eq!(with_nodes(&joined, &[node(1)]).unwrap(), founded);
+        }
+    }
+}
+
+/// Edits a text, and gives the nodes no keys.
+#[track_caller]
+fn edited(file: &str, numbers: &[u8]) -> String {
+    let nodes: Vec<_> = numbers.iter().map(|&number| Node { key: None, ..node(number) }).collect();
+    let edited =
+        with_nodes(file.as_bytes(), &nodes).unwrap_or_else(|error| panic!("{error}: {numbers:?}\n{file}"));
+    String::from_utf8(edited).unwrap()
+}
+
+#[test]
+fn only_the_comments_of_a_removed_node_leave() {
+    let files = [
+        "[[cluster.nodes]] # a\nname = 'lb1'\n# b\nid  = 1 # c\n# d\n\n<# e\n[[cluster.nodes]]\nname = 'lb2' # f\n># g\n",
+        "cluster.nodes = [ # a\n\t# b\n\n<\t# c\n\t{name='lb2'}, # d\n>\t{name='lb1', # e\n id=1}, # f\n\t# g\n] # h",
+    ];
+    for file in files {
+        let (before, rest) = file.split_once('<').unwrap();
+        let (removed, after) = rest.split_once('>').unwrap();
+        assert_eq!(edited(&[before, removed, after].concat(), &[1]), [before, after].concat());
+    }
+}
+
+#[test]
+fn each_set_of_nodes_can_be_written_in_each_layout() {
+    let clusters = [
+        "[cluster]\nnodes=[{name='lb1'},{name='lb2',},{id=0x9,name='lb3'}]",
+        "[cluster]\nnodes = [ {name='lb1'} # a\n , {name='lb2'}\n # b\n , {name='lb3'}\n , ] # c",
+        "[cluster]\nnodes = [\n # a\n {name='lb1'}, {name='lb2'},\n {name='lb3'}]",
+        "[[cluster.nodes]]\n name='lb1' \n[host]\n[[ cluster . nodes ]]\nname='lb2'\nlinks=[\n]\n[[cluster.nodes]]\nname='lb3' # a",
+    ];
+    let vips = [
+        "[[vip]]\nprefer={lb2=1,lb1=-2,'lb3'=3} # a",
+        "[[vip]]\nprefer = {\n lb1 = 1, # a\n lb2 = 2\n}",
+        "[[vip]]\nprefer.lb1 = 1\nname = 'a'\n prefer . lb2 = 2",
+        "[[vip]]\n[vip.prefer] # a\nlb1 = 1\nlb3 = 2",
+        "vip = [{ prefer.lb1 = 1, name = 'a', prefer.lb2 = 1 }, { name = 'b', prefer = {} }]",
+    ];
+    for cluster in clusters {
+        for vip in vips {
+            for set in 1..32 {
+                let numbers: Vec<u8> = (1..=5).filter(|number| (set >> (number - 1)) & 1 == 1).collect();
+                let once = edited(&format!("{vip}\n{cluster}"), &numbers);
+                assert_eq!(edited(&once, &numbers), once);
+                if vip.starts_with('[') {
+                    edited(&format!("{cluster}\n{vip}"), &numbers);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn an_edit_that_changes_another_value_is_refused() {
+    let original = "send = 'secret'\ncluster.nodes = [{ name = 'lb1', links = ['192.0.2.1'] }]\n";
+    let expected = expected::with_nodes(original.as_bytes(), &[Node { key: None, ..node(1) }]);
+    let right = edited(original, &[1]);
+    for wrong in [right.replace("secret", "other"), right.replace("2.1", "2.9"), format!("{right}=")] {
+        assert_eq!(expected::verify(wrong.into_bytes(), &expected), Err(EditError::OtherValues));
+    }
+    assert!(expected::verify(right.into_bytes(), &expected).is_ok());
 }
