@@ -40,15 +40,21 @@ fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Dur
             Err(error) => (Err(error), HOST_INTERVAL),
         },
     };
-    let distinct = found.and_then(|mut found| {
+    let found = found.and_then(|found| {
         if found.servers.is_empty() {
             return Err(Error::Failed(found.warning.unwrap_or_else(|| "it has no realservers".to_owned())));
         }
-        found.servers.sort_unstable();
-        found.servers.dedup_by_key(|server| (server.address, server.port));
-        Ok(found)
+        Ok(Found { servers: distinct(found.servers), ..found })
     });
-    (distinct, interval)
+    (found, interval)
+}
+
+/// Sorts realservers, and keeps one of each address and port.
+#[must_use]
+pub fn distinct(mut servers: Vec<Server>) -> Vec<Server> {
+    servers.sort_unstable();
+    servers.dedup_by_key(|server| (server.address, server.port));
+    servers
 }
 
 fn look_up_host(name: &str) -> Result<Found, Error> {

@@ -1,9 +1,10 @@
 //! Realservers that are found in DNS or in files.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,11 @@ pub enum Source {
 }
 
 impl Source {
+    #[must_use]
+    pub fn file(&self) -> Option<&Path> {
+        if let Self::File(path) = self { Some(path) } else { None }
+    }
+
     /// Classifies a DNS name: `_service._protocol.domain` names SRV records (RFC 2782), anything else a host.
     pub(crate) fn of_name(name: &str) -> Self {
         let name = name.to_ascii_lowercase();
@@ -35,6 +41,31 @@ pub struct Server {
     pub port: Option<u16>,
     /// The priority and weight of the SRV record; `None` for other sources.
     pub preference: Option<Preference>,
+    pub line: ListLine,
+}
+
+/// The line of a file that lists a realserver, counted from 1; 0 for a saved realserver or one from DNS.
+///
+/// Only messages use the line. All lines compare equal, so that a new comment in the file changes no realserver.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct ListLine(pub usize);
+
+impl PartialEq for ListLine {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Ord for ListLine {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for ListLine {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,7 +78,7 @@ pub struct Preference {
 impl Server {
     #[must_use]
     pub const fn new(address: IpAddr, port: Option<u16>) -> Self {
-        Self { address, port, preference: None }
+        Self { address, port, preference: None, line: ListLine(0) }
     }
 }
 
@@ -63,13 +94,15 @@ impl From<Saved> for Server {
     fn from(saved: Saved) -> Self {
         match saved {
             Saved::Plain(address, port) => Self::new(address, port),
-            Saved::Srv(address, port, preference) => Self { address, port, preference: Some(preference) },
+            Saved::Srv(address, port, preference) => {
+                Self { preference: Some(preference), ..Self::new(address, port) }
+            }
         }
     }
 }
 
 impl From<Server> for Saved {
-    fn from(Server { address, port, preference }: Server) -> Self {
+    fn from(Server { address, port, preference, .. }: Server) -> Self {
         preference.map_or(Self::Plain(address, port), |preference| Self::Srv(address, port, preference))
     }
 }

@@ -16,6 +16,7 @@ use rustc_hash::FxHashMap;
 
 use crate::Diagnostic;
 use crate::program::Runnable;
+use crate::value::Fault;
 
 /// The files that a configuration has read. Clones share the entries. All caches compare equal, so they do not affect `Config` equality.
 #[derive(Clone, Default)]
@@ -25,6 +26,8 @@ pub struct FileCache(pub(crate) Arc<Entries>);
 pub(crate) struct Entries {
     /// Secrets and certificates, with the permissions of their files.
     pub(crate) contents: Cache<PathBuf, (u32, Arc<[u8]>)>,
+    /// Validated CA files, each with its warning. Thousands of monitors can name the same bundle.
+    pub(crate) authorities: Cache<PathBuf, Option<Fault>>,
     /// The cluster's signing keys, cached by file path and by whether a director reads them.
     pub(crate) keys: Cache<(PathBuf, bool), KeyRing>,
     pub(crate) users: Cache<String, User>,

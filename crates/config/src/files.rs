@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use failover::Role;
 use failover::keys::{self, KeyRing, ReadError};
+use healthcheck::pem::Pem;
 use nix::unistd::geteuid;
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
+use crate::certificate::skipped_certificate;
 use crate::file_cache::{Entries, FileCache};
-use crate::report::quoted;
+use crate::report::{Problems, quoted};
 use crate::text;
 use crate::value::Fault;
 
@@ -30,10 +30,12 @@ pub(crate) struct Directory<'c> {
     /// Whether this machine is a witness, on which programs, their users and CA files need not exist.
     pub(crate) is_witness: bool,
     pub(crate) cache: &'c Entries,
+    /// Receives the warnings about the content of files.
+    pub(crate) problems: &'c Problems,
 }
 
 impl Directory<'_> {
-    /// Reads a password: the only line of a file that only its owner can access.
+    /// Reads a password: the only line of a file that only its owner can access. Blank lines do not count.
     pub(crate) fn secret(self, text: &str, help: &'static str) -> Result<String, Fault> {
         let path = self.path(text);
         let (mode, bytes) = self.read(text, help)?;
@@ -42,12 +44,29 @@ impl Directory<'_> {
             return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
         }
         let content = text::decode(&bytes);
-        let line = content.strip_suffix('\n').unwrap_or(&content);
-        match line.strip_suffix('\r').unwrap_or(line) {
-            "" => Err(Fault::new(format!("{} is empty", quoted(text)), help)),
-            line if !line.contains(|it: char| it.is_control() || text::is_raw(it)) => Ok(line.to_owned()),
-            _ => Err(Fault::new(format!("{} is not one line of text", quoted(text)), help)),
+        let mut lines: Vec<_> = content.split(['\r', '\n']).filter(|line| !line.is_empty()).collect();
+        // A single line of spaces is a valid secret.
+        if lines.len() > 1 {
+            lines.retain(|line| !line.trim().is_empty());
         }
+        let remedy = match lines.as_slice() {
+            [] => return Err(Fault::new(format!("{} is empty", quoted(text)), help)),
+            [line] if line.contains(text::is_raw) => "save the file as UTF-8",
+            [line] if line.contains(char::is_control) => "remove tabs and other control characters",
+            [line] => {
+                if line.starts_with(is_invisible) || line.ends_with(is_invisible) {
+                    let what = "the secret begins or ends with a space or another invisible character";
+                    self.problems.warn_of_file(
+                        &path,
+                        what,
+                        "remove that character, unless it belongs to the secret",
+                    );
+                }
+                return Ok((*line).to_owned());
+            }
+            _ => "keep only the line with the secret; the file cannot have comments",
+        };
+        Err(Fault::new(format!("{} is not one line of text", quoted(text)), remedy))
     }
 
     /// Checks that a PEM file contains a CA certificate, and returns the absolute path.
@@ -58,12 +77,21 @@ impl Directory<'_> {
         if self.is_witness {
             return Ok(path);
         }
-        let (_, pem) = self.read(text, HELP)?;
-        let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
-        match RootCertStore::empty().add_parsable_certificates(certificates) {
-            (0, _) => Err(Fault::new(format!("{} holds no certificate", quoted(text)), HELP)),
-            _ => Ok(path),
+        let warning = self.cache.authorities.get_or_read(path.clone(), || {
+            let (_, bytes) = self.read(text, HELP)?;
+            let pem = Pem::decode(&bytes);
+            let (usable, unusable) =
+                RootCertStore::empty().add_parsable_certificates(pem.certificates().flatten());
+            if usable == 0 {
+                let help = skipped_certificate(&pem).map_or_else(|| HELP.into(), |fault| fault.help);
+                return Err(Fault::new(format!("{} holds no certificate", quoted(text)), help));
+            }
+            Ok(bundle_warning(&pem, unusable))
+        })?;
+        if let Some(Fault { what, help }) = warning {
+            self.problems.warn_of_file(&path, &what, help);
         }
+        Ok(path)
     }
 
     /// Validates the cluster's key file. A missing or unreadable file, or a wrong owner or mode, is tolerated: the configuration may be
@@ -89,6 +117,27 @@ impl Directory<'_> {
         let path = self.base.join(text);
         std::path::absolute(&path).unwrap_or(path)
     }
+}
+
+/// Whether a character is white space, or one of the characters without width that text from a web page can have.
+fn is_invisible(character: char) -> bool {
+    character.is_whitespace() || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+}
+
+/// Why checks cannot trust all certificates of a CA file. `unusable` of them are valid PEM, but not valid X.509.
+fn bundle_warning(pem: &Pem, unusable: usize) -> Option<Fault> {
+    const HELP: &str = "copy the certificates again";
+    if let Some(index) = pem.certificates().position(|certificate| certificate.is_err()) {
+        let what = format!("certificate {} is damaged, so all checks with this file fail", index + 1);
+        return Some(Fault::new(what, HELP));
+    }
+    if unusable > 0 {
+        return Some(Fault::new(
+            format!("lvsd cannot parse {unusable} of the certificates, and ignores them"),
+            HELP,
+        ));
+    }
+    skipped_certificate(pem)
 }
 
 /// Returns the permissions of a regular file.

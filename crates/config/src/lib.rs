@@ -85,7 +85,7 @@ pub use cluster::{Cluster, DEFAULT_PORT, Ping, TieBreak};
 pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
 pub use difference::{Change, Difference};
 pub use director_monitor::{VipMonitor, describe_monitor};
-pub use discovered::{Discovered, Preference, Server, Source};
+pub use discovered::{Discovered, ListLine, Preference, Server, Source};
 pub use event_kind::Kind;
 pub use failover::{NoQuorumPolicy, Role};
 pub use file_cache::FileCache;
@@ -111,7 +111,7 @@ pub use status_page::StatusPage;
 pub use tokens::{Token, TokenDigest, TokenRole, read_tokens};
 pub use value::parse_duration;
 pub use vip::{Vip, VipProgram};
-pub use warnings::QuorumRisk;
+pub use warnings::{QuorumRisk, SeparateGateway, VipNetworks};
 pub use witness::{checksum, reduce_for_witness};
 
 const FILE: Schema = Schema {
@@ -138,7 +138,7 @@ pub struct Config {
     pub status: Option<StatusPage>,
     /// The realservers that were found by host name or in files.
     pub discovered: Discovered,
-    /// Warnings that refer to a line of the file, for example about the permissions of a program.
+    /// Warnings that refer to a line of the file or to a file that it names, for example about the permissions of a program.
     pub line_warnings: Vec<Diagnostic>,
     /// The number of the first line that contains a secret inline instead of naming a secret file.
     pub first_secret: Option<usize>,
@@ -236,6 +236,7 @@ impl Config {
         let directory = Directory {
             base: path.parent().unwrap_or_else(|| Path::new("")),
             cache: &files.0,
+            problems,
             has_secrets: !is_witness && *purpose != Purpose::Description,
             is_witness,
         };
@@ -320,6 +321,7 @@ impl Config {
             warnings.extend(cluster.warnings());
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
             warnings.extend(self.services.iter().filter_map(|service| self.combined_warning(service)));
+            warnings.extend(self.separate_gateways().iter().map(SeparateGateway::warning));
             warnings.extend(sync::warning(&self.services).filter(|_| self.sync.is_none()));
         }
         let unknown = self.discovered.iter().filter(|(_, servers)| servers.is_empty());

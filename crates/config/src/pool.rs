@@ -3,10 +3,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipvs::{Thresholds, Weight};
 use toml::de::DeValue;
 
+use crate::diagnostic::Location;
 use crate::discovered::{Discovered, Server, Source};
 use crate::files::Directory;
 use crate::forwarding::Forwarding;
@@ -60,6 +62,14 @@ pub(crate) struct RealserverSpec {
     pub(crate) monitors: Option<Vec<MonitorSpec>>,
     /// Whether the realserver was discovered in DNS or in a file.
     pub(crate) is_discovered: bool,
+    listed: Option<Listed>,
+}
+
+/// Where a `file` lists a realserver.
+#[derive(Clone, Debug)]
+struct Listed {
+    at: Location,
+    has_port: bool,
 }
 
 /// The realservers of a pool or a service.
@@ -132,7 +142,7 @@ pub(crate) fn realservers(
     for realserver in &valid {
         let name = realserver.name.as_str();
         if let Err(earlier) = names.claim(name, realserver.span) {
-            let what = format!("there is already a realserver called {}", quoted(name));
+            let what = realserver.located(format!("there is already a realserver called {}", quoted(name)));
             let help = "take one out, or give it another name";
             complete = Err(problems.add_collision(realserver.span, earlier, what, help));
         }
@@ -217,7 +227,8 @@ impl<'c> Sources<'c> {
         let servers = self.known.get(&source).cloned().unwrap_or_default();
         let best =
             servers.iter().filter_map(|server| server.preference).map(|it| it.priority).min().unwrap_or(0);
-        let spec = |&Server { address, port: own_port, preference }: &Server| {
+        let file: Option<Arc<str>> = source.file().map(|path| path.to_string_lossy().into());
+        let spec = |&Server { address, port: own_port, preference, line }: &Server| {
             let port = if preference.is_some() { port.or(own_port) } else { own_port.or(port) };
             // SRV weight 0 means the smallest share and is usual when all targets are equal; in IPVS it would quiesce the realserver.
             let weight =
@@ -226,8 +237,10 @@ impl<'c> Sources<'c> {
             let priority = preference.map_or(0, |it| it.priority - best);
             let name = Name::of_realserver(&address.to_string(), address, port);
             let port = port.map(|value| At { value, span });
+            let location = file.clone().map(|file| Location { file, line: line.0 });
             RealserverSpec {
                 is_discovered: true,
+                listed: location.map(|at| Listed { at, has_port: own_port.is_some() }),
                 weight,
                 priority,
                 ..RealserverSpec::new(span, name, address, port)
@@ -269,7 +282,21 @@ impl RealserverSpec {
             forwarding: Forwarding::default(),
             monitors: None,
             is_discovered: false,
+            listed: None,
         }
+    }
+
+    /// Begins a message with the line that lists this realserver, if it is from a `file`.
+    pub(crate) fn located(&self, what: String) -> String {
+        match &self.listed {
+            Some(listed) => format!("{}: {what}", listed.at),
+            None => what,
+        }
+    }
+
+    /// Whether the port is from a line of a `file`, and not from the key `port` beside it.
+    pub(crate) fn has_listed_port(&self) -> bool {
+        self.listed.as_ref().is_some_and(|listed| listed.has_port)
     }
 
     /// Reads an address with or without port.
@@ -283,12 +310,12 @@ impl RealserverSpec {
     fn check_address(self, vips: &VipIndex<'_>, problems: &Problems) -> Result<Self, Reported> {
         if let Some(vip) = vips.span_of(self.address) {
             // Packets forwarded to a VIP would loop back to the director.
-            let what = format!("{} is the address of a vip", self.address);
+            let what = self.located(format!("{} is the address of a vip", self.address));
             return Err(problems.add_collision(self.span, vip, what, "use the realserver's own address"));
         }
         match value::unicast(self.address) {
             Ok(_) => Ok(self),
-            Err(fault) => Err(problems.add(self.span, fault.what, fault.help)),
+            Err(fault) => Err(problems.add(self.span, self.located(fault.what), fault.help)),
         }
     }
 }
@@ -302,6 +329,9 @@ fn described(section: &Section<'_>, reader: &RealserverReader<'_>) -> Result<Vec
     let forwarding = Forwarding::read(section);
     let monitors = monitor::monitors(section, reader.monitors);
     let (name, address, port) = (name?, address?, port?);
+    if let Some(name) = &name {
+        section.warn_of_hyphen(name);
+    }
     let weight = weight?.and_then(|weight| Weight::new(weight).ok());
     let (thresholds, forwarding, monitors) = (thresholds?, forwarding?, monitors?);
     let specs = match (address, name) {

@@ -4,9 +4,10 @@
 //! root never runs a file that other users could replace. Without `user`, the program runs as `_lvsd` or `nobody` if possible.
 //!
 //! `access` checks the owner and mode of every path component. `users` looks up users and groups on background threads, so that a directory
-//! service that hangs cannot block the load indefinitely.
+//! service that hangs cannot block the load indefinitely. `format` finds files that would not start.
 
 mod access;
+mod format;
 pub(crate) mod users;
 
 use std::path::{Path, PathBuf};
@@ -20,10 +21,11 @@ use crate::file_cache::Entries;
 use crate::files::{Directory, mode};
 use crate::report::{Problems, Reported, quoted};
 use crate::section::{At, Section};
-use crate::text::shell_word;
+use crate::text::operand;
 use crate::value::{self, Fault};
 
 use access::{Access, Obstacle};
+use format::Defect;
 
 /// The users that run programs without a `user` key, in order of preference. The Debian package creates `_lvsd`.
 const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
@@ -51,7 +53,7 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
             HELP,
         )
     });
-    let (path, user) = Runnable::accept(run?, section.problems);
+    let (path, user) = Runnable::accept(run?, section);
     named?;
     let arguments = arguments?.unwrap_or_default();
     if passwords::in_arguments(&arguments).next().is_some() {
@@ -94,12 +96,27 @@ pub(crate) struct Runnable {
     /// The user that runs the program; `None` means the user of this process.
     user: Option<User>,
     warning: Option<Fault>,
+    defect: Option<Defect>,
 }
 
 impl Runnable {
-    /// Adds any warning about the program to `problems`, and returns the program's path and user.
-    pub(crate) fn accept(at: At<Self>, problems: &Problems) -> (PathBuf, Option<User>) {
-        let Self { path, user, warning } = at.value;
+    fn examine(path: PathBuf, user: Option<User>, warning: Option<Fault>) -> Self {
+        let defect = Defect::find(&path, user.as_ref());
+        Self { path, user, warning, defect }
+    }
+
+    /// Reports the warnings about the program of `section`, and returns the program's path and user.
+    pub(crate) fn accept(at: At<Self>, section: &Section<'_>) -> (PathBuf, Option<User>) {
+        let Self { path, user, warning, defect } = at.value;
+        let problems = section.problems;
+        match defect {
+            None => {}
+            Some(Defect::NotInPath(_)) if sets_search_path(section) => {}
+            Some(defect) => {
+                let Fault { what, help } = defect.describe(&path);
+                problems.warn(at.span, &what, help);
+            }
+        }
         if let Some(Fault { what, help }) = warning {
             problems.warn(at.span, &what, help);
         } else if let Some(User { name, .. }) = user.as_ref().filter(|user| users::is_unanswered(&user.name))
@@ -111,6 +128,11 @@ impl Runnable {
         }
         (path, user)
     }
+}
+
+fn sets_search_path(section: &Section<'_>) -> bool {
+    section.schema.keys.contains(&"environment")
+        && section.get("environment").is_some_and(|variables| variables.get_ref().get("PATH").is_some())
 }
 
 impl Directory<'_> {
@@ -125,7 +147,7 @@ impl Directory<'_> {
         help: &'static str,
     ) -> Result<Runnable, Fault> {
         if self.is_witness {
-            return Ok(Runnable { path: self.path(text), user: None, warning: None });
+            return Ok(Runnable { path: self.path(text), user: None, warning: None, defect: None });
         }
         self.cache
             .programs
@@ -139,7 +161,7 @@ impl Directory<'_> {
             let warning =
                 no_capability(&format!("the user {} cannot run {name}", user.name)).filter(|_| user.uid != 0);
             return fault(&name, &access, named)
-                .map_or_else(|| Ok(Runnable { path, user: named.cloned(), warning }), Err);
+                .map_or_else(|| Ok(Runnable::examine(path, named.cloned(), warning)), Err);
         }
         let default = default_user();
         if default.is_none() && can_change_user() {
@@ -156,7 +178,7 @@ impl Directory<'_> {
             }
             (Some(fault), _) | (None, Some(fault)) => return Err(fault),
         };
-        Ok(Runnable { path, user, warning })
+        Ok(Runnable::examine(path, user, warning))
     }
 
     /// Checks that a program is an executable file and, for root, that the util-linux launchers are installed.
@@ -166,7 +188,7 @@ impl Directory<'_> {
         if mode(&path, text, "run", help)? & 0o111 == 0 {
             return Err(Fault::new(
                 format!("{name} is not executable"),
-                format!("chmod +x {}", shell_word(text)),
+                format!("chmod +x {}", operand(&text)),
             ));
         }
         if geteuid().is_root()
@@ -221,8 +243,13 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
         }
     };
     let text = path.to_string_lossy();
-    let directory =
-        Directory { base: Path::new(""), has_secrets: false, is_witness: false, cache: &Entries::default() };
+    let directory = Directory {
+        base: Path::new(""),
+        has_secrets: false,
+        is_witness: false,
+        cache: &Entries::default(),
+        problems: &Problems::default(),
+    };
     let fault = match directory.executable(&text, "") {
         Ok((_, access)) => fault(&quoted(&text), &access, user.as_ref()),
         Err(fault) => Some(fault),

@@ -156,7 +156,7 @@ impl ServiceContext<'_> {
         let endpoint = Endpoint::new(spec.address, port)
             .map_err(|invalid| self.problems().add(spec.span, invalid.to_string(), "use the IPv4 address"))?;
         endpoints.claim(endpoint, spec.span).map_err(|earlier| {
-            let what = format!("{} has the realserver {endpoint} twice", self.label);
+            let what = spec.located(format!("{} has the realserver {endpoint} twice", self.label));
             self.problems().add_collision(spec.span, earlier, what, "take one out")
         })?;
         let monitors = spec.monitors.as_ref().map(|monitors| self.monitors(monitors, &iter::once(endpoint)));
@@ -227,6 +227,7 @@ impl ServiceContext<'_> {
                 "take the port out, or use forward = \"nat\"",
             ),
         };
+        let what = if spec.has_listed_port() { spec.located(what) } else { what };
         Err(self.problems().add(port.span, what, help))
     }
 

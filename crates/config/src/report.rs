@@ -75,6 +75,19 @@ impl Problems {
         self.warnings.borrow_mut().insert(Diagnostic::warning(Place::Span(span, None), what, help));
     }
 
+    /// Like [`Self::warn`], for [advice](Diagnostic::is_advice).
+    pub(crate) fn advise(&self, span: Span, what: &str, help: impl Into<Cow<'static, str>>) {
+        self.warnings
+            .borrow_mut()
+            .insert(Diagnostic::warning(Place::Span(span, None), what, help).into_advice());
+    }
+
+    /// Records a warning about the content of another file, once for all settings that name the file.
+    pub(crate) fn warn_of_file(&self, path: &Path, what: &str, help: impl Into<Cow<'static, str>>) {
+        let place = Place::Named(path.display().to_string());
+        self.warnings.borrow_mut().insert(Diagnostic::warning(place, what, help));
+    }
+
     /// Records that a secret is written inline at `span`.
     pub(crate) fn note_secret(&self, span: Span) {
         self.first_secret.set(self.first_secret.get().into_iter().chain([span]).min());
@@ -90,7 +103,9 @@ impl Problems {
         let source = Source::new(text);
         let line = |span: Span| Place::Line(source.position(span.start).0);
         let warnings = self.warnings.into_inner().into_iter();
-        warnings.map(|it| Diagnostic { place: it.span().map_or(Place::File, line), ..it }).collect()
+        warnings
+            .map(|warning| Diagnostic { place: warning.span().map_or(warning.place, line), ..warning })
+            .collect()
     }
 
     fn push(&self, error: Diagnostic) -> Reported {

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::unistd::geteuid;
 
-use crate::{Config, Diagnostic, Place};
+use crate::{Config, Diagnostic, Place, Source};
 
 /// The directories that `ProtectHome=` and `PrivateTmp=` of the systemd unit hide.
 pub const HIDDEN_BY_UNIT: [&str; 4] = ["/tmp/", "/var/tmp/", "/home/", "/root/"];
 
 impl Config {
-    /// Warns about each secret, certificate and file of tokens that the systemd unit of a director cannot read.
+    /// Warns about each secret, certificate, file of tokens, list and program that the systemd unit of a director cannot read.
     #[must_use]
     pub fn sandbox_warnings(&self) -> Vec<Diagnostic> {
         let mut paths: BTreeSet<_> = self.files.0.contents.keys().into_iter().collect();
@@ -22,17 +22,43 @@ impl Config {
             paths.extend(page.token_file.clone());
             paths.extend(page.certificate.iter().flat_map(|it| [it.certificate.clone(), it.key.clone()]));
         }
-        paths.iter().filter_map(|path| warning(path, &self.path)).collect()
+        paths.extend(self.discovered.keys().filter_map(Source::file).map(Path::to_owned));
+        let base = self.path.parent().unwrap_or_else(|| Path::new(""));
+        let programs: BTreeSet<_> =
+            self.files.0.programs.keys().into_iter().map(|(path, _)| base.join(path)).collect();
+        let of_programs = programs.iter().filter_map(|path| program_warning(path, &self.path));
+        paths.iter().filter_map(|path| warning(path, &self.path)).chain(of_programs).collect()
     }
 }
 
-/// Directories above `config` do not count, because a configuration there is a draft, or runs without the unit.
+/// The outermost part of `path` that `is_barrier`. Directories above `config` do not count, because a configuration there is a draft, or
+/// runs without the unit.
+fn barrier(path: &Path, config: &Path, is_barrier: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+    let target = path.canonicalize().ok()?;
+    let config = config.canonicalize().ok()?;
+    let parts = target.ancestors().take_while(|part| !config.starts_with(part));
+    parts.filter(|part| is_barrier(part)).last().map(Path::to_owned)
+}
+
+fn is_hidden(path: &Path) -> bool {
+    HIDDEN_BY_UNIT.iter().any(|hidden| path == Path::new(hidden))
+}
+
+/// The permissions of a program concern its own user, and were checked at the load.
+fn program_warning(path: &Path, config: &Path) -> Option<Diagnostic> {
+    let barrier = barrier(path, config, is_hidden)?;
+    let what =
+        format!("the program cannot start, because the systemd unit of lvsd hides {}", barrier.display());
+    Some(Diagnostic::warning(
+        Place::Named(path.display().to_string()),
+        what,
+        "copy it to /usr/local/lib/lvsd",
+    ))
+}
+
 fn warning(path: &Path, config: &Path) -> Option<Diagnostic> {
-    let is_hidden = |path: &Path| HIDDEN_BY_UNIT.iter().any(|it| path == Path::new(it));
-    let (target, config) = (path.canonicalize().ok()?, config.canonicalize().ok()?);
-    let parts = target.ancestors().take_while(|it| !config.starts_with(it));
-    let barrier =
-        parts.filter(|it| is_hidden(it) || fs::metadata(it).is_ok_and(|it| is_closed(&it))).last()?;
+    let is_barrier = |part: &Path| is_hidden(part) || fs::metadata(part).is_ok_and(|file| is_closed(&file));
+    let barrier = barrier(path, config, is_barrier)?;
     let what = format!("the systemd unit of lvsd cannot read {}", barrier.display());
     let help = "keep the file in /etc/lvsd, with root as its owner";
     Some(Diagnostic::warning(Place::Named(path.display().to_string()), what, help))
@@ -47,11 +73,26 @@ fn is_closed(metadata: &Metadata) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::chown;
+    use std::os::unix::fs::{PermissionsExt, chown};
 
     use tempfile::NamedTempFile;
 
     use super::*;
+
+    #[test]
+    fn a_hidden_program_or_list_causes_a_warning() {
+        let file = NamedTempFile::new_in("/tmp").unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+        let path = file.path().display();
+        let text = format!(
+            "[[service]]\nname = 'a'\naddress = '192.0.2.5'\nport = 80\nforward = 'nat'\n\
+             monitor = {{ type = 'exec', command = '{path}' }}\nrealservers = [{{ file = '{path}' }}]"
+        );
+        let warnings = Config::parse(Path::new("/etc"), text.as_bytes()).unwrap().sandbox_warnings();
+        let [list, program] = warnings.as_slice() else { panic!("{warnings:?}") };
+        assert!(list.message.ends_with("cannot read /tmp"), "{list}");
+        assert!(program.message.ends_with("hides /tmp"), "{program}");
+    }
 
     #[test]
     fn each_file_that_the_unit_cannot_read_causes_a_warning() {

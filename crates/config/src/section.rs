@@ -288,6 +288,18 @@ impl<'a> Section<'a> {
         self.problems.add(name.span, format!("there is no [[{kind}]] called {}", quoted(name.value)), help)
     }
 
+    /// Warns about a name that looks like an option.
+    pub(crate) fn warn_of_hyphen(&self, name: &At<Name>) {
+        if name.value.as_str().starts_with('-') {
+            let what = format!("commands take the name {} for an option", name.value);
+            self.problems.advise(
+                name.span,
+                &what,
+                "write `--` before it in commands, or choose another name",
+            );
+        }
+    }
+
     /// Reports two keys that exclude each other.
     pub(crate) fn exclusive(&self, a: &'static str, b: &'static str) -> Result<(), Reported> {
         let (Some(one), Some(other)) = (self.key_span(a), self.key_span(b)) else {
@@ -391,7 +403,9 @@ impl<K: Hash + Eq> Unique<K> {
 impl Unique<Name> {
     /// Reads the name of a table, which must be unique among tables of its kind.
     pub(crate) fn name(&mut self, section: &Section<'_>, help: &'static str) -> Result<Name, Reported> {
-        let At { value: name, span } = section.required_at("name", help, value::name)?;
+        let name = section.required_at("name", help, value::name)?;
+        section.warn_of_hyphen(&name);
+        let At { value: name, span } = name;
         self.claim(name.clone(), span).map_err(|earlier| {
             let what =
                 format!("there is already a {} called {}", section.schema.title, quoted(name.as_str()));

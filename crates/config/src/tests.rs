@@ -415,9 +415,8 @@ fn a_host_name_or_a_file_stands_for_all_its_realservers() {
 #[test]
 fn srv_records_have_ports_weights_and_priorities_unless_the_file_has() {
     let record = |number, priority, weight| Server {
-        address: [192, 0, 2, number].into(),
-        port: Some(8080),
         preference: Some(Preference { priority, weight }),
+        ..Server::new([192, 0, 2, number].into(), Some(8080))
     };
     let discovered =
         [(Source::Srv("_http._tcp.example.com".into()), vec![record(10, 10, 0), record(11, 30, 7)])].into();

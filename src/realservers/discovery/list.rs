@@ -8,7 +8,7 @@ use std::path::Path;
 
 use nix::libc::O_NONBLOCK;
 
-use crate::config::{Server, text};
+use crate::config::{ListLine, Server, text};
 
 /// The maximum size of a realserver list, enough for a hundred thousand IPv6 addresses with ports.
 const MAX_BYTES: u64 = 8 * 1024 * 1024;
@@ -56,7 +56,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<Server>, Error> {
             || line.parse().map(|address: SocketAddr| Server::new(address.ip(), Some(address.port())));
         let server = line.parse().map(|address| Server::new(address, None)).or_else(|_| with_port());
         let shown = || text::readable(line).chars().take(MAX_SHOWN).collect();
-        servers.push(server.map_err(|_| Error::Line(number, shown()))?);
+        let server = server.map_err(|_| Error::Line(number, shown()))?;
+        servers.push(Server { line: ListLine(number), ..server });
     }
     if servers.is_empty() { Err(Error::Empty) } else { Ok(servers) }
 }

@@ -13,7 +13,7 @@ use domain::resolv::stub::Answer;
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
 use super::found::{Error, Found, MAX_SERVERS};
-use crate::config::{Preference, Server, names};
+use crate::config::{Preference, Server, names, text};
 use crate::support::format::listed;
 use crate::support::threads;
 
@@ -33,7 +33,8 @@ pub(super) type Targets = HashMap<String, Vec<IpAddr>>;
 pub(super) fn look_up(name: &str, last: &mut Targets) -> Result<(Found, Duration), Error> {
     let name: Name<Vec<u8>> = name.parse().map_err(Error::of)?;
     let mut conf = ResolvConf::new();
-    for line in fs::read_to_string(RESOLV_CONF).unwrap_or_default().lines() {
+    let file = fs::read(RESOLV_CONF).unwrap_or_default();
+    for line in text::decode(&file).lines() {
         // Parse each line of `resolv.conf` separately, since the parser stops at the first line that it does not know.
         drop(conf.parse(&mut line.as_bytes()));
     }
@@ -113,11 +114,9 @@ fn servers(
             return Err(Error::TooMany);
         }
         let preference = Some(Preference { priority: srv.priority(), weight: srv.weight() });
-        servers.extend(addresses.iter().map(|&address| Server {
-            address,
-            port: Some(srv.port()),
-            preference,
-        }));
+        servers.extend(
+            addresses.iter().map(|&address| Server { preference, ..Server::new(address, Some(srv.port())) }),
+        );
     }
     *last = targets;
     Ok((Found { servers, warning: warning(&unresolved) }, valid))
@@ -162,9 +161,8 @@ mod tests {
     #[test]
     fn a_target_without_an_address_is_named_and_the_others_are_used() {
         let server = |number: u8| Server {
-            address: [192, 0, 2, number].into(),
-            port: Some(8080),
             preference: Some(Preference { priority: number.into(), weight: 5 }),
+            ..Server::new([192, 0, 2, number].into(), Some(8080))
         };
         let expected = (vec![server(1), server(2)].into(), Duration::from_secs(4));
         assert_eq!(read(&answer(&["a.example", "b.example", "."])).unwrap(), expected);

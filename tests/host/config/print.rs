@@ -61,9 +61,8 @@ fn the_output_names_the_backups_of_srv_records() {
     let text = "[[service]]\nname = 'http'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nmonitor = 'tcp'\n\
                 realservers = ['_http._tcp.example.com']";
     let server = |(host, priority)| Server {
-        address: [10, 0, 0, host].into(),
-        port: Some(80),
         preference: Some(Preference { priority, weight: 1 }),
+        ..Server::new([10, 0, 0, host].into(), Some(80))
     };
     let records = [(1, 10), (2, 30), (3, 20), (4, 20)].map(server).into();
     let discovered = [(Source::Srv("_http._tcp.example.com".to_owned()), records)].into();

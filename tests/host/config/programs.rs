@@ -177,3 +177,48 @@ fn configurations_of_releases_are_valid_in_a_checkout_with_umask_002() {
         }
     }
 }
+
+#[test]
+fn exactly_the_programs_that_do_not_start_cause_a_warning() {
+    let files = Files::new("");
+    let program = files.root.join("programs/web");
+    let native = fs::read("/bin/true").unwrap();
+    let foreign = regex::bytes::Regex::new("/ld-").unwrap().replace(&native, b"/no-");
+    let table: [(&[u8], &str); 15] = [
+        (b"#! /bin/sh -e \n# caf\xe9\r\n", ""),
+        (b"true\n", ""),
+        (b"#!/usr/bin/env -S sh -e\n", ""),
+        (b"#!/usr/bin/perl -w\r\n", ""),
+        (&native, ""),
+        (&foreign, "its loader"),
+        (b"#!/bin/sh\r\n", "carriage return"),
+        (b"#!/bin/sh -e\r\n", "carriage return"),
+        (b"true\r\n", "carriage return"),
+        (b"\xef\xbb\xbf#!/bin/true\nfalse", "byte-order mark"),
+        (b"\n#!/bin/true\nfalse", "white space precedes"),
+        (b"#!/no/python\n", "\"/no/python\" is missing"),
+        (b"#!/usr/bin/env no-python\n", "\"no-python\" is not in /usr/local/sbin:"),
+        (b"#!/usr/bin/env sh -e\n", "env -S"),
+        (b"MZ\x90\0", "neither a script"),
+    ];
+    for (content, warning) in table {
+        fs::write(&program, content).unwrap();
+        let (is_valid, output) = files.check(0o755, 0o755, 0o755);
+        assert!(is_valid && output.contains(warning), "{warning}: {output}");
+        let run = Command::new("setpriv").arg(&program).output().unwrap();
+        assert_eq!(run.status.success(), output.is_empty(), "{output} {run:?}");
+    }
+}
+
+#[test]
+fn the_search_path_and_the_user_of_a_script_count() {
+    let files = Files::new(", environment = { PATH = '/opt/bin' }");
+    let program = files.root.join("programs/web");
+    fs::write(&program, "#!/usr/bin/env no-python\n").unwrap();
+    assert_eq!(files.check(0o755, 0o755, 0o755), (true, String::new()));
+    if healthcheck::child::can_change_user() {
+        fs::write(&program, "#!/bin/sh\n").unwrap();
+        let (_, output) = files.check(0o755, 0o755, 0o711);
+        assert!(output.contains("cannot read this script"), "{output}");
+    }
+}

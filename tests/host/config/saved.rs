@@ -88,3 +88,100 @@ fn messages_name_the_cause_of_usual_mistakes() {
         assert_eq!(is_valid, line.starts_with("min_serving"), "{output}");
     }
 }
+
+fn with_monitor(keys: &str) -> String {
+    SERVICE.replace("\"tcp\"", &format!("{{ type = 'https', port = 443, {keys} }}"))
+        + "realservers = ['192.0.2.10']\n"
+}
+
+#[test]
+fn certificates_and_keys_can_have_any_encoding() {
+    let issued = rcgen::generate_simple_self_signed(["lb".to_owned()]).unwrap();
+    let config =
+        with_monitor("ca = 'crt'") + "[status]\nlisten = '127.0.0.1:1'\ncertificate = 'crt'\nkey = 'key'";
+    let keys = encodings(&issued.signing_key.serialize_pem());
+    for (certificate, key) in encodings(&issued.cert.pem()).iter().zip(&keys) {
+        let (_, output) = check(&[("f", config.as_bytes()), ("crt", certificate), ("key", key)]);
+        assert_eq!(output, "f: 1 service, 1 realserver\n");
+
+        let bundle = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&bundle, certificate.repeat(2)).unwrap();
+        assert_eq!(healthcheck::pem::read_certificates(bundle.path()).unwrap().len(), 2);
+    }
+}
+
+#[test]
+fn an_unusable_part_of_a_pem_file_is_named() {
+    let issued = rcgen::generate_simple_self_signed(["lb".to_owned()]).unwrap();
+    let certificate = issued.cert.pem();
+    let key = issued.signing_key.serialize_pem();
+    let ca = with_monitor("ca = 'pem'");
+    let page = with_monitor("path = '/'") + "[status]\nlisten = '127.0.0.1:1'\ncertificate = 'pem'";
+    let table = [
+        (&ca, format!("  {certificate}"), "pem: the certificate in line 1 is ignored"),
+        (&ca, certificate.trim_end().to_owned(), "is ignored"),
+        (&ca, certificate.clone() + &certificate.replace("MII", "M?I"), "certificate 2 is damaged"),
+        (&ca, certificate.replace("MII", "AAA"), "cannot parse 1 of the certificates"),
+        (&page, format!("  {certificate}{key}"), "pem: the certificate in line 1 is ignored"),
+        (&page, key.replace("PRIVATE", "ENCRYPTED PRIVATE"), "pem is encrypted"),
+    ];
+    for (config, before, message) in table {
+        let pem = before + &certificate;
+        let (is_valid, output) = check(&[("f", config.as_bytes()), ("pem", pem.as_bytes())]);
+        assert!(is_valid && output.contains(message), "{message}: {output}");
+    }
+}
+
+#[test]
+fn a_secret_loses_blank_lines_but_keeps_spaces_with_a_warning() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let page =
+        format!("[status]\nlisten = '127.0.0.1:1'\nuser = 'a'\npassword_file = '{}'", file.path().display());
+    let text = with_monitor("path = '/'") + &page;
+    let table = [
+        ("a b\n\n", "a b"),
+        ("\r\na b\r\n \t\r\n", "a b"),
+        ("a b \n", "a b "),
+        ("\u{200b}a b", "\u{200b}a b"),
+        (" \n", " "),
+    ];
+    for (content, secret) in table {
+        fs::write(&file, content).unwrap();
+        let config = config::Config::parse("f".as_ref(), text.as_bytes()).unwrap();
+        let warns = config.warnings().iter().any(|warning| warning.message.contains("invisible"));
+        assert_eq!(warns, secret != "a b", "{content:?}");
+        assert_eq!(config.status.unwrap().credentials.unwrap().password.expose(), secret);
+    }
+}
+
+#[test]
+fn an_unusable_realserver_is_reported_at_its_line_of_the_list() {
+    let vip = "[[vip]]\nname = 'v'\naddresses = ['192.0.2.1/24']\ninterface = 'eth0'";
+    let config = format!("{SERVICE}realservers = ['192.0.2.9', {{ file = 'list' }}]\n{vip}");
+    for line in ["192.0.2.11:0", "0.0.0.0", "192.0.2.10:80", "192.0.2.9", "192.0.2.1"] {
+        let list = format!("# web\n192.0.2.10\n{line}\n");
+        let (is_valid, output) = check(&[("f", config.as_bytes()), ("list", list.as_bytes())]);
+        assert!(!is_valid && output.contains("/list:3: "), "{output}");
+    }
+}
+
+#[test]
+fn a_name_that_looks_like_an_option_is_a_warning() {
+    let config = SERVICE.replace("web", "-x") + "realservers = [{ name = '-y', address = '192.0.2.10' }]";
+    let (is_valid, output) = check(&[("f", config.as_bytes())]);
+    assert!(is_valid && output.matches("write `--` before it").count() == 2, "{output}");
+}
+
+#[test]
+fn rules_for_ipvsadm_can_have_a_byte_order_mark() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    // The invalid second line keeps the command from reaching the kernel.
+    let rules = "-A -t 192.0.2.1:80\n--invalid\n";
+    let errors = |bytes: &[u8]| {
+        fs::write(&file, bytes).unwrap();
+        crate::lvsd_command().args(["ipvs", "-R"]).stdin(file.reopen().unwrap()).output().unwrap().stderr
+    };
+    for marked in encodings(rules).iter().take(2) {
+        assert_eq!(errors(marked), errors(rules.as_bytes()));
+    }
+}

@@ -54,6 +54,11 @@ impl Access {
         let closed = self.0.iter().find(|component| component.is_closed_to(user));
         closed.map(|component| component.obstacle("chmod a+x"))
     }
+
+    /// Whether `user` can read the file itself, as the interpreter of a script must.
+    pub(super) fn is_readable_by(&self, user: &User) -> bool {
+        self.0.last().is_some_and(|file| file.permissions_of(user) & 0o4 != 0)
+    }
 }
 
 /// A directory, a symbolic link or the file on the path of a program.
@@ -120,16 +125,21 @@ impl Component {
         }
     }
 
-    /// Whether `user` lacks execute or search permission on this component. ACLs are not considered.
+    /// Whether `user` lacks execute or search permission on this component.
     fn is_closed_to(&self, user: &User) -> bool {
-        let execute = if user.uid == self.owner {
-            0o100
+        self.permissions_of(user) & 0o1 == 0
+    }
+
+    /// The three permission bits that apply to `user`. ACLs are not considered.
+    fn permissions_of(&self, user: &User) -> u32 {
+        let shift = if user.uid == self.owner {
+            6
         } else if user.other_groups.iter().chain([&user.group]).any(|group| group.gid == self.group) {
-            0o010
+            3
         } else {
-            0o001
+            0
         };
-        self.mode & execute == 0
+        (self.mode >> shift) & 0o7
     }
 }
 
