@@ -171,7 +171,7 @@ fn command(section: &Section<'_>, user: Option<&User>) -> Result<Program, Report
     });
     let arguments = arguments.iter().map(|value| Ok(read(problems, value, value::argument)?.value));
     let arguments = collect_all(arguments);
-    let (path, user) = Runnable::accept(program?, problems);
+    let (path, user) = Runnable::accept(program?, section);
     Ok(Program { path, arguments: arguments?, user })
 }
 
