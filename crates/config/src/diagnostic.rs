@@ -17,6 +17,8 @@ pub struct Diagnostic {
     pub help: Cow<'static, str>,
     /// The name of the lint, such as `even-voters`, for the diagnostics of `lvsd cib`.
     pub code: Option<&'static str>,
+    /// Whether a warning only points out a risk of a setting that works as written. `lvsd import` notes all other warnings.
+    pub is_advice: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
@@ -60,11 +62,22 @@ pub struct Location {
 
 impl Diagnostic {
     pub fn error(place: Place, message: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Self {
-        Self { severity: Severity::Error, place, message: message.into(), help: help.into(), code: None }
+        Self {
+            severity: Severity::Error,
+            place,
+            message: message.into(),
+            help: help.into(),
+            code: None,
+            is_advice: false,
+        }
     }
 
     pub fn warning(place: Place, message: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Self {
         Self { severity: Severity::Warning, ..Self::error(place, message, help) }
+    }
+
+    pub(crate) fn into_advice(self) -> Self {
+        Self { is_advice: true, ..self }
     }
 
     #[must_use]
@@ -80,7 +93,7 @@ impl Diagnostic {
 /// Formats a warning as `PLACE: MESSAGE; HELP`, and a lint with `SEVERITY[CODE]` before that. Other errors have their help on a second line.
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { severity, place, message, help, code } = self;
+        let Self { severity, place, message, help, code, .. } = self;
         if let Some(code) = code {
             write!(f, "{severity}[{code}] ")?;
         }

@@ -195,7 +195,8 @@ impl VirtualService {
     pub(crate) fn warnings(&self) -> Vec<Diagnostic> {
         let mut warnings = Vec::new();
         if self.all_monitors().any(accepts_any_certificate) {
-            warnings.push(self.warning("verify = false: whoever answers for a realserver is believed", ""));
+            let what = "verify = false: whoever answers for a realserver is believed";
+            warnings.push(self.warning(what, "").into_advice());
         }
         let only_agents = |monitors: &[Arc<Monitor>]| {
             !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
@@ -212,7 +213,8 @@ impl VirtualService {
         {
             let help =
                 format!("add the flag \"{}-fallback\" to give them another", self.definition.scheduler);
-            warnings.push(self.warning("new clients of a quiesced realserver are refused", help));
+            warnings
+                .push(self.warning("new clients of a quiesced realserver are refused", help).into_advice());
         }
         let count = self.realservers.len();
         if let MinServing::Count(minimum) = self.policy.min_serving

@@ -1,5 +1,6 @@
-//! Warnings about clusters that are valid, but unsafe or unreliable. `service` has those about services that cannot work.
+//! Warnings about clusters that are valid, but unsafe or unreliable. `service` and `gateway` have those about services that cannot work.
 
+mod gateway;
 mod service;
 
 use std::time::Duration;
@@ -8,6 +9,8 @@ use failover::NoQuorumPolicy;
 use failover::cib::Time;
 
 use crate::{Cluster, Diagnostic, Place};
+
+pub use gateway::{SeparateGateway, VipNetworks};
 
 /// A quarter of the longest `deadtime`. Above this `keepalive`, no valid `deadtime` covers four heartbeats.
 const MAX_SAFE_KEEPALIVE: Duration = Duration::from_secs(15);
@@ -39,7 +42,10 @@ impl Cluster {
         let quorum = self.quorum_risks().map(|risk| self.quorum_warning(risk));
         let all =
             self.single_link().into_iter().chain(self.loopback_link()).chain(quorum).chain(self.timing());
-        all.map(|it| Diagnostic::warning(Place::Named(format!("cluster {}", self.name)), it.message, it.help))
+        all.map(|warning| {
+            let place = Place::Named(format!("cluster {}", self.name));
+            Diagnostic::warning(place, warning.message, warning.help).into_advice()
+        })
     }
 
     /// Returns the settings with which two directors may own a VIP at once.
