@@ -6,8 +6,8 @@
 //! 2. The reader adds services and addresses to a `Draft`, which merges the files of several directors. Each directive records which of its
 //!    words the reader has consumed.
 //! 3. `unread` turns everything that was not consumed into notes, with the location and an alternative, so nothing is dropped silently.
-//! 4. `draft::render` writes the TOML and parses it with the `config` crate. Each error becomes a note about the source location from which
-//!    the offending table came.
+//! 4. `draft::render` writes the TOML and parses it with the `config` crate. Each error or warning becomes a note about the source
+//!    location from which the offending table came.
 //!
 //! `cib.xml` has no directives: the `xml` module reads it and reports its losses. Host names, interfaces and programs are looked up through
 //! `machine`, so the result can depend on the machine that runs the import.
@@ -28,6 +28,7 @@ mod programs;
 mod range;
 mod size;
 mod source;
+mod template;
 mod unread;
 mod words;
 
@@ -104,6 +105,9 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         ping_hosts,
         ..Draft::default()
     };
+    for at in sources.iter().filter_map(|source| template::find(source.lines())) {
+        draft.notes.add(&at, "placeholder", format!("{}; {}", template::CAUSE, template::REMEDY));
+    }
     let machine = Machine::new(hosts, offline);
     match format {
         Format::Ipvsadm => ipvsadm::read(sources, &machine, &mut draft)?,

@@ -5,6 +5,7 @@ mod keepalived;
 mod ldirectord;
 mod mon;
 mod scripts;
+mod together;
 mod vrrp;
 
 use std::fs;
@@ -119,4 +120,27 @@ fn a_program_that_changes_the_table_is_left_out() {
     import_files("keepalived", &[("f", text.as_bytes())], &NODES)
         .lacks("on_")
         .notes(&["f:4: ...calls ipvsadm", "f:5: ...calls ipvsadm"]);
+}
+
+#[test]
+fn what_lvsd_ignores_is_reported_at_its_source() {
+    let table = [
+        ("keepalived", "\nvirtual_server 192.0.2.1 514 {\nops\nreal_server 10.0.0.1 514 { }\n}"),
+        ("ldirectord", "\nvirtual=192.0.2.1:514\n\treal=10.0.0.1:514 masq\n\tprotocol=udp\n\tops=yes"),
+        ("ipvsadm", "\n-A -u 192.0.2.1:514 -o\n-a -u 192.0.2.1:514 -r 10.0.0.1:514 -m"),
+    ];
+    for (format, text) in table {
+        import(format, text).notes(&["f:2: [[service]]: `one_packet` is ignored...\"always\""]);
+    }
+}
+
+#[test]
+fn a_template_is_recognised() {
+    import("keepalived", "# {{ managed }}\nvrrp_instance a {\ninterface {{ name }}\n}")
+        .fails(&["f:3: ...a template", "help: import the generated file"]);
+    let service = "virtual=192.0.2.1:80\n\treal=10.0.0.1:80 masq\n\treceive=";
+    for value in ["{{ text }}", "<%= @text %>"] {
+        import("ldirectord", format!("{service}\"{value}\"")).notes(&["f:3: ...a template"]);
+    }
+    import("ldirectord", format!("{service}\"{{{{.State}}}}\"")).notes(&[]);
 }

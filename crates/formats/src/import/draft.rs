@@ -5,7 +5,7 @@
 //!
 //! `render` then writes the TOML. On the way, `group` splits each group into one VIP per interface, `vip_services` combines services that
 //! are equal on all addresses of a VIP, `port_lists` joins the ports of a group, `pools` finds shared lists of realservers, and
-//! `names` makes names valid and unique.
+//! `names` makes names valid and unique. `together` decides which VIPs get `with`.
 
 mod group;
 mod merge;
@@ -14,6 +14,7 @@ mod pools;
 mod port_lists;
 mod render;
 mod service;
+mod together;
 mod vip_services;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -25,6 +26,7 @@ use crate::document::Keys;
 
 pub(super) use group::{Address, Group, STICKINESS};
 pub(super) use service::{Alert, Realserver, Service};
+pub(super) use together::Affinity;
 
 /// The configuration that the readers of all formats build up, with the notes collected so far.
 #[derive(Debug, Default)]
@@ -39,6 +41,7 @@ pub(super) struct Draft {
     /// The keys of the generated `[cluster]` table besides `nodes` and `ping`.
     pub(super) cluster: Keys,
     pub(super) groups: Vec<Group>,
+    pub(super) affinity: Affinity,
     pub(super) services: Vec<Service>,
     /// The global alerts, which cover all services and other events.
     pub(super) alerts: Vec<Alert>,

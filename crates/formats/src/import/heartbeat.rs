@@ -5,7 +5,7 @@ mod haresources;
 use failover::keys::KeyRing;
 
 use super::directive::{Block, Directive};
-use super::draft::{Draft, Node};
+use super::draft::{Affinity, Draft, Node};
 use super::ldirectord::{self, is_ldirectord};
 use super::machine::Machine;
 use super::source::{Error, Source};
@@ -16,6 +16,7 @@ const DEFAULT_PORT: u16 = 694;
 
 const VOCABULARY: Vocabulary = Vocabulary {
     converted: "node, ping, udpport, auto_failback, nice_failback",
+    idle: &[],
     unsupported: &[
         (
             "keepalive, warntime, deadtime, initdead",
@@ -74,6 +75,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
             Err(error) => draft.notes.add(&source.at(0), "keys", format!("lvsd refuses them: {error}")),
         }
     }
+    draft.affinity = Affinity::Node;
     for source in of_kind(FileKind::Haresources) {
         haresources::read(source, setup, machine, draft)?;
     }

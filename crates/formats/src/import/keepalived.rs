@@ -24,7 +24,7 @@ mod vrrp;
 use ipvs::Timeouts;
 
 use super::directive::{Block, Directive};
-use super::draft::{Draft, Node};
+use super::draft::{Affinity, Draft, Node};
 use super::machine::Machine;
 use super::source::{Error, Location, Source};
 use crate::document::{Keys, ipvs_keys};
@@ -67,6 +67,10 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
         }
         vocabulary::VOCABULARY.report(&director.tree, draft);
         draft.has_read_director = true;
+    }
+    draft.affinity = Affinity::Interface;
+    if draft.is_cluster() {
+        checker::unbind_from_vips(draft);
     }
     Ok(())
 }

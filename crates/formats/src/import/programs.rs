@@ -81,7 +81,11 @@ impl<'a> Command<'a> {
 
     /// Searches the command line itself.
     fn findings(&self) -> Findings {
-        let mut findings = review::search(&self.words.join(" "), self.program().ends_with("sh"));
+        let line = self.words.join(" ");
+        let mut findings = review::search(&line, self.program().ends_with("sh"));
+        if self.user.is_none() {
+            findings.extend(review::private_file(&line));
+        }
         // Recognise mon's `lvs.alert` by name, because the file may be missing on this machine.
         findings.extend(self.program().ends_with("/lvs.alert").then_some((Finding::CallsIpvsadm, 1)));
         findings
@@ -101,7 +105,13 @@ fn read_script(path: &str, is_interpreted: bool) -> Option<Findings> {
     fs::metadata(path).ok().filter(|file| file.is_file() && (is_interpreted || file.mode() & 0o111 != 0))?;
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(MAX_SCRIPT).read_to_end(&mut bytes).ok()?;
-    (!bytes.contains(&0)).then(|| review::script(&String::from_utf8_lossy(&bytes)))
+    if bytes.contains(&0) {
+        return None;
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    let mut findings = review::script(&text);
+    findings.extend(review::private_file(&text));
+    Some(findings)
 }
 
 /// Caches what is known about each program. Thousands of realservers can use the same program.
@@ -146,9 +156,10 @@ impl Programs {
     pub(super) fn review(&self, directive: &Directive, command: &Command<'_>, is_required: bool) {
         let risk = if is_required { format!(". {NO_OWNER}") } else { String::new() };
         for (finding, place) in self.findings(command) {
-            // Monitors can call ipvsadm to read the table, and root sees all processes.
+            // Monitors can call ipvsadm to read the table, and root sees all processes. A named user is the former one.
             if finding == Finding::CallsIpvsadm
                 || finding == Finding::ListsProcesses && command.user == Some("root")
+                || finding == Finding::UsesPrivateFile && command.user.is_some()
             {
                 continue;
             }

@@ -16,6 +16,9 @@ pub(super) const MAX_UNKNOWN: usize = 100_000;
 pub(super) struct Vocabulary {
     /// Directives that the reader converts. If such a directive stays unread, it is reported as having no effect at its position.
     pub(super) converted: &'static str,
+    /// Blocks, each with the converted directives that are harmless in it if they stay unread, such as an interval without a check. The
+    /// name of the top level is empty.
+    pub(super) idle: &'static [(&'static str, &'static str)],
     /// Directives without an equivalent in lvsd, with the consequence and an alternative.
     pub(super) unsupported: &'static [(&'static str, &'static str)],
     /// Directives that lvsd does not need in order to behave equivalently, with the reason.
@@ -24,7 +27,7 @@ pub(super) struct Vocabulary {
 
 impl Vocabulary {
     /// The empty vocabulary, for formats without fixed directive names.
-    pub(super) const NONE: Self = Self { converted: "", unsupported: &[], needless: &[] };
+    pub(super) const NONE: Self = Self { converted: "", idle: &[], unsupported: &[], needless: &[] };
 
     /// Adds a note for each directive that was changed or left out. Needless directives become comments in the generated file.
     pub(super) fn report(&self, block: &Block, draft: &mut Draft) {
@@ -36,12 +39,18 @@ impl Vocabulary {
             .chain(self.needless.iter().map(|(list, reason)| (*list, Remark::Needless(reason))));
         let entries =
             lists.flat_map(|(list, remark)| list.split(',').map(move |it| (it.trim(), remark.clone())));
-        Reporter { entries: entries.filter(|(entry, _)| !entry.is_empty()).collect(), draft }.block(block);
+        Reporter {
+            entries: entries.filter(|(entry, _)| !entry.is_empty()).collect(),
+            idle: self.idle,
+            draft,
+        }
+        .block("", block);
     }
 }
 
 struct Reporter<'a> {
     entries: HashMap<&'static str, Remark>,
+    idle: &'static [(&'static str, &'static str)],
     draft: &'a mut Draft,
 }
 
@@ -49,13 +58,13 @@ impl Reporter<'_> {
     /// After this many notes, unknown directives get no spelling suggestion, because the search is slow.
     const MAX_SUGGESTIONS: usize = 100;
 
-    fn block(&mut self, block: &Block) {
+    fn block(&mut self, parent: &str, block: &Block) {
         for directive in block.iter() {
             if self.draft.unknown > MAX_UNKNOWN {
                 return;
             }
             let Some(rest) = directive.unread() else {
-                if let Some(remark) = self.about_unread(directive, block) {
+                if let Some(remark) = self.about_unread(directive, parent, block) {
                     self.add(directive, remark);
                 }
                 continue;
@@ -69,7 +78,7 @@ impl Reporter<'_> {
                     );
                     self.add(directive, Remark::Changed(advice));
                 }
-                self.block(&directive.block);
+                self.block(directive.name(), &directive.block);
             }
             for remark in remarks.iter() {
                 self.add(directive, remark.clone());
@@ -77,12 +86,16 @@ impl Reporter<'_> {
         }
     }
 
-    fn about_unread(&mut self, directive: &Directive, block: &Block) -> Option<Remark> {
+    fn about_unread(&mut self, directive: &Directive, parent: &str, block: &Block) -> Option<Remark> {
         let name = directive.name();
         if let Some(later) = block.replacement(directive) {
             return (!later.is_same(directive)).then(|| Remark::LeftOut(format!("{} replaces it", later.at)));
         }
         if let Some(remark) = self.entries.get(directive.text().as_str()).or_else(|| self.entries.get(name)) {
+            let has = |list: &str, wanted: &str| list.split(", ").any(|entry| entry == wanted);
+            if self.idle.iter().any(|(blocks, names)| has(blocks, parent) && has(names, name)) {
+                return Some(Remark::Needless("They had no effect with the other settings"));
+            }
             return Some(remark.clone());
         }
         self.draft.unknown += 1;

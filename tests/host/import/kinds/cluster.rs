@@ -161,7 +161,7 @@ fn scripts_keep_their_arguments() {
         )],
     )
     .has(&["/bin/echo >/dev/null 'INSTANCE' 'a' 'MASTER' '100'"])
-    .notes(&["f:5: ...a shell runs this"]);
+    .notes(&["f:5: ...a shell runs this", "f:5: ...FAULT"]);
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn checks_keep_the_defaults_of_keepalived() {
         ),
         (
             "DNS_CHECK { }",
-            r#"record = "SOA", interval = "60s", fast_interval = "60s", timeout = "5s", fall = 4"#,
+            r#"record = "SOA", port = 80, interval = "60s", fast_interval = "60s", timeout = "5s", fall = 4"#,
         ),
         (
             "delay_loop 10\nMISC_CHECK { misc_path /bin/true }",
@@ -167,4 +167,36 @@ fn a_tcp_check_of_a_udp_service_names_its_port() {
     )
     .has(&[r#""tcp", port = 53"#])
     .notes(&[]);
+}
+
+#[test]
+fn signs_within_an_argument_are_no_shell_syntax() {
+    let check =
+        |arguments: &str| realserver(&format!("MISC_CHECK {{ misc_path \"/bin/false {arguments}\" }}"));
+    for argument in ["http://a/?b=1&c=2", "/?b&c", "http://a/stats;csv", "http://a/?b&"] {
+        check(argument).has(&[&format!(r#"["/bin/false", "{argument}"]"#)]).notes(&[]);
+    }
+    check("http://a/?b&c 2>&1&&true").has(&[r"'/bin/false http://a/?b\&c 2>&1&&true'"]).notes(&["a shell"]);
+    // dash would run the program in the background.
+    check("&>/dev/null").has(&["/bin/bash"]).notes(&["a shell"]);
+}
+
+#[test]
+fn a_check_keeps_its_user() {
+    realserver("MISC_CHECK { misc_path /bin/true }").has(&[r#"["/bin/true"], user = "#]).notes(&[]);
+}
+
+#[test]
+fn settings_that_nothing_used_are_no_notes() {
+    service("delay_loop 6\nops\nreal_server 10.0.0.1 80 { }")
+        .has(&["Not needed: delay_loop, ops"])
+        .notes(&[]);
+    realserver("virtualhost a.example\nTCP_CHECK { nb_get_retry 3 }").notes(&[]);
+}
+
+#[test]
+fn a_warning_is_a_note_unless_the_check_is_as_intended() {
+    realserver("SSL_GET {\nvirtualhost a.example\nurl { path / }\n}").lacks("sni = \"a").notes(&[]);
+    import("keepalived", "virtual_server 192.0.2.1 80 { real_server 10.0.0.1 80 { TCP_CHECK { } } }")
+        .notes(&["f:1: [[service]]: ...UDP"]);
 }

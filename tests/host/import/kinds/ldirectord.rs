@@ -133,3 +133,10 @@ fn mail_keeps_its_recipients_and_its_sender() {
         ])
         .notes(&[]);
 }
+
+#[test]
+fn a_program_keeps_root_and_needs_no_request() {
+    service(80, &["checktype=external", "request=\"alive\"", "checkcount=2"])
+        .has(&[r#"], user = "root""#, "Not needed: checkcount, request"])
+        .notes(&[]);
+}

@@ -107,3 +107,11 @@ fn with_rules_all_monitors_stay() {
 fn a_monitor_that_mon_never_ran_is_left_out() {
     service("monitor true\nservice t\nmonitor false").lacks("web-t").notes(&["f:9: ...mon never ran"]);
 }
+
+#[test]
+fn a_program_that_needs_its_former_user_is_noted() {
+    // A file in /tmp would get a note for its place.
+    let private = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
+    service(&format!("monitor true --login={}", private.path().display()))
+        .notes(&["f:8: ...the former `user`"]);
+}

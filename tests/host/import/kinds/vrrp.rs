@@ -82,9 +82,11 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
     tracked("pidof nginx", "nobody").notes(&["user = \"root\"...the VIP has no owner"]);
     tracked("pidof nginx", "root").has(&["ReadWritePaths="]).notes(&[]);
     let notify = |text| with_script(text, "notify_master \"SCRIPT up\"\nnotify_backup \"SCRIPT down\"", "");
-    notify("echo $1 >>/var/log/role\necho $1 >/tmp/role")
-        .has(&["on_release"])
-        .notes(&["a:5: ...`systemctl edit lvsd`...`ReadWritePaths=`"]);
+    notify("echo $1 >>/var/log/role\necho $1 >/tmp/role").has(&["on_release"]).notes(&[
+        "a:5: ...`systemctl edit lvsd`...`ReadWritePaths=`",
+        "a:6: ...after a fault",
+        "b:6: ",
+    ]);
     notify("service keepalived restart")
         .lacks("on_acquire")
         .notes(&["left out: this program starts keepalived"; 4]);
@@ -92,7 +94,7 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
 
 #[test]
 fn directives_that_lose_nothing_are_no_notes() {
-    let lines = "advert_int 1\nunicast_peer { 203.0.113.2/24 }\nnotify /bin/true\ntrack_interface { eth0 }\n\
+    let lines = "advert_int 1\nunicast_peer { 203.0.113.2/24 }\nnotify_master /bin/true\ntrack_interface { eth0 }\n\
                  authentication {\nauth_type PASS\nauth_pass hidden\n}";
     pair(lines, "vrrp_script unused { script /bin/false }").lacks("hidden").lacks("/bin/false").notes(&[]);
     pair("advert_int 5", "").notes(&["`deadtime`"; 2]);
@@ -130,4 +132,21 @@ fn a_pair_is_told_first_that_it_needs_a_witness() {
     let text = instance("web", "eth0", "192.0.2.1", "use_vmac");
     import_files("keepalived", &[("master", text.as_bytes()), ("backup", text.as_bytes())], &NODES[..4])
         .notes(&["two nodes: they need a witness or a ping host", "use_vmac", "use_vmac"]);
+}
+
+#[test]
+fn other_calls_of_a_script_are_noted() {
+    pair("notify /bin/true", "").notes(&["BACKUP instead of FAULT"; 2]);
+    pair("notify_backup /bin/true", "").notes(&["after a fault"; 2]);
+    pair("notify_backup /bin/true\nnotify_fault /bin/true", "").notes(&[]);
+}
+
+#[test]
+fn no_check_comes_from_a_vip() {
+    let service = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nha_suspend\nreal_server 10.0.0.1 80 { TCP_CHECK { bindto 192.0.2.1 } }\n}";
+    pair("", service).lacks("source").notes(&[
+        "a:9: ha_suspend",
+        "a:10: bindto 192.0.2.1: left out",
+        "b:9: ",
+    ]);
 }

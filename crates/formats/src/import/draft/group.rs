@@ -33,7 +33,7 @@ pub(in crate::import) struct Group {
     pub(in crate::import) monitors: Vec<Monitor>,
     /// By how much each monitor that is not required changed the VRRP priority, with the place of that weight.
     pub(in crate::import) weights: Vec<(Location, i16)>,
-    /// Whether the group is colocated with another group, which has the same scores.
+    /// Whether the group must choose the same director as another group that ranks the directors alike, although no `with` joins them.
     pub(in crate::import) is_colocated: bool,
 }
 
@@ -58,9 +58,11 @@ impl Group {
         Self { at: at.clone(), name: name.to_owned(), addresses, ..Self::default() }
     }
 
-    /// Splits the group into one VIP per interface. `directors` is `None` without a cluster.
+    /// Splits the group into one VIP per interface. `directors` is `None` without a cluster. All VIPs stay with
+    /// `leader`; if there is none yet, the first VIP becomes the leader.
     pub(super) fn into_vips(
         mut self,
+        leader: &mut Option<String>,
         directors: Option<&[String]>,
         names: &mut Names,
         notes: &mut Notes,
@@ -93,17 +95,30 @@ impl Group {
             }
             return vips;
         };
-        if let Some((first, others)) = vips.split_first_mut() {
-            first.keys = self.vip_keys(directors);
-            for other in others {
-                other.keys.set("with", first.name.as_str());
+        for vip in &mut vips {
+            if let Some(leader) = leader {
+                vip.keys.set("with", leader.as_str());
                 for key in ["migration_threshold", "failure_timeout"] {
-                    other.keys.set_if_some(key, self.keys.get(key).cloned());
+                    vip.keys.set_if_some(key, self.keys.get(key).cloned());
                 }
+            } else {
+                vip.keys = self.vip_keys(directors);
+                *leader = Some(vip.name.clone());
             }
+        }
+        if let Some(first) = vips.first_mut() {
+            first.keys.extend(&self.hooks);
         }
         self.note_monitors(notes);
         vips
+    }
+
+    pub(super) fn interfaces(&self) -> BTreeSet<String> {
+        self.addresses.iter().map(|address| address.interface.clone()).collect()
+    }
+
+    pub(super) fn score(&self, director: &str) -> i32 {
+        self.prefer.iter().find(|(node, _)| node == director).map_or(0, |(_, score)| score.get())
     }
 
     pub(super) fn has_required_monitor(&self) -> bool {
@@ -149,10 +164,7 @@ impl Group {
 
     /// Returns the keys of the group's first VIP. lvsd spreads VIPs over directors with equal scores, so ties are broken for colocated VIPs.
     fn vip_keys(&self, directors: &[String]) -> Keys {
-        let score = |name: &String| {
-            self.prefer.iter().find(|(node, _)| node == name).map_or(0, |(_, score)| score.get())
-        };
-        let mut scores: Vec<(&String, i32)> = directors.iter().map(|name| (name, score(name))).collect();
+        let mut scores: Vec<(&String, i32)> = directors.iter().map(|name| (name, self.score(name))).collect();
         let is_equal = scores.iter().map(|(_, score)| score).all_equal();
         let mut keys = Keys::default();
         if self.is_colocated {
@@ -179,16 +191,14 @@ impl Group {
 
 /// Merges groups with equal interfaces and keys if they would be more VIPs than a cluster can have.
 pub(super) fn fit_limit(groups: &mut Vec<Group>, directors: &[String], notes: &mut Notes) {
-    let interfaces =
-        |group: &Group| group.addresses.iter().map(|it| it.interface.clone()).collect::<BTreeSet<_>>();
-    if groups.iter().map(|group| interfaces(group).len()).sum::<usize>() <= MAX_VIPS {
+    if groups.iter().map(|group| group.interfaces().len()).sum::<usize>() <= MAX_VIPS {
         return;
     }
     let mut sets: IndexMap<_, Vec<Group>> = IndexMap::new();
     for group in groups.drain(..) {
         // Constraints refer to colocated groups by name.
         let name = group.is_colocated.then(|| group.name.clone());
-        sets.entry((interfaces(&group), group.vip_keys(directors), name)).or_default().push(group);
+        sets.entry((group.interfaces(), group.vip_keys(directors), name)).or_default().push(group);
     }
     for mut set in sets.into_values().map(Vec::into_iter) {
         let Some(mut first) = set.next() else { continue };

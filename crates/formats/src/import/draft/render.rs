@@ -1,11 +1,11 @@
 //! Writes a draft as `lvsd.toml`.
 
+mod check;
 mod service;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::Path;
+use std::collections::{BTreeSet, HashMap};
 
-use config::{Config, Purpose, text};
+use config::text;
 use indexmap::IndexMap;
 use itertools::Itertools;
 
@@ -14,9 +14,7 @@ use super::names::{self, Names};
 use super::{Draft, pools, port_lists, vip_services};
 use crate::document::{Comment, Keys, Section, Value};
 use crate::import::source::{Location, Notes};
-
-/// The assumed location of the generated file, against which relative paths are validated.
-const PATH: &str = "/etc/lvsd/lvsd.toml";
+use check::Origins;
 
 impl Draft {
     /// Returns the generated `lvsd.toml` and all import notes. `first` is the first imported file.
@@ -31,13 +29,13 @@ impl Draft {
         let mut file: String =
             comments.flat_map(|comment| [Comment(&comment).to_string(), "\n".to_owned()]).collect();
         let mut lines = file.lines().count();
-        let mut origins = BTreeMap::new();
+        let mut origins = Origins::new(first);
         for (at, section) in &sections {
             let table = format!("\n{section}");
             if table.lines().any(|line| !line.starts_with('#') && text::find_raw(line).is_some()) {
                 self.notes.add(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
             }
-            origins.insert(lines, (at, section.header));
+            origins.add(lines, at, section);
             lines += table.lines().count();
             file.push_str(&table);
         }
@@ -47,14 +45,7 @@ impl Draft {
                 "lvsd refuses it, since the limit is 16 MiB: move realservers into a [[pool]] or a `file`";
             self.notes.add(first, "the result", advice);
         }
-        // Validate the generated file: the source program may accept combinations of settings that lvsd refuses. Password files do not
-        // exist yet.
-        let report = Config::parse_for(&Purpose::Description, Path::new(PATH), file.as_bytes()).err();
-        for (line, problem) in report.iter().flat_map(config::Report::by_line) {
-            let origin = origins.range(..line).next_back();
-            let (at, header) = origin.map_or((first, "the file"), |(_, &(at, header))| (at, header));
-            self.notes.add(at, header, format!("lvsd refuses line {line} of the result: {problem}"));
-        }
+        origins.check(&file, &mut self.notes);
         (file, self.notes)
     }
 
@@ -66,10 +57,13 @@ impl Draft {
         if let Some(directors) = &directors {
             group::fit_limit(&mut self.groups, directors, &mut self.notes);
         }
-        let groups = std::mem::take(&mut self.groups).into_iter();
-        let vips: Vec<Vip> = groups
-            .flat_map(|group| group.into_vips(directors.as_deref(), &mut names, &mut self.notes))
-            .collect();
+        let sets = self.keep_together();
+        let mut leaders = HashMap::new();
+        let mut vips = Vec::new();
+        for (group, set) in self.groups.drain(..).zip(sets) {
+            let leader = leaders.entry(set).or_default();
+            vips.extend(group.into_vips(leader, directors.as_deref(), &mut names, &mut self.notes));
+        }
         let vip_names = vip_services::merge(&mut self.services, &vips);
         port_lists::join(&mut self.services, &vip_names);
 

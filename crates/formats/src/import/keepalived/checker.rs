@@ -2,13 +2,16 @@
 
 mod http;
 
+use std::collections::HashSet;
 use std::time::Duration;
 
-use ipvs::Endpoint;
+use ipvs::{Endpoint, Protocol};
 
 use super::syntax::{address, time};
 use super::{Director, scripts};
+use crate::document::Value;
 use crate::import::directive::Directive;
+use crate::import::draft::Draft;
 use crate::import::machine::Machine;
 use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port, limited, monitor};
 
@@ -38,7 +41,8 @@ pub(super) struct Checkers<'a> {
     pub(super) endpoint: Endpoint,
     /// The port in keepalived's `real_server` line, or 0 if there is none.
     pub(super) port: u16,
-    pub(super) is_tcp: bool,
+    /// The protocol of the service; `None` for a firewall mark.
+    pub(super) protocol: Option<Protocol>,
 }
 
 impl<'a> Checkers<'a> {
@@ -127,9 +131,10 @@ impl<'a> Checkers<'a> {
         let is_unusual = match scopes.last().map(|checker| checker.name()) {
             Some("HTTP_GET") if port == 443 => true,
             Some("SSL_GET") if port == 80 => true,
-            Some("TCP_CHECK" | "HTTP_GET" | "SSL_GET") => {
-                !self.is_tcp && self.server.block.peek("protocol").is_some()
+            Some("TCP_CHECK" | "HTTP_GET" | "SSL_GET" | "SMTP_CHECK") => {
+                self.protocol != Some(Protocol::Tcp) && self.server.block.peek("protocol").is_some()
             }
+            Some("UDP_CHECK" | "DNS_CHECK") => matches!(self.protocol, Some(Protocol::Tcp | Protocol::Sctp)),
             _ => false,
         };
         let monitor = monitor.with_some("port", (is_unusual && port != 0).then_some(port));
@@ -152,8 +157,26 @@ impl<'a> Checkers<'a> {
             Pace { timeout: timeout.unwrap_or_else(|| limited(checker, pace.interval, &TIMEOUTS)), ..pace };
         let weight = checker.block.flag("misc_dynamic").unwrap_or_default().then_some("exit_status");
         let wanted = pace.apply(command.monitor().with("append_host", false).with_some("weight", weight));
-        let substitute = pace.substitute(self.is_tcp && self.endpoint.port() != 0);
+        let substitute = pace.substitute(self.protocol == Some(Protocol::Tcp) && self.endpoint.port() != 0);
         Some(self.machine.programs.monitor(path, &command, wanted, substitute))
+    }
+}
+
+/// Removes each `source` that is a VIP. A standby would fail such checks, and would have no realserver when it takes over.
+pub(super) fn unbind_from_vips(draft: &mut Draft) {
+    let addresses = draft.groups.iter().flat_map(|group| &group.addresses);
+    let vips: HashSet<String> = addresses.map(|address| address.net.addr().to_string()).collect();
+    for realserver in draft.services.iter_mut().flat_map(|service| &mut service.realservers) {
+        for monitor in &mut realserver.monitors {
+            if let Some(Value::Text(source)) = monitor.get("source")
+                && vips.contains(source)
+            {
+                let advice = "left out: only the owner has this VIP; let the realserver accept checks from each director";
+                draft.notes.add(&realserver.at, format!("bindto {source}"), advice);
+                let others = monitor.iter().filter(|(key, _)| *key != "source");
+                *monitor = others.map(|(key, value)| (key, value.clone())).collect();
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Converts the notify scripts of VRRP transitions to VIP hooks.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use nix::unistd::User;
 
@@ -20,33 +21,75 @@ const HOOKS: [(&str, &[&str], &str); 2] = [
 /// keepalived's default user for scripts, used if the account exists and the file names no user.
 const SCRIPT_USER: &str = "keepalived_script";
 
+static DEFAULT_USER: LazyLock<&str> =
+    LazyLock::new(|| if matches!(User::from_name(SCRIPT_USER), Ok(Some(_))) { SCRIPT_USER } else { "root" });
+
 /// The priority that `notify` gets for each instance. All directors share one command line, so it is that of the first file.
 pub(super) type Priorities = HashMap<String, String>;
 
 /// Parses the command line in a directive's first argument. keepalived 2 splits it into words; version 1 passed it to a shell.
-pub(super) fn command<'a>(directive: &Directive, user: Option<&'a str>) -> Command<'a> {
+pub(super) fn command<'a>(directive: &Directive, user: &'a str) -> Command<'a> {
+    command_with(directive, &[], user)
+}
+
+/// Like [`command`], with further arguments.
+fn command_with<'a>(directive: &Directive, arguments: &[&str], user: &'a str) -> Command<'a> {
     let text = directive.word(1);
-    if !signs(text, Syntax::Shell).any(|sign| sign.role == Role::Bare && "|&;<>$`".contains(sign.character)) {
-        return Command::new(split(text, Syntax::Escapes), user);
+    let Some(mut script) = shell_script(text) else {
+        let mut words = split(text, Syntax::Escapes);
+        words.extend(arguments.iter().copied().map(str::to_owned));
+        return Command::new(words, Some(user));
+    };
+    directive.note(
+        "a shell runs this, as in keepalived 1, and only its last command decides; version 2 passed signs such as |, & and $ to the \
+         program: put them in quotes if they belong to an argument",
+    );
+    script.extend(arguments.iter().map(|argument| format!(" '{}'", argument.replace('\'', ""))));
+    let shell = if text.contains("[[") || text.contains("/dev/tcp") || text.contains("&>") {
+        "/bin/bash"
+    } else {
+        "/bin/sh"
+    };
+    Command::new(vec![shell.to_owned(), "-c".to_owned(), script], Some(user))
+}
+
+/// The script for a command line that needs a shell, with a backslash before each sign that belongs to an argument.
+fn shell_script(text: &str) -> Option<String> {
+    let mut script = String::new();
+    let mut copied = 0;
+    let mut needs_shell = false;
+    let mut is_in_url = false;
+    for sign in signs(text, Syntax::Shell).filter(|sign| sign.role == Role::Bare) {
+        let (before, rest) = text.split_at(sign.offset);
+        let next = rest.chars().nth(1).unwrap_or(' ');
+        let is_data = match sign.character {
+            '&' if before.ends_with([' ', '\t', '&', '|', '<', '>']) || "&>".contains(next) => false,
+            '&' => is_in_url || !next.is_whitespace(),
+            ';' => is_in_url && next.is_alphanumeric(),
+            '|' | '<' | '>' | '$' | '`' => false,
+            other => {
+                is_in_url = rest.starts_with("://") || is_in_url && !other.is_whitespace();
+                continue;
+            }
+        };
+        if is_data {
+            script.push_str(before.get(copied..)?);
+            script.push('\\');
+            copied = sign.offset;
+        } else {
+            needs_shell = true;
+        }
     }
-    directive.note("a shell runs this, as in keepalived 1; version 2 passed signs such as | and > to the program: check `command`");
-    let shell = if text.contains("[[") || text.contains("/dev/tcp") { "/bin/bash" } else { "/bin/sh" };
-    Command::new([shell, "-c", text].map(str::to_owned).into(), user)
+    script.push_str(text.get(copied..)?);
+    needs_shell.then_some(script)
 }
 
-/// The user named by word `index` of a directive, or else by `script_user`. A group after the user stays unread and gets a note.
-pub(super) fn user<'a>(
-    directive: Option<&'a Directive>,
-    index: usize,
-    director: &'a Director,
-) -> Option<&'a str> {
-    let own = directive.map(|it| it.word(index)).filter(|user| !user.is_empty());
-    let general = director.global("script_user").map(|it| it.word(1));
-    own.or(general)
-}
-
-pub(super) fn default_user() -> &'static str {
-    if matches!(User::from_name(SCRIPT_USER), Ok(Some(_))) { SCRIPT_USER } else { "root" }
+/// The user named by word `index` of a directive or by `script_user`, or else keepalived's default. A group after the user stays unread
+/// and gets a note.
+pub(super) fn user<'a>(directive: Option<&'a Directive>, index: usize, director: &'a Director) -> &'a str {
+    let own = directive.map(|line| line.word(index)).filter(|user| !user.is_empty());
+    let general = director.global("script_user").map(|line| line.word(1));
+    own.or(general).unwrap_or(*DEFAULT_USER)
 }
 
 /// The programs that run when one of the instances or groups becomes master or backup.
@@ -61,8 +104,7 @@ pub(super) fn hooks(
         let of_name =
             |name| blocks.iter().filter_map(move |owner| owner.block.find(name).map(|line| (owner, line)));
         for (owner, directive) in names.iter().copied().flat_map(of_name) {
-            let mut command =
-                command(directive, user(Some(directive), 2, director).or_else(|| Some(default_user())));
+            let mut arguments = Vec::new();
             if directive.name() == "notify" {
                 let (kind, priority) = if owner.name() == "vrrp_sync_group" {
                     ("GROUP", "0")
@@ -73,21 +115,16 @@ pub(super) fn hooks(
                         priorities.entry(owner.peek(1).to_owned()).or_insert_with(|| own.to_owned()).as_str(),
                     )
                 };
-                let arguments = [kind, owner.peek(1), state, priority];
-                match command.words.as_mut_slice() {
-                    [_, option, script] if option == "-c" && script == directive.word(1) => {
-                        script.extend(arguments.map(|argument| format!(" '{}'", argument.replace('\'', ""))));
-                    }
-                    _ => command.words.extend(arguments.map(str::to_owned)),
-                }
+                arguments = vec![kind, owner.peek(1), state, priority];
             }
-            if directive.name() == "notify_stop" && !keys.has(key) {
-                directive.note(
-                    "as `on_release`, it also runs after each failover, and when lvsd starts without the VIP",
-                );
-            }
+            let command = command_with(directive, &arguments, user(Some(directive), 2, director));
             match keys.get(key) {
-                None => machine.programs.set_hook(&mut keys, key, directive, &command),
+                None => {
+                    machine.programs.set_hook(&mut keys, key, directive, &command);
+                    if keys.has(key) {
+                        note_other_calls(owner, directive);
+                    }
+                }
                 Some(first) if *first == command.hook() => {}
                 Some(_) => directive.note(format!(
                     "it is not in `{key}`, since a VIP has one such program: call both from a script"
@@ -104,4 +141,22 @@ pub(super) fn hooks(
         }
     }
     keys
+}
+
+/// Notes how the calls of a converted script change. lvsd knows only whether a director owns a VIP, while VRRP has further states.
+fn note_other_calls(owner: &Directive, script: &Directive) {
+    let advice = match script.name() {
+        "notify" => {
+            "it gets BACKUP instead of FAULT and STOP, and always the same priority; for faults, use an [[alert]] with `run` and \
+             on = [\"vip_fault\"]"
+        }
+        "notify_backup" if owner.block.peek("notify_fault").is_none() => {
+            "as `on_release`, it also runs when the VIP leaves after a fault or a stop: check that it suits these cases"
+        }
+        "notify_stop" => {
+            "as `on_release`, it also runs after each failover, and when lvsd starts without the VIP"
+        }
+        _ => return,
+    };
+    script.note(advice);
 }

@@ -8,6 +8,7 @@ use crate::import::directive::{Block, Builder, Directive};
 use crate::import::machine::{Machine, is_host_name};
 use crate::import::monitor::{from_seconds, limited};
 use crate::import::source::{Error, Location};
+use crate::import::template;
 use crate::import::words::{self, Syntax, Word};
 
 /// Name prefixes of the directives in which keepalived interprets single quotes and backslash escapes.
@@ -35,6 +36,14 @@ pub(super) fn address(text: &str, machine: &Machine) -> Result<IpAddr, String> {
 
 /// Parses the preprocessed lines of `keepalived.conf` into nested blocks of directives.
 pub(super) fn parse(lines: &[(Location, String)]) -> Result<Block, Error> {
+    blocks(lines).map_err(|error| {
+        // The braces of a placeholder look like blocks without an end.
+        let placeholder = template::find(lines.iter().map(|(at, line)| (at.clone(), line.as_str())));
+        placeholder.map_or(error, |at| Error::new(&at, template::CAUSE, template::REMEDY))
+    })
+}
+
+fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
     let mut tree = Builder::default();
     for (at, line) in lines {
         let mut words = Vec::new();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Director;
-use super::scripts::{command, default_user, user};
+use super::scripts::{command, user};
 use super::syntax::{seconds, time};
 use crate::document::Value;
 use crate::import::directive::Directive;
@@ -95,7 +95,7 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         script.leave_out("it has no `script`");
         return None;
     };
-    let command = command(line, user(block.find("user"), 1, director).or_else(|| Some(default_user())));
+    let command = command(line, user(block.find("user"), 1, director));
     let interval = block.find("interval").and_then(|it| time(it, &INTERVALS)).unwrap_or(INTERVAL);
     let timeout = block.find("timeout").and_then(|it| time(it, &TIMEOUTS));
     let count = |name| block.find(name).and_then(|it| Some(limited(it, it.number()?, &COUNTS))).unwrap_or(1);

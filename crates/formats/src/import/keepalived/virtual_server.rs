@@ -260,7 +260,7 @@ impl Reader<'_> {
             endpoint,
             // keepalived checks the port in the `real_server` line, even if forwarded packets keep the service's port.
             port: self.port(line.word(2))?,
-            is_tcp: service.is(Protocol::Tcp),
+            protocol: service.is(self.protocol).then_some(self.protocol),
         };
         Ok(Realserver {
             at: line.at.clone(),

@@ -14,7 +14,23 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
                 nopreempt, preempt_delay, virtual_ipaddress, virtual_ipaddress_excluded, virtual_routes, virtual_rules, notify, \
                 notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall, weight, process, delay, fork_delay, \
                 terminate_delay",
+    idle: &[
+        ("", "virtual_server_group"),
+        ("global_defs", "script_user, default_interface"),
+        ("virtual_server", "ops, ip_family, sorry_server_lvs_method"),
+        (
+            "virtual_server, real_server",
+            "delay_loop, retry, delay_before_retry, connect_timeout, virtualhost",
+        ),
+        ("TCP_CHECK, SMTP_CHECK, MISC_CHECK", "nb_get_retry"),
+        ("MISC_CHECK", "connect_timeout"),
+        ("url", "regex_options"),
+    ],
     unsupported: &[
+        (
+            "ha_suspend",
+            "a director also runs the checks while it lacks the VIP: they must pass from its own addresses",
+        ),
         (
             "track_script, track_process",
             "a single director always has its VIPs: add --node NAME=ADDRESS for each director",
@@ -120,7 +136,7 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         (
             "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
              smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
-             dynamic_interfaces, global_tracking, sync_group_tracking_weight, init_fail, ha_suspend, no_checker_emails, \
+             dynamic_interfaces, global_tracking, sync_group_tracking_weight, init_fail, no_checker_emails, \
              smtp_connect_timeout, nftables_ipvs, garp_master_delay, vrrp_garp_master_delay, vrrp_garp_interval 0, vrrp_gna_interval 0",
             "lvsd does this by itself",
         ),

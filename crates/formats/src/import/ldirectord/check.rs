@@ -169,7 +169,8 @@ impl<'a> Reader<'a> {
             host(target.endpoint.address()),
             target.port.to_string(),
         ]);
-        let command = Command::new(words, None);
+        // ldirectord needs root for ipvsadm, and passes these privileges on.
+        let command = Command::new(words, Some("root"));
         let wanted = pace.apply(command.monitor().with("append_host", false));
         self.machine.programs.monitor(line, &command, wanted, substitute)
     }

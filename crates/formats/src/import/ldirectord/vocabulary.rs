@@ -6,6 +6,18 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     converted: "virtual, virtual6, fallback, fallback6, protocol, scheduler, schedflags, persistent, netmask, ops, quiescent, servicename, \
                 comment, checktype, checkcommand, checkport, checkinterval, checktimeout, negotiatetimeout, checkcount, failurecount, \
                 service, request, receive, httpmethod, virtualhost, emailalert, emailalertfrom, emailalertfreq, smtp",
+    idle: &[
+        (
+            "",
+            "checkinterval, checktimeout, negotiatetimeout, checkcount, failurecount, fallback, fallback6, quiescent, emailalert, \
+             emailalertfrom, emailalertfreq, smtp",
+        ),
+        (
+            "virtual, virtual6",
+            "checkinterval, checktimeout, negotiatetimeout, checkcount, failurecount, checkcommand, checkport, request, receive, \
+             httpmethod, virtualhost, netmask, ops, emailalertfreq, smtp",
+        ),
+    ],
     unsupported: &[
         ("real, real6", "it belongs to no `virtual`: indent it below one"),
         (

@@ -5,6 +5,7 @@ use crate::import::unread::Vocabulary;
 pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     converted: "watch, service, period, dtlogging, monitor, interval, failure_interval, description, depend, alertdepend, exclude_hosts, \
                 alert, upalert, startupalert, alertevery, alertafter, upalertafter, numalerts, no_comp_alerts",
+    idle: &[],
     unsupported: &[
         ("hostgroup", "no `watch` has this group, so nothing checks its hosts"),
         (

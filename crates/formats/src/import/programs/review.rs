@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use config::HIDDEN_BY_UNIT;
@@ -21,7 +24,10 @@ pub(super) enum Finding {
     Starts(&'static str),
     Stops(&'static str),
     LooksFor(&'static str),
+    /// The old program is named in a way that the search does not understand.
+    Mentions(&'static str),
     UsesFiles,
+    UsesPrivateFile,
     ListsProcesses,
     NeedsPrivileges,
 }
@@ -44,6 +50,10 @@ impl Finding {
                 "stops {old}, which no longer moves the VIP: make the script end with status 1 instead, as a `monitor` of the [[vip]]"
             ),
             Self::LooksFor(old) => format!("looks for {old}, which no longer runs: take that test out"),
+            Self::Mentions(old) => format!(
+                "names {old}, which no longer runs: it must not start or look for it, and must end with status 1 instead of stopping it"
+            ),
+            Self::UsesPrivateFile => "names a file that only some users can read, but now runs without privileges: write the former `user`".into(),
             Self::UsesFiles => "uses a file that the unit of lvsd may keep from it, since the file system is read-only, /tmp is private, \
                 and /home and /root are hidden: run `systemctl edit lvsd`, and add `ReadWritePaths=`, `PrivateTmp=no` or `ProtectHome=no`".into(),
             Self::ListsProcesses => "looks for processes, but the unit of lvsd hides those of other users: write user = \"root\", or \
@@ -71,14 +81,54 @@ pub(super) fn search(text: &str, is_shell: bool) -> Findings {
             (line.contains("ipvsadm"), Finding::CallsIpvsadm),
             (is_shell && redirects(code), Finding::UsesFiles),
         ];
+        let mut is_understood = false;
         for finding in commands
             .flat_map(command)
             .chain(whole.into_iter().filter_map(|(applies, it)| applies.then_some(it)))
         {
+            is_understood |= matches!(finding, Finding::Starts(_) | Finding::Stops(_) | Finding::LooksFor(_));
             findings.entry(finding).or_insert(number);
+        }
+        if !is_understood && let Some(old) = mentioned_program(line) {
+            findings.entry(Finding::Mentions(old)).or_insert(number);
         }
     }
     findings
+}
+
+/// The old program that a line names outside comments, messages and the paths of other files.
+fn mentioned_program(line: &str) -> Option<&'static str> {
+    static MESSAGE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(
+            r#"\s#.*|(^|[\s;|&()]|bin/)(echo|printf?|logger|log|mail)[\s(]("[^"]*"|'[^']*'|[^;|&"'])*"#,
+        )
+        .expect("a valid pattern")
+    });
+    if !OLD_PROGRAMS.iter().any(|old| line.contains(old)) {
+        return None;
+    }
+    // `:-` begins the default of a shell variable.
+    let code = MESSAGE.replace_all(line, " ").replace(":-", " ");
+    let mut words = code.split(|character: char| !character.is_alphanumeric() && !"/._-".contains(character));
+    words.find_map(|word| {
+        let program = word.rsplit_once("bin/").or_else(|| word.rsplit_once("init.d/"));
+        let name = program.map_or(word, |(_, name)| name).trim_end_matches(".service");
+        OLD_PROGRAMS.into_iter().find(|old| *old == name)
+    })
+}
+
+/// Finds the first line that names a file of this machine which not every user can read.
+pub(super) fn private_file(text: &str) -> Option<(Finding, usize)> {
+    let lacks = |path: &Path, right: u32| fs::metadata(path).is_ok_and(|file| file.mode() & right == 0);
+    let is_private = |path: &Path| {
+        lacks(path, 0o004)
+            || path.exists() && path.ancestors().skip(1).any(|directory| lacks(directory, 0o001))
+    };
+    let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
+    let (number, _) = lines.find(|(_, line)| {
+        line.split(';').flat_map(words).any(|word| word.starts_with('/') && is_private(Path::new(word)))
+    })?;
+    Some((Finding::UsesPrivateFile, number))
 }
 
 /// Removes quoted texts of several words, unless the shell runs them.
@@ -154,7 +204,7 @@ fn redirects(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Finding::{ListsProcesses, LooksFor, NeedsPrivileges, Starts, Stops, UsesFiles};
+    use super::Finding::{ListsProcesses, LooksFor, Mentions, NeedsPrivileges, Starts, Stops, UsesFiles};
 
     #[test]
     fn commands_are_told_from_messages_and_paths() {
@@ -162,6 +212,10 @@ mod tests {
             ("systemctl start nginx || systemctl stop keepalived.service", Some(Stops("keepalived"))),
             ("kill $(cat /run/keepalived.pid)", Some(Stops("keepalived"))),
             ("/etc/init.d/heartbeat restart", Some(Starts("heartbeat"))),
+            ("unit=keepalived; systemctl stop $unit", Some(Mentions("keepalived"))),
+            ("systemctl stop ${UNIT:-keepalived.service}", Some(Mentions("keepalived"))),
+            ("echo down; action=\"/etc/init.d/ldirectord stop\"", Some(Mentions("ldirectord"))),
+            ("cd /etc/keepalived && pt-heartbeat --check", None),
             ("killall -0 keepalived", Some(LooksFor("keepalived"))),
             ("n=`ps -C nginx --no-header | wc -l`", Some(ListsProcesses)),
             ("echo up >>\"$LOG\"", Some(UsesFiles)),

@@ -129,7 +129,10 @@ impl<'a> Reader<'a> {
         if !is_exact && !receive.is_empty() {
             line.note("any answer without an error passes, since lvsd compares whole records: write one in `expect`");
         }
+        // With its `port`, the monitor causes no second note about UDP.
+        let names_port = target.service.is(Protocol::Tcp) && target.endpoint.port() != 0;
         monitor("dns")
+            .with_some("port", names_port.then(|| target.endpoint.port()))
             .with("name", name)
             .with_some("record", record)
             .with_some("expect", is_exact.then_some(expected))
@@ -144,6 +147,9 @@ impl<'a> Reader<'a> {
             self.own("request").filter(|it| !text(it).trim_end_matches(';').eq_ignore_ascii_case("select 1"))
         {
             query.leave_out("lvsd logs in, but does not send this query; `role` of the monitor tests for a primary or a replica");
+        }
+        if let Some(expected) = self.own("receive") {
+            expected.leave_out("lvsd compares no result of a query; a monitor with type = \"exec\" can");
         }
         let file = (kind == "mysql" || !password.is_empty()).then(|| {
             let service = word(self.server).replace(|it: char| !it.is_ascii_alphanumeric() && it != '.', "-");
