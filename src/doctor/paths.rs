@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::DoctorRun;
 use crate::config::text::shell_word;
-use crate::config::{Interface, Realserver, VirtualService};
+use crate::config::{Interface, Realserver, SeparateGateway, VirtualService};
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::foreign_rules::ForeignRules;
 use crate::realservers::health::{Key, monitors};
@@ -110,6 +110,12 @@ impl DoctorRun {
         let dropping = results().filter(|(_, verdict)| **verdict == Verdict::Dropped);
         let dropping: BTreeMap<_, _> = dropping.map(|(path, _)| (path.interface, path)).collect();
         diagnosis.findings.extend(dropping.values().map(|path| self.dropped(path)));
+        let mut absent_gateways = BTreeMap::new();
+        for separate in self.config.separate_gateways() {
+            if !separate.gateway.addresses.iter().any(|address| self.is_own(address.addr())) {
+                absent_gateways.insert(&separate.service.name, separate);
+            }
+        }
         // Report each kind of problem once, not for every address of a service.
         let mut seen = BTreeSet::new();
         for (path, verdict) in results() {
@@ -119,7 +125,8 @@ impl DoctorRun {
                 diagnosis
                     .skipped
                     .push(format!("{}: no answer that tells whether clients reach it", path.object()));
-            } else if let Some(finding) = self.finding(path, *verdict)
+            } else if let Some(finding) =
+                self.finding(path, *verdict, absent_gateways.get(&path.service.name))
                 && seen.insert((finding.code.clone(), finding.object.clone(), finding.command.clone()))
             {
                 diagnosis.findings.push(finding);
@@ -213,7 +220,12 @@ impl DoctorRun {
         Code::AnswersDropped.finding(Object::Interface(interface.to_string()), what, edit(&self.config))
     }
 
-    fn finding(&self, path: &Path<'_>, verdict: Verdict) -> Option<Finding> {
+    fn finding(
+        &self,
+        path: &Path<'_>,
+        verdict: Verdict,
+        absent_gateway: Option<&SeparateGateway<'_>>,
+    ) -> Option<Finding> {
         let (Path { service, realserver, vip, .. }, address) = (path, path.address());
         let is_behind_router = self
             .routing_problems
@@ -242,11 +254,22 @@ impl DoctorRun {
                 "direct routing does not cross routers; write forward = \"tun\" or \"nat\"".to_owned(),
                 edit(&self.config),
             ),
-            (Verdict::Silent, Forward::Masquerade) => (
-                Code::NatBypass,
-                format!("its answers to remote clients of {vip} do not return through this director"),
-                self.setup(service, realserver, self.gateway(address)),
-            ),
+            (Verdict::Silent, Forward::Masquerade) => match absent_gateway {
+                Some(separate) => (
+                    Code::NatBypass,
+                    format!(
+                        "its gateway, vip {}, is not on this director; {}",
+                        separate.gateway.name,
+                        separate.remedy()
+                    ),
+                    edit(&self.config),
+                ),
+                None => (
+                    Code::NatBypass,
+                    format!("its answers to remote clients of {vip} do not return through this director"),
+                    self.setup(service, realserver, self.gateway(address)),
+                ),
+            },
             (Verdict::Silent, _) => (
                 Code::RealserverLacksVip,
                 format!(

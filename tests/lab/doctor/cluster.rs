@@ -35,3 +35,26 @@ fn a_healthy_cluster_has_no_findings_until_a_peer_differs() {
     cluster.stop(2, Signal::SIGKILL);
     shell.finds(&["status_problem"]);
 }
+
+#[test]
+fn a_gateway_on_another_director_is_not_blamed_on_the_realserver() {
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    cluster.start_with(&format!(
+        "vip = [
+            {{ name = 'web', addresses = ['192.168.68.205/24'], interface = 'eth1', prefer.litsha21 = 1 }},
+            {{ name = 'inner', addresses = ['192.168.71.205/24'], interface = 'eth0', prefer.litsha22 = 1 }},
+        ]
+        service = [{{ name = 'http', vip = 'web', port = 80, forward = 'nat', monitor = 'tcp', realservers = ['192.168.71.220'] }}]
+        {CLUSTER}"
+    ));
+    cluster.until_owner(1);
+    until("the first director has the service", || cluster.nodes[0].has_address("eth1", "192.168.68.205"));
+    let shell = Shell::new(&cluster.nodes[0]);
+    until("the doctor proposes `with`", || {
+        shell
+            .diagnosis()
+            .findings
+            .iter()
+            .any(|finding| finding.what.contains("with = \"web\" in the [[vip]] inner"))
+    });
+}
