@@ -1,6 +1,7 @@
 //! lvsd replaces keepalived and ldirectord, and they replace lvsd.
 
 mod comparison;
+mod differential;
 mod servers;
 
 use std::{
