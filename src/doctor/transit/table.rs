@@ -112,15 +112,16 @@ pub(super) struct Table;
 impl Table {
     /// Replaces the table. `sequence` is the sequence number that follows the probe's SYN.
     pub(super) fn install(family: Family, mode: Mode, sequence: u32) -> Result<Self, nft::Error> {
+        // The set matches all packets until it expires. After a set of `meta nfproto`, nft 1.1.3 would refuse the rest of a rule.
         let mut script = format!(
-            "{}table inet {NAME} {{\nset alive {{ type nf_proto; timeout {LIFETIME}; elements = {{ ipv4, ipv6 }}; }}\n",
+            "{}table inet {NAME} {{\nset alive {{ type pkt_type; timeout {LIFETIME}; elements = {{ host, broadcast, multicast, other }}; }}\n",
             nft::deletion(NAME)
         );
         for &checkpoint in Checkpoint::VARIANTS {
             let (name, (hook, priority)) = (<&str>::from(checkpoint), checkpoint.hook());
             let _ = writeln!(script, "chain {name} {{\ntype filter hook {hook} priority {priority};");
             for rule in checkpoint.rules(family, mode, sequence) {
-                let _ = writeln!(script, "meta nfproto @alive {rule}");
+                let _ = writeln!(script, "meta pkttype @alive {rule}");
             }
             script.push_str("}\n");
         }

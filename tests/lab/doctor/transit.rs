@@ -165,7 +165,9 @@ fn the_rules_of_the_probe_expire_after_a_crash() {
     until("the probe runs", || case.shell.run("nft list tables").1.contains("lvsd_doctor"));
     case.director.stop(Signal::SIGKILL);
     let table = case.shell.run("nft list table inet lvsd_doctor").1;
-    assert!(table.contains("ipv4 expires 1m"), "{table}");
+    assert!(table.contains("host expires 1m"), "{table}");
+    let loaded = case.shell.run("nft list ruleset | unshare --net nft -f - && echo loaded").1;
+    assert_eq!(loaded.trim(), "loaded", "a firewall that was saved with this table");
     assert!(
         table
             .lines()
