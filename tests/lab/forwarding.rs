@@ -6,6 +6,7 @@ mod fwmark;
 pub(crate) mod maglev;
 pub(crate) mod persistence;
 mod ports;
+pub(crate) mod saved_rules;
 pub(crate) mod schedulers;
 pub(crate) mod snat;
 pub(crate) mod udp;

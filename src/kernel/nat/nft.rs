@@ -259,7 +259,9 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
         }
         let parts = line.strip_suffix('"').and_then(|line| line.rsplit_once(" comment \""));
         let (text, tag) = parts.unwrap_or((line, ""));
-        rules.push(InstalledRule { tag: tag.to_owned(), text: text.to_owned(), branch });
+        // nft 1.0.6 adds this remark to the sets of ports in the rules of lvsd 0.3.0. A failed start could not restore them with it.
+        let text = text.replace(" [invalid type]", "");
+        rules.push(InstalledRule { tag: tag.to_owned(), text, branch });
     }
     rules
 }

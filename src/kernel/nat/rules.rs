@@ -1,6 +1,7 @@
 //! The NAT rules of a configuration, and how they differ from those in the kernel.
 //!
-//! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
+//! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`]. Add it to `tests/lab/forwarding/saved_rules.toml`, too:
+//! operators save their firewall with `nft list ruleset`, and nft cannot load all that it lists.
 
 mod local_node;
 mod lookup;
@@ -46,7 +47,7 @@ pub enum Match {
     Traffic(Family, Traffic),
     /// Packets from clients to a service.
     Service(ServiceId, Clients),
-    /// Packets from clients to a service whose mark lvsd sets. The group has one protocol.
+    /// Packets from clients to a service whose mark lvsd sets. The group has one protocol and one range.
     MarkedService(PortGroup, Clients),
     /// Packets to these ports that IPVS has not translated yet.
     Ports(PortGroup),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
 
 use super::{Action, Match, Rule, ip_keyword, nfproto, set_text};
-use crate::config::{Config, Marks, Name, PortGroup, VirtualService, port_text};
+use crate::config::{Config, Marks, Name, PortGroup, Ports, VirtualService, port_text};
 use crate::kernel::nat::chain::Chain;
 
 /// Which clients of a service a rule matches. By default, all of them.
@@ -36,15 +36,17 @@ impl Clients {
         }
     }
 
+    /// The match for the clients of a group with one protocol and one range, see [`parts`].
     pub(super) fn text_at(self, PortGroup { address, ports }: &PortGroup) -> String {
         let (family, protocols) =
             (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));
         let mut matches =
             vec![format!("meta l4proto {protocols} ct original {} daddr {address}", ip_keyword(family))];
-        matches.extend(
-            (ports.first() != 0)
-                .then(|| format!("ct original proto-dst {}", set_text(ports.ranges.iter().map(port_text)))),
-        );
+        if let Some(range) = ports.ranges.first()
+            && ports.first() != 0
+        {
+            matches.push(format!("ct original proto-dst {}", port_text(range)));
+        }
         self.restrict(matches, family)
     }
 
@@ -164,14 +166,10 @@ impl ServiceSource {
         let mut rules = Vec::new();
         if let Some(group) = marks.get(&self.id) {
             // The packets have lost lvsd's mark by now.
-            for &protocol in &group.ports.protocols {
-                let mut group = group.clone();
-                group.ports.protocols = vec![protocol];
-                let actions = self.actions(protocol == Protocol::Udp).into_iter();
-                rules.extend(
-                    actions
-                        .map(|(clients, action)| rule(Match::MarkedService(group.clone(), clients), action)),
-                );
+            for part in parts(group) {
+                for (clients, action) in self.actions(part.ports.protocols == [Protocol::Udp]) {
+                    rules.push(rule(Match::MarkedService(part.clone(), clients), action));
+                }
             }
         } else {
             let has_udp = matches!(
@@ -199,6 +197,17 @@ impl ServiceSource {
             Source::Unchanged => vec![(all, Action::Accept)],
         }
     }
+}
+
+/// A group for each protocol and range. nft 1.0.6 lists a set after `ct original proto-dst` in a form that it cannot load, and would
+/// then refuse a saved copy of the host's whole firewall.
+fn parts(group: &PortGroup) -> impl Iterator<Item = PortGroup> {
+    group.ports.protocols.iter().flat_map(move |&protocol| {
+        group.ports.ranges.iter().map(move |range| PortGroup {
+            address: group.address,
+            ports: Ports { protocols: vec![protocol], ranges: vec![range.clone()] },
+        })
+    })
 }
 
 /// Reads a name from the state file. It must be valid, since it becomes part of a script for `nft`.

@@ -92,6 +92,7 @@ fn only_the_table_of_lvsd_is_replaced() {
         "vip = 'b'\nport = '5000-6000'\nprotocol = 'udp'",
         "vip = 'c'\nport = [53, 123]\nprotocol = 'udp'",
         "vip = 'c'\nport = [80, 443]\nforward = 'dr'",
+        "vip = 'b'\nport = [80, 443]\npersistent = '10m'",
         "fwmark = 7",
         "fwmark = 8",
     ]);
@@ -104,6 +105,13 @@ fn only_the_table_of_lvsd_is_replaced() {
     nft(&["flush chain inet lvsd services_0"]);
     table.replace(&installed_rules().unwrap()).expect("a table with an empty chain can be restored");
     assert_ne!(changes(&services, &installed_rules().unwrap()), []);
+
+    nft(&[
+        "add rule inet lvsd postrouting meta l4proto tcp ct original ip daddr 10.0.0.1 ct original proto-dst { 80, 443-450 } accept",
+    ]);
+    let listed = installed_rules().unwrap();
+    table.replace(&listed).expect("a rule of 0.3.0 with a set of ports can be restored");
+    assert_eq!(installed_rules().unwrap(), listed);
 
     // A failed transaction changes nothing.
     table.replace(&layout(&rules()[..2])).unwrap();

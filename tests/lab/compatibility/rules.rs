@@ -1,0 +1,32 @@
+//! The rules of a release are replaced while clients are connected.
+
+use std::path::Path;
+
+use harness::director::{Director, LVSD, release_program};
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::topology::{Topology, VIP};
+use nix::sys::signal::Signal;
+
+use crate::forwarding::saved_rules::{listing, load, with_ports};
+
+#[test]
+fn an_upgrade_replaces_rules_that_nft_cannot_load_and_keeps_connections() {
+    let topology = Topology::new();
+    let realserver = topology.realserver(Forward::Nat);
+    let ports = [81, 444];
+    let _server = Responder::start(&realserver.node, ports.map(|port| endpoint("0.0.0.0", port)));
+    let mut director = Director::new(&topology.director, &with_ports(&realserver, "81, 444"));
+    director.install(&release_program("777ffa7"));
+    director.start_again();
+    let mut connections = ports.map(|port| topology.client.connect(&endpoint(VIP, port)).unwrap());
+
+    director.stop(Signal::SIGINT);
+    director.install(Path::new(LVSD));
+    director.start_again();
+    load(&topology.director, &format!("flush ruleset\n{}", listing(&topology.director)));
+    for (connection, port) in connections.iter_mut().zip(ports) {
+        connection.request().unwrap();
+        topology.client.request(&endpoint(VIP, port)).unwrap();
+    }
+}
