@@ -21,7 +21,7 @@ groups:
           runbook: /usr/share/doc/lvsd/docs/runbooks/everything-held.md
 
       - alert: LvsdRealserverDown
-        expr: lvsd_realserver_state{state=~"down|held"} == 1
+        expr: lvsd_realserver_state{state=~"down|held"} == 1 unless ignoring (state) lvsd_realserver_other_role
         for: 5m
         labels: { severity: warning }
         annotations:

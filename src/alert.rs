@@ -4,7 +4,7 @@
 //! resulting messages and the `downtime` thread writes the downtime log, so a slow recipient or disk does not block the director.
 //!
 //! 1. `outage` tracks the outages of each service, `policy` decides when a message is due, and `event_filter` selects events.
-//!    `open_incidents` adds the repetitions and missing resolutions that receivers such as Alertmanager need.
+//!    `open_incidents` adds the repetitions and missing resolutions that receivers such as Alertmanager need, also after a restart.
 //! 2. In a cluster, every director derives the same messages from its own checks and events. `shared` leaves the sending to the first
 //!    director that is not cut off (see `cut_off`).
 //! 3. `send` tries each recipient. After a failure it asks the other directors for one attempt each, through `cluster::peers::calls`. The
@@ -41,17 +41,21 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use strum::VariantArray as _;
+
 use crate::cluster::peers::Calls;
 use crate::config::{Alert, Config, Name, Occasion};
+use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
 use downtime_log::DowntimeLog;
 use event_filter::EventFilter;
 use incident::{Incident, is_follow_up, is_selected};
-use message::Message;
-use open_incidents::OpenIncidents;
-use outage::{Downtime, OutageTracker};
+use message::{Message, OwnedOrigin};
+use open_incidents::{OpenIncidents, SavedIncident};
+use outage::{Downtime, Extent, OutageTracker};
 use policy::{AlertState, Suppressed};
 use queue::Delivery;
+use recipient::Recipient;
 use scope::is_common;
 use send::Sender;
 use shared::SharedMessages;
@@ -63,14 +67,20 @@ pub use shared::{DirectorState, Directors};
 /// How often the health of services is sampled for alerts, with [`Alerts::observe`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A value for each service and each extent of its outages.
+type ByOutage<T> = HashMap<(Name, Extent), T>;
+
 /// The alerts of the configuration and their state.
 pub struct Alerts {
     node: String,
     events: Events,
-    configured: Vec<(Arc<Alert>, HashMap<Name, AlertState>)>,
-    outages: HashMap<Name, OutageTracker>,
+    configured: Vec<(Arc<Alert>, ByOutage<AlertState>)>,
+    outages: ByOutage<OutageTracker>,
     event_filter: EventFilter,
     incidents: OpenIncidents,
+    store: Option<Arc<Store>>,
+    /// The incidents of the previous daemon, until the first configuration names their recipients.
+    saved: Vec<SavedIncident>,
     shared: SharedMessages,
     /// Whether the health of services has been sampled since alerts were enabled.
     is_started: bool,
@@ -92,6 +102,8 @@ impl Alerts {
             outages: HashMap::new(),
             event_filter: EventFilter::default(),
             incidents: OpenIncidents::default(),
+            store: None,
+            saved: Vec::new(),
             shared: SharedMessages::default(),
             is_started: false,
             downtime_log: None,
@@ -107,10 +119,20 @@ impl Alerts {
         Self { calls, ..self }
     }
 
+    /// Continues the incidents of the previous daemon, and saves those of this one.
+    #[must_use]
+    pub fn with_store(self, store: Arc<Store>) -> Self {
+        Self { saved: store.incidents(), store: Some(store), ..self }
+    }
+
     /// Applies a new configuration. Alerts that do not change keep their state.
     pub fn reload(&mut self, config: &Config) {
         if config.alerts.is_empty() && config.downtime_log.is_none() {
-            *self = Self::new(&self.node, self.events.clone()).with_calls(self.calls.clone());
+            *self = Self {
+                calls: self.calls.clone(),
+                store: self.store.take(),
+                ..Self::new(&self.node, self.events.clone())
+            };
             return;
         }
         if self.next_check.is_none() {
@@ -121,13 +143,19 @@ impl Alerts {
             self.downtime_log =
                 config.downtime_log.clone().map(|path| DowntimeLog::start(path, self.events.clone()));
         }
-        self.incidents.nodes =
-            config.cluster.as_ref().map(|it| it.nodes.iter().map(|node| node.name.clone()).collect());
+        self.incidents.nodes = config
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.nodes.iter().map(|node| (node.name.clone(), node.links.len())).collect());
+        self.incidents.origin = OwnedOrigin {
+            node: self.node.clone(),
+            cluster: config.cluster.as_ref().map(|cluster| cluster.name.to_string()),
+        };
         self.set_alerts(&config.alerts);
         let services: HashSet<&Name> = config.services.iter().map(|service| &service.name).collect();
-        self.outages.retain(|name, _| services.contains(name));
+        self.outages.retain(|(name, _), _| services.contains(name));
         for (_, states) in &mut self.configured {
-            states.retain(|name, _| services.contains(name));
+            states.retain(|(name, _), _| services.contains(name));
         }
         if self.sender.is_none() && !self.configured.is_empty() {
             match Sender::start(&self.node, self.events.clone(), self.calls.clone()) {
@@ -150,7 +178,12 @@ impl Alerts {
             None => (Arc::new(alert.clone()), HashMap::new()),
         };
         self.configured = alerts.iter().map(with_state).collect();
-        self.incidents.retain(self.configured.iter().map(|(alert, _)| alert));
+        let recipients: Vec<_> =
+            self.configured.iter().flat_map(|(alert, _)| Recipient::all(alert)).collect();
+        self.incidents.retain(&recipients);
+        let saved = std::mem::take(&mut self.saved);
+        self.shared.inherit(saved.iter().filter_map(SavedIncident::reported));
+        self.incidents.restore(saved, &recipients, Instant::now());
     }
 
     /// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.
@@ -202,20 +235,40 @@ impl Alerts {
     ) -> Vec<Delivery> {
         let mut due = self.outage_deliveries(now, samples);
         due.extend(self.event_deliveries(now));
-        self.incidents.update(&mut due, samples, now);
-        let Some(directors) = directors else { return due };
-        let (common, mut own): (_, Vec<_>) = due.into_iter().partition(|it| is_common(it.message.occasion));
-        own.extend(self.shared.select(common, directors, now.instant));
-        own
+        // The samples of a director that has just started lack the checks of the other directors.
+        let has_settled = directors.is_none() || self.shared.has_settled();
+        self.incidents.update(&mut due, samples, has_settled, now);
+        if let Some(directors) = directors {
+            let is_shared = |Delivery { message, .. }: &mut Delivery| {
+                is_common(message.occasion) && message.former_origin.is_none()
+            };
+            let common = due.extract_if(.., is_shared).collect();
+            due.extend(self.shared.select(common, directors, now.instant));
+        }
+        self.incidents.mark_reported(&due);
+        if let Some(store) = &self.store
+            && let Some(incidents) = self.incidents.take_unsaved()
+        {
+            store.save_incidents(&incidents);
+        }
+        due
     }
 
     /// Updates each service's outage state from its health sample, and returns the outages that have ended.
     fn track_outages(&mut self, now: &Moment, samples: &[ServiceSample]) -> Vec<Downtime> {
-        let ended = |sample: &ServiceSample| {
-            let outage = self.outages.entry(sample.service.clone()).or_default().update(now, sample)?;
-            Some(Downtime::new(sample, outage, now))
-        };
-        samples.iter().filter_map(ended).collect()
+        let mut downtimes = Vec::new();
+        for sample in samples {
+            for &extent in Extent::VARIANTS {
+                let key = (sample.service.clone(), extent);
+                let tracker = self.outages.entry(key).or_insert_with(|| OutageTracker::new(extent));
+                if let Some(outage) = tracker.update(now, sample)
+                    && extent == Extent::Any
+                {
+                    downtimes.push(Downtime::new(sample, outage, now));
+                }
+            }
+        }
+        downtimes
     }
 
     /// Returns the due notifications about the health of services.
@@ -226,17 +279,25 @@ impl Alerts {
             let is_wanted =
                 |name: &Name| alert.services.as_ref().is_none_or(|services| services.contains(name));
             let startup = is_start && alert.period.contains(now.wall.datetime());
-            let message = |sample: &ServiceSample| {
-                let outages = self.outages.get(&sample.service)?;
-                let state = states.entry(sample.service.clone()).or_default();
+            let mut message = |sample: &ServiceSample, extent| {
+                let key = (sample.service.clone(), extent);
+                let outages = self.outages.get(&key)?;
+                let state = states.entry(key).or_default();
                 let due = state.update(alert, outages, sample.suppressed_by.as_deref(), now);
                 // An outage message takes precedence over the startup message.
-                let mut occasions = due.into_iter().chain(startup.then_some(Occasion::Startup));
+                let mut occasions =
+                    due.into_iter().chain((startup && extent == Extent::Any).then_some(Occasion::Startup));
                 let occasion = occasions.find(|occasion| is_selected(alert, *occasion))?;
                 Some(Message::outage(occasion, sample, outages, now))
             };
-            let messages = samples.iter().filter(|sample| is_wanted(&sample.service)).filter_map(message);
-            let messages = message::limit(alert, messages.collect());
+            let mut messages = Vec::new();
+            for sample in samples.iter().filter(|sample| is_wanted(&sample.service)) {
+                messages.extend(message(sample, Extent::Any));
+                if alert.action.has_incidents() {
+                    messages.extend(message(sample, Extent::Total));
+                }
+            }
+            let messages = message::limit(alert, messages);
             deliveries.extend(Delivery::all(alert, messages));
         }
         deliveries
@@ -275,6 +336,6 @@ impl Alerts {
 
     fn suppressions(&self) -> impl Iterator<Item = (&Name, &Suppressed)> {
         let states = self.configured.iter().flat_map(|(_, states)| states);
-        states.filter_map(|(service, state)| Some((service, state.suppressed.as_ref()?)))
+        states.filter_map(|((service, _), state)| Some((service, state.suppressed.as_ref()?)))
     }
 }

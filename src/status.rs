@@ -420,6 +420,9 @@ pub struct Realserver {
     /// is 0.
     #[serde(default = "is_in_file")]
     pub in_file: bool,
+    /// True for a working database that is `down` only because its monitor demands another `role`. Otherwise absent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub other_role: bool,
     /// Active connections at this director, including connections synchronised from other directors.
     pub active: u32,
     /// Inactive connections at this director, including connections synchronised from other directors.
@@ -443,6 +446,15 @@ pub struct Realserver {
 }
 
 impl Realserver {
+    /// Whether the realserver is down or held because of a fault.
+    const fn has_failed(&self) -> bool {
+        matches!(self.state, RealserverState::Down | RealserverState::Held) && !self.other_role
+    }
+
+    const fn level(&self) -> wording::Level {
+        if self.other_role { wording::Level::Note } else { self.state.level() }
+    }
+
     /// The last check if it has failed, directly or else through the VIP.
     fn failed_check(&self) -> Option<&Check> {
         let mut checks = self.check.as_deref().into_iter().chain(self.broken_path().map(|it| &it.check));

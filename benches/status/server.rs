@@ -59,6 +59,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         effective_weight: 1,
         in_kernel: true,
         in_file: true,
+        other_role: false,
         active: u32::try_from(snapshot % 1000).unwrap_or_default(),
         inactive: 10,
         active_everywhere: u32::try_from(snapshot % 1000).unwrap_or_default(),

@@ -6,8 +6,9 @@ use crate::support::events::Kind;
 use crate::support::object::Object;
 
 /// The pairs of alert triggers that start and end a problem, and whether lvsd always notices the end.
-const PAIRS: [(Occasion, Occasion, bool); 12] = [
+const PAIRS: [(Occasion, Occasion, bool); 13] = [
     (Occasion::Down, Occasion::Up, true),
+    (Occasion::ServiceDown, Occasion::ServiceUp, true),
     events(Kind::NodeDead, Kind::NodeUp, true),
     events(Kind::NodeStandby, Kind::NodeOnline, false),
     events(Kind::QuorumLost, Kind::QuorumGained, true),
@@ -77,7 +78,13 @@ pub(super) fn ended_problem(end: Kind) -> Option<Kind> {
 
 /// Whether an alert's `on` setting selects this trigger. An alert that opens an incident also resolves it.
 pub(super) fn is_selected(alert: &Alert, occasion: Occasion) -> bool {
-    alert.on.contains(&if alert.action.has_incidents() { problem(occasion) } else { occasion })
+    if !alert.action.has_incidents() {
+        return alert.on.contains(&occasion);
+    }
+    match problem(occasion) {
+        Occasion::ServiceDown => alert.on.contains(&Occasion::Down),
+        problem => alert.on.contains(&problem),
+    }
 }
 
 /// Whether the message resolves or repeats an incident. An alert's time window, `period`, does not apply to such messages.

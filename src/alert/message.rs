@@ -27,6 +27,19 @@ pub(super) struct Origin<'a> {
     pub(super) cluster: Option<&'a str>,
 }
 
+/// An [`Origin`] that can be saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct OwnedOrigin {
+    pub(super) node: String,
+    pub(super) cluster: Option<String>,
+}
+
+impl OwnedOrigin {
+    pub(super) fn borrowed(&self) -> Origin<'_> {
+        Origin { node: &self.node, cluster: self.cluster.as_deref() }
+    }
+}
+
 /// A notification about one service or event, or a digest of many. Directors pass it to each other as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Message {
@@ -51,6 +64,9 @@ pub(super) struct Message {
     /// Whether the message ends a problem. Its event kind may not show this: `vip_fault` is the kind of both a fault and its end.
     #[serde(default)]
     pub(super) ends_problem: bool,
+    /// The names with which the incident was opened, if the director or its cluster has another name now.
+    #[serde(skip)]
+    pub(super) former_origin: Option<OwnedOrigin>,
 }
 
 /// A failing realserver, as listed in a webhook's payload.
@@ -87,6 +103,7 @@ impl Message {
             history: tracker.history,
             is_repetition: false,
             ends_problem: false,
+            former_origin: None,
         }
     }
 
@@ -123,6 +140,7 @@ impl Message {
             history: History::default(),
             is_repetition: false,
             ends_problem: false,
+            former_origin: None,
         }
     }
 
@@ -134,6 +152,8 @@ impl Message {
             _ if self.services > 1 => summary.clone(),
             Occasion::Down => format!("{service}: realservers fail: {summary}"),
             Occasion::Up => format!("{service}: all realservers work again; failed before: {summary}"),
+            Occasion::ServiceDown => format!("{service}: no working realserver serves"),
+            Occasion::ServiceUp => format!("{service}: a working realserver serves again"),
             Occasion::Startup => format!("{service}: lvsd has started to check it"),
             Occasion::Event(_) | Occasion::Test => format!("{service}: {summary}"),
         };

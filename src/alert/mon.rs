@@ -71,8 +71,8 @@ fn truncate(text: &str) -> &str {
 /// Whether the message says that a problem has ended.
 fn is_upalert(message: &Message) -> bool {
     match message.occasion {
-        Occasion::Up => true,
+        Occasion::Up | Occasion::ServiceUp => true,
         Occasion::Event(kind) => ended_problem(kind).is_some(),
-        Occasion::Down | Occasion::Startup | Occasion::Test => false,
+        Occasion::Down | Occasion::ServiceDown | Occasion::Startup | Occasion::Test => false,
     }
 }

@@ -1,122 +1,252 @@
 //! Remembers the open incidents, to repeat them and to resolve those whose service, realserver or node is gone.
 //!
-//! Each director does this, whichever one sends the messages, so that any director can continue.
+//! Each director does this, whichever one sends the messages, so that any director can continue. `saved` lets the next
+//! daemon continue.
+
+mod saved;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::incident::{Incident, is_end};
-use super::message::Message;
+use super::incident::{Incident, is_end, is_selected};
+use super::message::{Message, OwnedOrigin};
 use super::outage::{Moment, ServiceSample};
 use super::queue::Delivery;
 use super::recipient::{Recipient, RecipientId};
-use super::scope::is_common;
+use super::scope::{is_common, is_of_outage};
+use super::send::MAX_AGE;
 use crate::config::{Alert, Name, Occasion};
 use crate::support::events::Kind;
 use crate::support::object::Object;
 
+pub(super) use saved::SavedIncident;
+
 /// How often an open incident is sent again. Prometheus resends its alerts at the same interval.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a new daemon has for reporting a problem again, if it would not notice that the problem has ended before its start.
+const REDETECTION: Duration = Duration::from_secs(300);
+
+type Key = (RecipientId, Incident);
 
 #[derive(Debug, Default)]
 pub(super) struct OpenIncidents {
-    /// The last notification about each open incident, and when it is due to be resent.
-    open: BTreeMap<(RecipientId, Incident), (Delivery, Instant)>,
-    /// The incidents of this node that this daemon has resolved. An earlier daemon may have left any other incident open.
-    resolved: BTreeSet<(RecipientId, Incident)>,
-    /// The members of the cluster, if there is a cluster.
-    pub(super) nodes: Option<Vec<Name>>,
+    open: BTreeMap<Key, Entry>,
+    /// The ended incidents whose resolution may still be undelivered. The next daemon resolves them again.
+    closing: BTreeMap<(Key, Option<OwnedOrigin>), Entry>,
+    /// The incidents that an earlier daemon has opened with another name of the node or the cluster.
+    renamed: Vec<Entry>,
+    /// The incidents of this node that this daemon has resolved. A release that saves no incidents may have left any other one open.
+    resolved: BTreeSet<Key>,
+    /// The members of the cluster with their numbers of links, if there is a cluster.
+    pub(super) nodes: Option<BTreeMap<Name, usize>>,
+    pub(super) origin: OwnedOrigin,
+    has_unsaved_changes: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The last notification about the problem.
+    delivery: Delivery,
+    /// When the incident was last opened, restored, repeated or resolved.
+    updated_at: Instant,
+    /// Whether this director has sent the notification, rather than left it to another.
+    is_reported: bool,
+    /// Whether only an earlier daemon has found the problem.
+    is_inherited: bool,
+}
+
+/// What this director knows about the problem of an open incident.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Problem {
+    Continues,
+    Ended,
+    Unknown,
 }
 
 impl OpenIncidents {
     /// After a reload, assigns each open incident to the alert that now has its recipient, and forgets incidents without such an alert.
-    pub(super) fn retain<'a>(&mut self, alerts: impl Iterator<Item = &'a Arc<Alert>>) {
-        let recipients: Vec<Recipient> = alerts.flat_map(Recipient::all).collect();
-        let kept = mem::take(&mut self.open).into_iter().filter_map(|((_, incident), (delivery, next))| {
-            let former = Recipient::all(&delivery.alert).next()?;
+    pub(super) fn retain(&mut self, recipients: &[Recipient]) {
+        let count = self.open.len();
+        let kept = mem::take(&mut self.open).into_iter().filter_map(|((_, incident), mut entry)| {
+            let former = Recipient::all(&entry.delivery.alert).next()?;
             let interested = recipients.iter().filter(|it| is_wanted(&it.alert, &incident));
-            let recipient = former.successor(interested).or_else(|| former.successor(&recipients))?;
-            Some((
-                (*recipient.id(), incident),
-                (Delivery { alert: Arc::clone(&recipient.alert), ..delivery }, next),
-            ))
+            let recipient = former.successor(interested).or_else(|| former.successor(recipients))?;
+            entry.delivery.alert = Arc::clone(&recipient.alert);
+            Some(((*recipient.id(), incident), entry))
         });
         self.open = kept.collect();
+        self.has_unsaved_changes |= self.open.len() != count;
     }
 
     /// Records the incidents that the `due` messages open or resolve. Drops needless resolutions, and adds repetitions and missing
-    /// resolutions.
-    pub(super) fn update(&mut self, due: &mut Vec<Delivery>, samples: &[ServiceSample], now: &Moment) {
+    /// resolutions. Inherited incidents wait until the director `has_settled`.
+    pub(super) fn update(
+        &mut self,
+        due: &mut Vec<Delivery>,
+        samples: &[ServiceSample],
+        has_settled: bool,
+        now: &Moment,
+    ) {
+        let count = self.closing.len();
+        self.closing.retain(|_, entry| now.instant < entry.updated_at + MAX_AGE);
+        self.has_unsaved_changes |= self.closing.len() != count;
         due.retain(|delivery| !delivery.alert.action.has_incidents() || self.note(delivery, now.instant));
+        for entry in mem::take(&mut self.renamed) {
+            due.extend(entry.resolution(now));
+            self.close(entry, now.instant);
+        }
         if self.open.is_empty() {
             return;
         }
         let services: HashMap<_, _> = samples.iter().map(|it| (it.service.as_str(), it)).collect();
-        self.open.retain(|(_, incident), (Delivery { alert, message }, next)| {
-            let mut send = |message| due.push(Delivery { alert: Arc::clone(alert), message });
-            if let Some(occasion) = incident.end().filter(|_| {
-                !is_wanted(alert, incident) || !continues(incident, &services, self.nodes.as_deref())
-            }) {
-                send(Message {
-                    occasion,
-                    ends_problem: true,
-                    at: now.timestamp(),
-                    failing: Vec::new(),
-                    ..message.clone()
-                });
-                return false;
+        for ((recipient, incident), mut entry) in mem::take(&mut self.open) {
+            let problem = if entry.is_inherited && !has_settled {
+                Problem::Unknown
+            } else {
+                self.judge(&incident, &entry, &services, now.instant)
+            };
+            match problem {
+                Problem::Ended => {
+                    due.extend(entry.resolution(now));
+                    self.close(entry, now.instant);
+                    continue;
+                }
+                Problem::Continues => due.extend(entry.repetition(now.instant)),
+                Problem::Unknown => {}
             }
-            if alert.action.needs_repetition() && *next <= now.instant {
-                *next = now.instant + REPETITION_INTERVAL;
-                send(Message { is_repetition: true, ..message.clone() });
+            self.open.insert((recipient, incident), entry);
+        }
+    }
+
+    /// Records which incidents this director reports itself.
+    pub(super) fn mark_reported(&mut self, sent: &[Delivery]) {
+        for key in sent.iter().filter_map(key) {
+            if let Some(entry) = self.open.get_mut(&key) {
+                self.has_unsaved_changes |= !entry.is_reported;
+                entry.is_reported = true;
             }
-            true
-        });
+        }
     }
 
     /// Records that a message opens or resolves an incident. Returns whether the message must be sent.
     fn note(&mut self, delivery: &Delivery, now: Instant) -> bool {
-        let (incident, occasion) = (Incident::of(&delivery.message), delivery.message.occasion);
-        let Some(recipient) = Recipient::all(&delivery.alert).next().filter(|_| incident.always_ends())
-        else {
+        let Some(key) = key(delivery) else { return true };
+        let former = self.open.remove(&key);
+        if !is_end(&delivery.message) {
+            self.has_unsaved_changes |= former.is_none();
+            let is_reported = former.is_some_and(|entry| entry.is_reported);
+            self.closing.remove(&(key.clone(), None));
+            self.open.insert(
+                key,
+                Entry { delivery: delivery.clone(), updated_at: now, is_reported, is_inherited: false },
+            );
             return true;
-        };
-        let key = (*recipient.id(), incident);
-        if is_end(&delivery.message) {
-            // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
-            let was_open = self.open.remove(&key).is_some();
-            // If the receiver needs no periodic resends, incidents from before a restart never expire there, so resolve each once.
-            return is_common(occasion)
-                || !delivery.alert.action.needs_repetition() && self.resolved.insert(key)
-                || was_open;
         }
-        self.open.insert(key, (delivery.clone(), now + REPETITION_INTERVAL));
-        true
+        let was_open = former.is_some();
+        if let Some(entry) = former {
+            self.close(entry, now);
+        }
+        // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
+        // If the receiver needs no periodic resends, unsaved incidents from before a restart never expire there, so resolve each once.
+        is_common(delivery.message.occasion)
+            || !key.1.always_ends()
+            || !delivery.alert.action.needs_repetition() && self.resolved.insert(key)
+            || was_open
     }
+
+    fn close(&mut self, entry: Entry, now: Instant) {
+        self.has_unsaved_changes = true;
+        if !entry.delivery.alert.action.needs_repetition()
+            && let Some(key) = key(&entry.delivery)
+        {
+            let origin = entry.delivery.message.former_origin.clone();
+            self.closing.insert((key, origin), Entry { updated_at: now, ..entry });
+        }
+    }
+
+    fn judge(
+        &self,
+        incident: &Incident,
+        entry: &Entry,
+        services: &HashMap<&str, &ServiceSample>,
+        now: Instant,
+    ) -> Problem {
+        if !is_wanted(&entry.delivery.alert, incident) {
+            return Problem::Ended;
+        }
+        let of_service = |name: &str, fails: &dyn Fn(&ServiceSample) -> bool| match services.get(name) {
+            Some(sample) if fails(sample) => Problem::Continues,
+            Some(sample) if !sample.is_known => Problem::Unknown,
+            _ => Problem::Ended,
+        };
+        // A new daemon records an event for each node and link that it hears, and for its quorum.
+        let of_node = |name: &str, link: u8| {
+            let has_link =
+                |(node, links): (&Name, &usize)| node.as_str() == name && usize::from(link) <= *links;
+            let exists = self.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(has_link));
+            if exists { Problem::Continues } else { Problem::Ended }
+        };
+        match (incident.problem, &incident.object) {
+            (Occasion::Down, service) => {
+                of_service(&service.to_string(), &|sample| !sample.failing.is_empty())
+            }
+            (Occasion::ServiceDown, service) => {
+                of_service(&service.to_string(), &|sample| sample.unserved_for.is_some())
+            }
+            (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
+                of_service(service, &|sample| sample.down.contains(realserver))
+            }
+            (Occasion::Event(Kind::NodeDead), Object::Node(node)) => of_node(node, 1),
+            (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) => of_node(node, *link),
+            (Occasion::Event(Kind::QuorumLost), _) => Problem::Continues,
+            _ if !entry.is_inherited => Problem::Continues,
+            _ if now < entry.updated_at + REDETECTION => Problem::Unknown,
+            _ => Problem::Ended,
+        }
+    }
+}
+
+impl Entry {
+    fn resolution(&self, now: &Moment) -> Option<Delivery> {
+        let Delivery { alert, message } = self.delivery.clone();
+        let occasion = Incident::of(&message).end()?;
+        let message =
+            Message { occasion, ends_problem: true, at: now.timestamp(), failing: Vec::new(), ..message };
+        Some(Delivery { alert, message })
+    }
+
+    fn repetition(&mut self, now: Instant) -> Option<Delivery> {
+        if !self.delivery.alert.action.needs_repetition() || now < self.updated_at + REPETITION_INTERVAL {
+            return None;
+        }
+        self.updated_at = now;
+        let mut delivery = self.delivery.clone();
+        delivery.message.is_repetition = true;
+        Some(delivery)
+    }
+}
+
+/// `None` if lvsd does not follow the incident, which then expires, or waits for an operator.
+fn key(Delivery { alert, message }: &Delivery) -> Option<Key> {
+    let incident = Incident::of(message);
+    let is_followed = if alert.action.needs_repetition() {
+        incident.always_ends()
+    } else {
+        alert.action.has_incidents() && incident.end().is_some()
+    };
+    let recipient = Recipient::all(alert).next()?;
+    is_followed.then_some((*recipient.id(), incident))
 }
 
 /// Whether the alert's configuration still covers an open incident. If not, the alert would never resolve it.
 fn is_wanted(alert: &Alert, Incident { problem, object }: &Incident) -> bool {
-    let services = alert.services.as_ref().filter(|_| *problem == Occasion::Down);
-    alert.on.contains(problem)
-        && services.is_none_or(|names| Name::new(&object.to_string()).is_some_and(|it| names.contains(&it)))
-}
-
-fn continues(
-    Incident { problem, object }: &Incident,
-    services: &HashMap<&str, &ServiceSample>,
-    nodes: Option<&[Name]>,
-) -> bool {
-    match (problem, object) {
-        (Occasion::Down, _) => services.get(&*object.to_string()).is_some_and(|it| !it.failing.is_empty()),
-        (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
-            services.get(service.as_str()).is_some_and(|it| it.down.contains(realserver.as_str()))
-        }
-        (Occasion::Event(Kind::NodeDead | Kind::LinkDown), Object::Node(node) | Object::Link(_, node)) => {
-            nodes.is_none_or(|nodes| nodes.iter().any(|it| it.as_str() == node))
+    let has_service = match &alert.services {
+        Some(names) if is_of_outage(*problem) => {
+            Name::new(&object.to_string()).is_some_and(|name| names.contains(&name))
         }
         _ => true,
-    }
+    };
+    has_service && is_selected(alert, *problem)
 }

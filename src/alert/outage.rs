@@ -11,7 +11,7 @@ use healthcheck::Code;
 use jiff::{Timestamp, Zoned};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{After, Name};
+use crate::config::{After, Name, Occasion};
 
 /// The first line of a downtime log.
 const LOG_HEADER: &str = "# timeup group service firstfail downtime interval summary\n";
@@ -48,6 +48,10 @@ pub struct ServiceSample {
     pub down: BTreeSet<String>,
     /// The highest number of consecutive failed checks among the realservers.
     pub failures: u32,
+    /// For how many checks the service has had no working realserver. `None` if it has one, or one that is not checked yet.
+    pub unserved_for: Option<u32>,
+    /// Whether all realservers have a first verdict.
+    pub is_known: bool,
     /// The interval of the service's health checks.
     pub interval: Duration,
     /// Why an outage must not cause notifications now, such as the outage of a dependency.
@@ -91,7 +95,33 @@ pub(super) struct History {
     pub(super) last_success: Option<Timestamp>,
 }
 
-/// A time during which at least one realserver of a service fails.
+/// How much of a service an outage affects. A receiver with incidents notifies only once for each, so a total outage needs its own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, strum::VariantArray)]
+pub(super) enum Extent {
+    /// At least one realserver fails.
+    #[default]
+    Any,
+    /// No working realserver serves.
+    Total,
+}
+
+impl Extent {
+    pub(super) const fn start(self) -> Occasion {
+        match self {
+            Self::Any => Occasion::Down,
+            Self::Total => Occasion::ServiceDown,
+        }
+    }
+
+    pub(super) const fn end(self) -> Occasion {
+        match self {
+            Self::Any => Occasion::Up,
+            Self::Total => Occasion::ServiceUp,
+        }
+    }
+}
+
+/// A time during which realservers of a service fail, to the [`Extent`] of its tracker.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     /// The sequence number of this outage within its service.
@@ -111,6 +141,7 @@ impl Outage {
 
 #[derive(Debug, Default)]
 pub(super) struct OutageTracker {
+    pub(super) extent: Extent,
     /// The service's current outage, or else its last one.
     pub(super) outage: Option<Outage>,
     pub(super) history: History,
@@ -121,14 +152,25 @@ pub(super) struct OutageTracker {
 }
 
 impl OutageTracker {
+    pub(super) fn new(extent: Extent) -> Self {
+        Self { extent, ..Self::default() }
+    }
+
     /// Records a health sample of the service. Returns the outage that the sample ends, if any.
     pub(super) fn update(&mut self, now: &Moment, sample: &ServiceSample) -> Option<&Outage> {
-        let new_failures = sample.failures.saturating_sub(self.failures).min(After::MOST);
-        self.failures = sample.failures;
+        let (is_outage, failures) = match (self.extent, sample.unserved_for) {
+            (Extent::Any, _) => (!sample.failing.is_empty(), sample.failures),
+            (Extent::Total, Some(failures)) => (true, failures),
+            (Extent::Total, None) if sample.is_known => (false, 0),
+            // A new realserver ends a total outage only by passing a check.
+            (Extent::Total, None) => return None,
+        };
+        let new_failures = failures.saturating_sub(self.failures).min(After::MOST);
+        self.failures = failures;
         self.failed_checks.extend((0..new_failures).map(|_| now.instant));
         self.failed_checks.drain(..self.failed_checks.len().saturating_sub(After::MOST as usize));
 
-        if sample.failing.is_empty() {
+        if !is_outage {
             return self.on_success(now);
         }
         self.on_failure(now, &sample.failing);

@@ -57,7 +57,7 @@ impl AlertState {
         self.suppressed = None;
         let outage = tracker.outage.as_ref()?;
         if outage.end.is_some() {
-            return self.on_recovery(alert, outage, now).then_some(Occasion::Up);
+            return self.on_recovery(alert, outage, now).then_some(tracker.extent.end());
         }
         if self.outage != Some(outage.number) {
             self.outage = Some(outage.number);
@@ -72,7 +72,7 @@ impl AlertState {
         }
         self.sent += 1;
         self.last_sent = Some((now.instant, outage.text.clone()));
-        Some(Occasion::Down)
+        Some(tracker.extent.start())
     }
 
     /// Returns the first reason to suppress the alert, testing the conditions in the same order as mon.

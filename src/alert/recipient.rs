@@ -16,6 +16,7 @@ use super::message::{Message, Origin};
 use super::mon::{arguments, environment, input};
 use super::{mail, webhook};
 use crate::config::{Action, Alert, Webhook, WebhookFormat};
+use crate::support::format::hex;
 
 /// A SHA-256 digest that identifies an alert recipient. It is the same on all directors.
 pub(super) type RecipientId = [u8; 32];
@@ -80,6 +81,14 @@ impl Recipient {
             _ => it.id == self.id && !it.differs_in_user(self),
         };
         recipients.into_iter().filter(is_same).min_by_key(|it| (it.identity != self.identity, *it != self))
+    }
+
+    /// Finds a webhook again after a restart. It covers no password, which may change, and could be guessed from its hash.
+    pub(super) fn saved_id(&self) -> Option<String> {
+        let Action::Webhook(webhook) = &self.alert.action else { return None };
+        let mut url = webhook.url.expose().clone();
+        url.set_password(None).ok()?;
+        Some(hex(&Sha256::digest(format!("{url}{}", options_without_tokens(webhook)))))
     }
 
     pub(super) fn is_known_to_earlier_releases(&self) -> bool {
@@ -149,9 +158,13 @@ fn options(Webhook { format, headers, .. }: &Webhook) -> String {
 
 /// All that identifies a webhook, except for the headers with tokens.
 fn receiver(webhook: &Webhook) -> String {
+    format!("{}{}", webhook.url.expose(), options_without_tokens(webhook))
+}
+
+fn options_without_tokens(webhook: &Webhook) -> String {
     let mut webhook = webhook.clone();
     webhook.headers.retain(|header| !passwords::is_in_entry(header));
-    format!("{}{}", webhook.url.expose(), options(&webhook))
+    options(&webhook)
 }
 
 /// The CA certificates that this machine trusts now.

@@ -10,7 +10,7 @@ use super::configured::Configured;
 use super::incident::{is_follow_up, is_selected};
 use super::message::{GROUP, Message};
 use super::recipient::{Recipient, RecipientId};
-use super::scope::is_common;
+use super::scope::{is_common, is_of_total_outage};
 use crate::cluster::peers::Pseudonyms;
 use crate::config::{Action, Alert, Name, Occasion};
 use crate::support::events::Kind;
@@ -112,8 +112,12 @@ impl Request {
 
 /// Whether another director may deliver a notification. Events of a single director are not relayed to alert programs, which may act on the
 /// machine they run on.
-pub(super) fn is_allowed(alert: &Alert, occasion: Occasion) -> bool {
-    !matches!(alert.action, Action::Program(_)) || is_common(occasion)
+pub(super) fn is_allowed(alert: &Alert, message: &Message) -> bool {
+    // Released directors cannot read a total outage, and a request has no place for a former origin.
+    if is_of_total_outage(message.occasion) || message.former_origin.is_some() {
+        return false;
+    }
+    !matches!(alert.action, Action::Program(_)) || is_common(message.occasion)
 }
 
 /// Whether a local alert could have sent this relayed notification. Ignores the conditions that depend on the requesting director's health
@@ -127,7 +131,7 @@ fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool
         is_follow_up || exists && alert.services.as_ref().is_none_or(|services| services.contains(&service))
     };
     is_selected(alert, message.occasion)
-        && is_allowed(alert, message.occasion)
+        && is_allowed(alert, message)
         && (!message.is_repetition || alert.action.needs_repetition())
         && (is_follow_up || is_in_period(message.at) || is_in_period(Timestamp::now()))
         && (message.services != 1 || Name::new(&message.service).is_some_and(is_for_service))

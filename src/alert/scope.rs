@@ -38,8 +38,18 @@ pub(super) fn is_common(occasion: Occasion) -> bool {
 
 pub(super) fn is_of_checks(occasion: Occasion) -> bool {
     match occasion {
-        Occasion::Down | Occasion::Up => true,
+        Occasion::Down | Occasion::Up | Occasion::ServiceDown | Occasion::ServiceUp => true,
         Occasion::Startup | Occasion::Test => false,
         Occasion::Event(kind) => OF_CHECKS.contains(&kind),
     }
+}
+
+/// Whether the trigger is the start or the end of a total outage.
+pub(super) const fn is_of_total_outage(occasion: Occasion) -> bool {
+    matches!(occasion, Occasion::ServiceDown | Occasion::ServiceUp)
+}
+
+/// Whether the trigger is the start or the end of any outage of a service.
+pub(super) const fn is_of_outage(occasion: Occasion) -> bool {
+    matches!(occasion, Occasion::Down | Occasion::Up) || is_of_total_outage(occasion)
 }

@@ -25,7 +25,7 @@ const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
 /// attempts.
 const BRIEF_ATTEMPTS: usize = 3;
 /// The age after which an undelivered notification is no longer retried.
-const MAX_AGE: Duration = Duration::from_secs(3600);
+pub(super) const MAX_AGE: Duration = Duration::from_secs(3600);
 /// How long another director may take to attempt the delivery of a relayed notification.
 const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_secs(5));
 
@@ -130,8 +130,7 @@ impl Transport {
         let Err(mut failure) = recipient.notify(configured.origin(&self.node), message).await else {
             return Ok(());
         };
-        if !relay::is_allowed(&recipient.alert, message.occasion) || matches!(failure.retry, Retry::After(_))
-        {
+        if !relay::is_allowed(&recipient.alert, message) || matches!(failure.retry, Retry::After(_)) {
             return Err(failure);
         }
         let Some(pseudonyms) = self.calls.pseudonyms() else { return Err(failure) };

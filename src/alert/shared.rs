@@ -11,7 +11,7 @@ use super::CHECK_INTERVAL;
 use super::cut_off::{CutOff, Reach};
 use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
-use super::scope::is_of_checks;
+use super::scope::{is_of_checks, is_of_outage, is_of_total_outage};
 use crate::config::Occasion;
 
 /// How long a director must have been online before it sends notifications for the cluster. When it has just started, it takes old events
@@ -83,6 +83,11 @@ impl SharedMessages {
         self.has_settled
     }
 
+    /// Takes over the incidents that the previous daemon has reported.
+    pub(super) fn inherit(&mut self, reported: impl Iterator<Item = Incident>) {
+        self.reported.extend(reported);
+    }
+
     /// Queues cluster-wide notifications, and returns those that this director has to send now.
     pub(super) fn select(
         &mut self,
@@ -126,7 +131,7 @@ impl SharedMessages {
         }
         for Waiting { delivery, sender: earlier, follows_own_report } in mem::take(&mut self.waiting) {
             let is_of_checks = is_of_checks(delivery.message.occasion);
-            let is_of_owner = matches!(delivery.message.occasion, Occasion::Down | Occasion::Up)
+            let is_of_owner = is_of_outage(delivery.message.occasion)
                 && directors.sampled_by_owners.contains(&delivery.message.service);
             let (cut_off, history) = if is_of_owner {
                 (&from_clients, &self.cut_off_from_clients)
@@ -147,10 +152,15 @@ impl SharedMessages {
                 earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
             // A restarted director detects an ongoing outage again, but does not learn of past cluster events.
             let may_be_unknown = follows_own_report || delivery.message.is_repetition && !is_of_checks;
+            // A total outage cannot be relayed, and a sender with an earlier release does not report it.
+            let is_sent_by_all =
+                is_of_owner && is_of_total_outage(delivery.message.occasion) && can_send(&directors.me);
             match earlier.or(sender) {
                 Some((node, _)) if node == directors.me => due.push(delivery),
                 // A duplicate is harmless: the incident receiver merges this notification with the other director's.
-                Some(_) if may_be_unknown && delivery.alert.action.has_incidents() => due.push(delivery),
+                Some(_) if (may_be_unknown || is_sent_by_all) && delivery.alert.action.has_incidents() => {
+                    due.push(delivery)
+                }
                 Some((_, since))
                     if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}
                 sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),
@@ -184,11 +194,11 @@ impl SharedMessages {
         let mut ended = BTreeSet::new();
         self.waiting.reverse();
         self.waiting.retain(|Waiting { delivery, follows_own_report, .. }| match delivery.message.occasion {
-            Occasion::Up if !follows_own_report => {
-                ended.insert(delivery.message.service.clone());
+            Occasion::Up | Occasion::ServiceUp if !follows_own_report => {
+                ended.insert(Incident::of(&delivery.message));
                 false
             }
-            Occasion::Down => !ended.contains(&delivery.message.service),
+            Occasion::Down | Occasion::ServiceDown => !ended.contains(&Incident::of(&delivery.message)),
             _ => true,
         });
         self.waiting.reverse();

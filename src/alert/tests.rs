@@ -9,6 +9,7 @@ mod policy;
 mod prometheus;
 mod receivers;
 mod relay;
+mod restarts;
 mod retries;
 
 use std::collections::BTreeMap;
@@ -105,6 +106,8 @@ fn sample(service: &str, failing: &[(&str, &str)], failures: u32) -> ServiceSamp
         failing: failing.iter().map(|(who, detail)| (name(who), failure(detail))).collect::<BTreeMap<_, _>>(),
         down: failing.iter().map(|(who, _)| (*who).to_owned()).collect(),
         failures,
+        unserved_for: (failing.len() == 2).then_some(failures),
+        is_known: true,
         interval: seconds(6),
         suppressed_by: None,
     }

@@ -43,6 +43,9 @@ pub struct SavedHealth {
     /// The state and weight that each realserver's agent has reported, in the text format of an agent's reply.
     #[serde(rename = "advice", default, skip_serializing_if = "BTreeMap::is_empty")]
     agent_report: BTreeMap<String, BTreeMap<String, String>>,
+    /// The databases that are down only because of their role.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    other_role: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// Which realservers serve, by service. All realservers of a service that is missing here serve.
@@ -50,6 +53,7 @@ pub type Decisions = BTreeMap<Name, Decision<Name>>;
 
 /// The health of a realserver or host.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct HealthRecord {
     pub health: Health,
     pub since: Instant,
@@ -67,6 +71,8 @@ pub struct HealthRecord {
     pub(super) is_expiry_due: bool,
     /// Whether the realserver is dead because it refuses connections.
     refuses: bool,
+    /// Whether the realserver is a database that is down only because of its role.
+    has_other_role: bool,
     pub(super) recheck: Option<Recheck>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
@@ -84,6 +90,7 @@ impl HealthRecord {
             failure: None,
             is_expiry_due: false,
             refuses: false,
+            has_other_role: false,
             recheck: None,
             endpoint,
         }
@@ -172,14 +179,15 @@ pub struct ServiceHealth {
 }
 
 impl ServiceHealth {
-    fn of(service: &VirtualService, decision: &Decision<Name>, now: Instant) -> Self {
+    /// `other_roles` counts the realservers that are down without a fault, see [`HealthTracker::has_other_role`].
+    fn of(service: &VirtualService, decision: &Decision<Name>, other_roles: usize, now: Instant) -> Self {
         let count = |test: &dyn Fn(&MemberState) -> bool| {
             decision.members.values().filter(|member| test(member)).count()
         };
         let serving = count(&|member| matches!(member.entry, TableEntry::Serving { .. }));
         let held = count(&|member| member.status == Status::Held);
         let failing_open = count(&|member| member.reason == Reason::NoPathWorks);
-        let failing = count(&|member| matches!(member.status, Status::Down | Status::Held));
+        let failing = count(&|member| matches!(member.status, Status::Down | Status::Held)) - other_roles;
         let waiting = count(&|member| member.status == Status::Probing && member.entry == TableEntry::Absent);
         let all = decision.members.len();
         let has_retiring = decision.substitute == Some(Substitute::Retiring);
@@ -238,6 +246,7 @@ impl HealthTracker {
     ) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
             let agent_report = saved.agent_report.get(service.name.as_str());
+            let other_role = saved.other_role.get(service.name.as_str());
             let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
             for Realserver { name, endpoint, .. } in &service.realservers {
                 let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(service, *endpoint)) else {
@@ -248,7 +257,12 @@ impl HealthTracker {
                     .and_then(|agent_report| agent_report.get(name.as_str()))
                     .map(|text| Reply::parse(text));
                 let agent_report = AgentReport::default().after(reply.unwrap_or_default());
-                let record = HealthRecord { agent_report, ..HealthRecord::new(health, now, Some(*endpoint)) };
+                let has_other_role = !up && other_role.is_some_and(|names| names.contains(name.as_str()));
+                let record = HealthRecord {
+                    agent_report,
+                    has_other_role,
+                    ..HealthRecord::new(health, now, Some(*endpoint))
+                };
                 self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
             }
         }
@@ -292,6 +306,9 @@ impl HealthTracker {
             if record.health != Health::Unknown {
                 realservers.insert(realserver.to_string(), record.effective() == Health::Up);
             }
+            if record.has_other_role {
+                saved.other_role.entry(service.to_string()).or_default().insert(realserver.to_string());
+            }
             if record.agent_report != AgentReport::default() {
                 let agent_report = saved.agent_report.entry(service.to_string()).or_default();
                 agent_report.insert(realserver.to_string(), record.agent_report.to_string());
@@ -312,6 +329,13 @@ impl HealthTracker {
         }
         (record.agent_report, record.path) = (change.findings.agent_report, change.findings.path);
         (record.refuses, record.recheck) = (change.findings.refuses, change.findings.recheck);
+        if let Some(has_other_role) = change.findings.has_other_role
+            && (has_other_role != record.has_other_role || record.cause.is_none())
+        {
+            record.has_other_role = has_other_role;
+            record.cause.clone_from(&change.cause);
+        }
+        record.has_other_role &= record.health == Health::Down;
         record.fails_open &= record.health == Health::Down && record.path.is_some();
         let failure = change.findings.failure_kind.filter(|_| record.health == Health::Down);
         if failure != record.failure.map(|(known, _)| known) {
@@ -409,13 +433,16 @@ impl HealthTracker {
                     (member.status, member.reason) = (Status::Held, Reason::NoPathWorks);
                 }
             }
+            let mut other_roles = 0;
             for (realserver, member) in &mut decision.members {
                 let key = Key::Realserver(name.clone(), realserver.clone());
                 let Some(record) = self.records.get_mut(&key) else { continue };
+                other_roles += usize::from(record.has_other_role && member.status == Status::Down);
                 record.is_expiry_due = member.is_expired;
                 member.is_expired = self.expired.as_ref().map_or(member.is_expired, |it| it.contains(&key));
             }
-            changes.extend(self.update_service(name, ServiceHealth::of(service, &decision, now)));
+            changes
+                .extend(self.update_service(name, ServiceHealth::of(service, &decision, other_roles, now)));
             self.record_overrides(name, &decision, now);
             self.decisions.insert(name.clone(), decision);
         }
@@ -468,6 +495,11 @@ impl HealthTracker {
         let record = self.records.entry(key).or_insert_with(unknown);
         if *record.endpoint.get_or_insert(realserver.endpoint) != realserver.endpoint {
             *record = unknown();
+        }
+        if record.has_other_role {
+            // A reload may have removed `role`.
+            record.has_other_role =
+                monitors(service, realserver).iter().any(|monitor| monitor.check.demands_role());
         }
         Some(record)
     }
@@ -526,6 +558,14 @@ impl HealthTracker {
     #[must_use]
     pub fn realserver(&self, service: &Name, realserver: &Name) -> Option<&MemberState> {
         self.decisions.get(service)?.members.get(realserver)
+    }
+
+    /// Whether a realserver is a working database that gets no clients because of its role, such as a replica in a service for writers.
+    #[must_use]
+    pub fn has_other_role(&self, service: &Name, realserver: &Name) -> bool {
+        let key = || Key::Realserver(service.clone(), realserver.clone());
+        self.realserver(service, realserver).is_some_and(|member| member.status == Status::Down)
+            && self.get(&key()).is_some_and(|record| record.has_other_role)
     }
 
     /// When a realserver's weight or state next changes without a change of health, for example because slow start proceeds.

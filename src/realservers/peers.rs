@@ -25,7 +25,7 @@ use failover::NodeId;
 use healthcheck::{Health, Status};
 
 use super::health::{HealthRecord, HealthTracker, Key};
-use crate::config::{Config, VirtualService};
+use crate::config::{Config, Realserver, VirtualService};
 use failure::{Delays, Failure};
 use rechecks::RecheckRequests;
 use report::{MAX_FAILURES, RecheckAnswer, RequestId};
@@ -133,6 +133,7 @@ impl PeerHealth {
         let forwards = directors.forwarding(config, service).contains(&directors.me);
         let delays = Delays::of(config, service);
         let mut report = describe_service(config, health, service);
+        let describe = describe(health, service);
         for (key, endpoint, record) in health.records_of(service).filter(|(.., it)| it.health == Health::Down)
         {
             let known = self.failures.remove(key).filter(|known| known.since == record.since);
@@ -153,7 +154,7 @@ impl PeerHealth {
                 let entry = FailureReport {
                     request: failure.request,
                     is_expired: failure.is_expired,
-                    ..describe(health, key, record)
+                    ..describe(key, record)
                 };
                 report.failures.insert(endpoint, entry);
             } else {
@@ -226,16 +227,38 @@ impl PeerHealth {
         health: &HealthTracker,
         service: &VirtualService,
     ) -> ServiceReport {
-        let of_owner = self.directors.as_ref().and_then(|directors| {
-            let owner = directors.representative(config, service)?;
-            let report = self.recent.get(&owner).map(|(report, _)| report).filter(|it| !it.is_truncated)?;
-            Some(report.services.get(service.name.as_str()).cloned().unwrap_or_default())
-        });
-        of_owner.unwrap_or_else(|| {
-            let down = health.records_of(service).filter(|(.., it)| it.health == Health::Down);
-            let failures = down.map(|(key, endpoint, record)| (endpoint, describe(health, key, record)));
-            ServiceReport { failures: failures.collect(), ..describe_service(config, health, service) }
-        })
+        if let Some(report) = self.report_of_owner(config, service) {
+            return report.services.get(service.name.as_str()).cloned().unwrap_or_default();
+        }
+        let describe = describe(health, service);
+        let down = health.records_of(service).filter(|(.., it)| it.health == Health::Down);
+        let failures = down.map(|(key, endpoint, record)| (endpoint, describe(key, record)));
+        ServiceReport { failures: failures.collect(), ..describe_service(config, health, service) }
+    }
+
+    /// Whether the director of [`Self::failures_at_owner`] has no working realserver for a service. A fallback does not count.
+    #[must_use]
+    pub fn is_unserved_at_owner(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        service: &VirtualService,
+    ) -> bool {
+        let Some(report) = self.report_of_owner(config, service) else { return health.is_unserved(service) };
+        if !service.ids.is_empty() && service.ids.iter().all(|id| report.unserved.contains(id)) {
+            return true;
+        }
+        // `unserved` omits a service whose realservers fail only through the VIP.
+        let fails = |realserver: &Realserver| report.failure(&service.name, realserver.endpoint).is_some();
+        !service.realservers.is_empty()
+            && service.realservers.iter().all(fails)
+            && !health.has_retiring(service)
+    }
+
+    fn report_of_owner(&self, config: &Config, service: &VirtualService) -> Option<&HealthReport> {
+        let owner = self.directors.as_ref()?.representative(config, service)?;
+        let (report, _) = self.recent.get(&owner)?;
+        (!report.is_truncated).then_some(report)
     }
 
     /// When this director learnt of a failure on another director. `None` for its own failures.
@@ -261,13 +284,22 @@ fn describe_service(config: &Config, health: &HealthTracker, service: &VirtualSe
     }
 }
 
-/// What alerts need to know about a failure.
-fn describe(health: &HealthTracker, key: &Key, record: &HealthRecord) -> FailureReport {
-    let member =
-        if let Key::Realserver(service, name) = key { health.realserver(service, name) } else { None };
-    FailureReport {
+/// Returns a function that tells what alerts need to know about a failure in this service.
+fn describe(
+    health: &HealthTracker,
+    service: &VirtualService,
+) -> impl Fn(&Key, &HealthRecord) -> FailureReport {
+    let is_unserved = health.is_unserved(service);
+    let is_outage = move |key: &Key| {
+        let Key::Realserver(service, name) = key else { return false };
+        let member = health.realserver(service, name);
+        // Replicas are reported while there is no primary, since nothing else may fail then.
+        member.is_some_and(|it| matches!(it.status, Status::Down | Status::Held))
+            && (is_unserved || !health.has_other_role(service, name))
+    };
+    move |key, record| FailureReport {
         cause: record.cause.as_ref().map(|it| (it.outcome.code, it.outcome.detail.clone())),
-        is_outage: member.is_some_and(|it| matches!(it.status, Status::Down | Status::Held)),
+        is_outage: is_outage(key),
         ..FailureReport::default()
     }
 }

@@ -244,7 +244,7 @@ fn realservers(status: &Status) -> Option<String> {
     let (mut down, mut draining, mut disabled) = (0, 0, 0);
     for realserver in status.services.iter().flat_map(|service| &service.realservers) {
         match realserver.state {
-            RealserverState::Down | RealserverState::Held => down += 1,
+            _ if realserver.has_failed() => down += 1,
             RealserverState::Draining => draining += 1,
             RealserverState::Disabled => disabled += 1,
             _ => {}

@@ -338,7 +338,7 @@ const SERVICE: [Metric<Service>; 10] = [
 ];
 
 /// Metrics of each realserver, labelled with `service` and `realserver`.
-const REALSERVER: [Metric<Realserver>; 6] = [
+const REALSERVER: [Metric<Realserver>; 7] = [
     (Gauge, "lvsd_realserver_state", "State of a realserver: 1 for the current one", |out, realserver, _| {
         out.state(realserver.state)
     }),
@@ -366,6 +366,12 @@ const REALSERVER: [Metric<Realserver>; 6] = [
         "lvsd_realserver_path_up",
         "Whether a realserver answers through the VIP",
         |out, realserver, _| out.add_some(realserver.path.as_ref().map(|path| u32::from(path.works))),
+    ),
+    (
+        Gauge,
+        "lvsd_realserver_other_role",
+        "1 for a database that is down only because of its role",
+        |out, realserver, _| out.add_some(realserver.other_role.then_some(1_u32)),
     ),
     (Gauge, "lvsd_realserver_check_duration_seconds", "Duration of the last check", |out, realserver, _| {
         out.add_some(realserver.check.as_ref().map(|check| check.seconds))

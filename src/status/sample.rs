@@ -57,6 +57,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         effective_weight: if serves { 2 } else { 0 },
         in_kernel: state != Down,
         in_file: true,
+        other_role: false,
         active: if serves { 3 } else { 0 },
         inactive: 12,
         active_everywhere: if serves { 3 } else { 0 },

@@ -31,9 +31,7 @@ const REALSERVER: [Column<Realserver>; 10] = [
     ("realserver", Align::Left, |realserver, _| Cell::new(&realserver.name)),
     ("address", Align::Left, |realserver, _| Cell::new(&realserver.address)),
     ("forward", Align::Left, |realserver, _| Cell::new(&realserver.forward)),
-    ("state", Align::Left, |realserver, _| {
-        Cell::coloured(realserver.state.level(), realserver.state.into_str())
-    }),
+    ("state", Align::Left, |realserver, _| Cell::coloured(realserver.level(), realserver.state.into_str())),
     ("since", Align::Left, |realserver, now| Cell::new(age(now, realserver.since))),
     ("weight", Align::Right, |realserver, _| {
         Cell::new(format!("{}/{}", realserver.effective_weight, realserver.weight))

@@ -144,6 +144,10 @@ pub enum Occasion {
     Down,
     /// No realserver of the service fails any more.
     Up,
+    /// The service has no working realserver. Only receivers with incidents get this, if `on` has `down`.
+    ServiceDown,
+    /// The end of `ServiceDown`.
+    ServiceUp,
     /// lvsd starts to check the service.
     Startup,
     Event(Kind),
@@ -157,6 +161,8 @@ impl Occasion {
         match self {
             Self::Down => "down",
             Self::Up => "up",
+            Self::ServiceDown => "service_down",
+            Self::ServiceUp => "service_up",
             Self::Startup => "startup",
             Self::Test => "test",
             Self::Event(kind) => kind.into_str(),

@@ -6,12 +6,12 @@ use failover::NodeState;
 
 use super::cluster::Cluster;
 use super::delivery::message;
-use super::{Clock, config, sample, seconds, with_alerts};
+use super::{Clock, config, name, sample, seconds, with_alerts};
 use crate::alert::message::{Message, Origin};
 use crate::alert::queue::{Delivery, Queue};
 use crate::alert::webhook::body;
 use crate::alert::{Alerts, ServiceSample};
-use crate::config::{Alert, Name, Occasion, WebhookFormat};
+use crate::config::{Alert, Occasion, WebhookFormat};
 use crate::support::events::{Kind, Subkind};
 
 fn alertmanager(keys: &str) -> Alert {
@@ -20,8 +20,12 @@ fn alertmanager(keys: &str) -> Alert {
         .remove(0)
 }
 
-fn down(service: &str) -> ServiceSample {
+pub(super) fn down(service: &str) -> ServiceSample {
     sample(service, &[("web1", "no route")], 1)
+}
+
+pub(super) fn unserved(service: &str) -> ServiceSample {
+    sample(service, &[("web1", "no route"), ("web2", "no route")], 1)
 }
 
 struct Director(Alerts, Clock);
@@ -221,11 +225,51 @@ fn the_removal_of_a_node_resolves_its_incidents() {
         [(Kind::NodeDead, "node b", "node_up"), (Kind::LinkDown, "link 1 to b", "link_up")]
     {
         let mut director = Director::new(&format!("on = ['{start}']"));
-        director.0.incidents.nodes = ["a", "b"].into_iter().map(Name::new).collect();
+        director.0.incidents.nodes = Some([(name("a"), 1), (name("b"), 1)].into());
         director.0.events.record(start, object, "is silent", "cluster");
         assert_eq!(director.due(0, &[]), [start.into_str()]);
-        director.0.incidents.nodes.as_mut().unwrap().pop();
+        director.0.incidents.nodes.as_mut().unwrap().pop_last();
         assert_eq!(director.due(1, &[]), [end]);
         assert!(director.due(200, &[]).is_empty());
+    }
+}
+
+#[test]
+fn the_loss_of_the_last_realserver_is_an_incident_of_its_own() {
+    let mut director = Director::new("on = ['down']\nlimit = 1\nafter = '5s'");
+    director.due(0, &[down("http")]);
+    assert_eq!(director.due(5, &[down("http")]), ["down"]);
+    assert!(director.due(10, &[unserved("http")]).is_empty(), "`after` begins again");
+    assert_eq!(director.due(15, &[unserved("http")]), ["service_down"]);
+    let with_new_realserver = ServiceSample { unserved_for: None, is_known: false, ..unserved("http") };
+    assert!(director.due(16, &[with_new_realserver]).is_empty());
+    assert_eq!(director.due(75, &[unserved("http")]), ["down", "service_down"]);
+    assert_eq!(director.due(76, &[down("http")]), ["service_up"]);
+    assert_eq!(director.due(77, &[sample("http", &[], 0)]), ["up"]);
+}
+
+#[test]
+fn a_reload_resolves_a_total_outage_without_its_service_or_its_alert() {
+    for (keys, samples) in [("", Vec::new()), ("on = ['node_dead']", vec![unserved("http")])] {
+        let mut director = Director::new("");
+        assert_eq!(director.due(0, &[unserved("http")]), ["down", "service_down"]);
+        director.0.set_alerts(&[alertmanager(keys)]);
+        assert_eq!(director.due(1, &samples), ["up", "service_up"]);
+    }
+}
+
+#[test]
+fn all_directors_report_a_total_outage_at_the_owner() {
+    for (service, senders) in [("owned", 3), ("http", 1)] {
+        let mut cluster = Cluster::with(&alertmanager("limit = 1"));
+        cluster.observe_all(0, &[]);
+        assert_eq!(cluster.observe_all(10, &[down(service)]), [format!("0: down {service}")]);
+        for (second, sample, occasion) in
+            [(11, unserved(service), "service_down"), (12, down(service), "service_up")]
+        {
+            let expected: Vec<_> =
+                (0..senders).map(|index| format!("{index}: {occasion} {service}")).collect();
+            assert_eq!(cluster.observe_all(second, &[sample]), expected);
+        }
     }
 }

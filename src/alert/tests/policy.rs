@@ -32,7 +32,7 @@ fn messages(alerts: &mut Alerts, timeline: &str) -> String {
                 Occasion::Down => 'D',
                 Occasion::Up => 'U',
                 Occasion::Startup => 'S',
-                Occasion::Event(_) | Occasion::Test => 'E',
+                Occasion::Event(_) | Occasion::Test | Occasion::ServiceDown | Occasion::ServiceUp => 'E',
             },
             several => panic!("{several:?}"),
         }

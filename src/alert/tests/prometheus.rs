@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use healthcheck::tls;
@@ -13,9 +14,12 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
+use super::incidents::{down, unserved};
 use super::receivers::recorder;
-use super::{sample, seconds, started};
-use crate::alert::Moment;
+use super::{config, sample, seconds, started};
+use crate::alert::{Alerts, Moment};
+use crate::reconcile::state::Store;
+use crate::support::events::Events;
 
 const PROGRAM: &str = "prometheus-alertmanager";
 
@@ -87,6 +91,45 @@ async fn alertmanager_opens_extends_and_resolves_an_alert() {
         assert_eq!(notified().await["labels"]["alertname"], "lvsd_test");
         let refusal = started(&format!("[[alert]]\nwebhook = '{url}'")).test().await.unwrap_err();
         assert!(refusal.contains("400 Bad Request") && refusal.contains("cannot unmarshal"), "{refusal}");
+    };
+    timeout(seconds(60), test).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs Alertmanager"]
+async fn alertmanager_notifies_again_for_the_last_realserver_also_across_restarts() {
+    let test = async {
+        let directory = tempfile::tempdir().unwrap();
+        let (receiver, mut notifications) = recorder().await;
+        let (_process, url) = alertmanager(directory.path(), &receiver).await;
+        let config = config(&format!("[[alert]]\nwebhook = '{url}'\nformat = 'alertmanager'"));
+        let store = Arc::new(Store::open(&directory.path().join("state")).unwrap());
+        for (node, restarts) in [("steady", false), ("restarted", true)] {
+            let start = || {
+                store.flush(seconds(60)).unwrap();
+                let mut alerts = Alerts::new(node, Events::default()).with_store(Arc::clone(&store));
+                alerts.reload(&config);
+                alerts
+            };
+            let mut alerts = start();
+            for (sample, status, name) in [
+                (down("http"), "firing", "lvsd_down"),
+                (unserved("http"), "firing", "lvsd_service_down"),
+                (down("http"), "resolved", "lvsd_service_down"),
+                (sample("http", &[], 0), "resolved", "lvsd_down"),
+            ] {
+                if restarts {
+                    alerts = start();
+                }
+                alerts.observe(&Moment { instant: Instant::now(), wall: Zoned::now() }, &[sample], None);
+                let (_, notification) = notifications.recv().await.unwrap();
+                let labels =
+                    json!({ "alertname": name, "node": node, "service": "http", "severity": "critical" });
+                assert_eq!(notification["commonLabels"], labels);
+                assert_eq!(notification["status"], status);
+            }
+            until_open(&url, <[_]>::is_empty).await;
+        }
     };
     timeout(seconds(60), test).await.unwrap();
 }

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use tracing::Level;
 
 use crate::alert::incident::{Incident, is_end};
-use crate::alert::message::{Message, Origin};
+use crate::alert::message::{Message, Origin, OwnedOrigin};
 use crate::alert::scope::is_common;
 use crate::config::{Occasion, WebhookFormat};
 use crate::support::format::{hex, truncated};
@@ -124,6 +124,7 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
 /// The labels that identify the incident at the receiver. The node is left out if any director can resolve the incident.
 fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, String> {
     let Incident { problem, object } = Incident::of(message);
+    let origin = message.former_origin.as_ref().map_or(origin, OwnedOrigin::borrowed);
     let is_of_node = origin.cluster.is_none() || !is_common(problem);
     let labels = [
         ("alertname", Some(format!("lvsd_{}", problem.name()))),
@@ -138,7 +139,7 @@ fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, Str
 
 fn severity(message: &Message) -> &'static str {
     match Incident::of(message).problem {
-        Occasion::Down => "critical",
+        Occasion::Down | Occasion::ServiceDown => "critical",
         Occasion::Event(kind) if kind.level() == Level::ERROR => "critical",
         Occasion::Event(kind) if kind.level() == Level::WARN => "warning",
         _ => "info",

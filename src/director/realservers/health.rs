@@ -99,6 +99,12 @@ impl Realservers {
         for change in changes.iter().filter(|change| change.from != change.to) {
             let (kind, effect) = match (&change.key, change.to) {
                 (_, Health::Unknown) | (Key::Draining(..), _) => continue,
+                // Finding a replica at the start is no failure.
+                (Key::Realserver(service, realserver), Health::Down)
+                    if change.from == Health::Unknown && self.health.has_other_role(service, realserver) =>
+                {
+                    continue;
+                }
                 (Key::Realserver(service, realserver), to) => {
                     let before = before.get(&change.key).and_then(|(state, _)| state.as_ref());
                     let kind = if to == Health::Up { Kind::RealserverUp } else { Kind::RealserverDown };

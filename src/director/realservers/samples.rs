@@ -57,12 +57,20 @@ impl Realservers {
             );
             own.max(of_owner).unwrap_or(1)
         };
+        let is_faulty = |(realserver, _): &(&Realserver, &FailureReport)| {
+            !self.health.has_other_role(&service.name, &realserver.name)
+        };
+        let fewest_failures = failing().map(count).min();
+        let is_unserved = self.peers.is_unserved_at_owner(config, &self.health, service);
         let mut sample = ServiceSample {
-            down: down().map(|(it, _)| it.name.to_string()).collect(),
+            unserved_for: is_unserved.then_some(fewest_failures.unwrap_or(u32::MAX)),
+            is_known: self.health.is_known(&service.name),
+            down: down().filter(is_faulty).map(|(it, _)| it.name.to_string()).collect(),
             service: service.name.clone(),
             group: service.group.clone(),
             realservers: service.realservers.iter().map(|realserver| realserver.name.clone()).collect(),
-            failures: failing().map(count).max().unwrap_or_default(),
+            // The checks of a replica have failed since its start, which must not cut `after` short.
+            failures: failing().filter(is_faulty).map(count).max().or(fewest_failures).unwrap_or_default(),
             failing: failing().map(|(it, report)| (it.name.clone(), failure(report))).collect(),
             interval: service
                 .monitors

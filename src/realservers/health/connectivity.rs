@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use failover::{Connectivity, NotReady};
-use healthcheck::{Health, Reason, Substitute};
+use healthcheck::{Health, Reason, Status, Substitute};
 use ipvs::ServiceId;
 
 use super::{HealthRecord, HealthTracker, Key};
@@ -46,8 +46,27 @@ impl HealthTracker {
             self.is_enabled(service, it)
                 && record.is_none_or(|it| it.health == Health::Unknown || self.reaches(it))
         };
-        service.realservers_of(id).any(works)
-            || self.decisions.get(&service.name).is_some_and(|it| it.substitute == Some(Substitute::Retiring))
+        service.realservers_of(id).any(works) || self.has_retiring(service)
+    }
+
+    /// Whether realservers that have left the file still serve.
+    pub(in crate::realservers) fn has_retiring(&self, service: &VirtualService) -> bool {
+        self.decisions.get(&service.name).is_some_and(|it| it.substitute == Some(Substitute::Retiring))
+    }
+
+    /// Whether each realserver of a service fails or is out of service. Unlike for [`Self::serves`], a broken path is a failure.
+    pub(in crate::realservers) fn is_unserved(&self, service: &VirtualService) -> bool {
+        let fails = |realserver: &Realserver| {
+            let member = self.realserver(&service.name, &realserver.name);
+            member.is_some_and(|member| matches!(member.status, Status::Down | Status::Held))
+        };
+        // A service that is only checked has no clients who would miss a disabled realserver.
+        (!service.ids.is_empty() || service.realservers.iter().any(fails))
+            && service
+                .realservers
+                .iter()
+                .all(|realserver| fails(realserver) || !self.is_enabled(service, realserver))
+            && !self.has_retiring(service)
     }
 
     /// The services that are not up, or in which a realserver is down.

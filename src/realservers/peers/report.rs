@@ -52,7 +52,8 @@ pub struct FailureReport {
     /// The code and the detail of the check that took the realserver down. `None` if that was before the daemon's start.
     #[serde_as(as = "DefaultOnError<Option<(DisplayFromStr, _)>>")]
     pub cause: Option<(Code, String)>,
-    /// Whether the realserver would serve if it were up, because nobody has drained, disabled or deleted it.
+    /// Whether the realserver would serve if it were up, because nobody has drained, disabled or deleted it. False for a database
+    /// that only has another role, while another realserver serves.
     pub is_outage: bool,
     /// Whether the reporting director forwards the service, and has ended the realserver's connections.
     pub(super) is_expired: bool,

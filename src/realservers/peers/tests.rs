@@ -203,3 +203,19 @@ fn a_dead_realserver_does_not_hide_that_the_owner_is_cut_off() {
     pair.fail(0, "b");
     assert_eq!(pair.coverage(0)[0], (0, Deficit::ConfirmedService));
 }
+
+#[test]
+fn only_the_owner_decides_that_a_service_is_unserved() {
+    for (director, expected) in [(0, true), (1, false)] {
+        let mut pair = Pair::new("dr");
+        for (realserver, expected) in [("a", false), ("b", expected)] {
+            pair.fail(director, realserver);
+            for (health, peers) in &pair.directors {
+                assert_eq!(
+                    peers.is_unserved_at_owner(&pair.config, health, &pair.config.services[0]),
+                    expected
+                );
+            }
+        }
+    }
+}

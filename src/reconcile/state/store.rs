@@ -1,4 +1,4 @@
-//! The state directory, with files for the `State`, the health of realservers, and the discovered realservers.
+//! The state directory, with files for the `State`, the health of realservers, the discovered realservers, and open incidents.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use failover::BootTime;
 use jiff::Timestamp;
 use nix::fcntl::Flock;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use super::file::{self, StateFile, write_atomically, write_unsynchronised};
+use super::file::{self, StateFile, write_atomically, write_privately, write_unsynchronised};
 use super::lock::{is_disk_failure, lock};
 use crate::config::Discovered;
 use crate::realservers::health::SavedHealth;
@@ -22,6 +23,7 @@ use crate::support::background::Pending;
 const STATE: &str = "state";
 const HEALTH: &str = "verdicts";
 const DISCOVERED: &str = "discovered";
+const INCIDENTS: &str = "incidents";
 
 /// How long an exiting process waits for its state files to reach the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,6 +36,7 @@ pub struct Store {
     state: StateFile,
     health: StateFile,
     discovered: StateFile,
+    incidents: StateFile,
     _locks: Vec<Flock<File>>,
 }
 
@@ -88,6 +91,7 @@ impl Store {
             state: start(STATE, write_atomically)?,
             health: start(HEALTH, write_unsynchronised)?,
             discovered: start(DISCOVERED, write_atomically)?,
+            incidents: start(INCIDENTS, write_privately)?,
         })
     }
 
@@ -126,6 +130,15 @@ impl Store {
         save(&self.discovered, &Vec::from_iter(discovered));
     }
 
+    /// The incidents that the previous daemon saved, also before a reboot.
+    pub(crate) fn incidents<T: DeserializeOwned>(&self) -> Vec<T> {
+        read_list(&path(&self.directory, INCIDENTS)).collect()
+    }
+
+    pub(crate) fn save_incidents(&self, incidents: &[impl Serialize]) {
+        save(&self.incidents, &incidents);
+    }
+
     /// Saves the state atomically in the background: after a crash, the file has either the old state or the new one.
     pub fn save(&self, state: &State) {
         save(&self.state, &Document { boot: self.boot.clone(), state: state.clone() });
@@ -158,7 +171,13 @@ impl Store {
     }
 
     fn files(&self) -> impl Iterator<Item = (&'static str, &StateFile)> {
-        [(STATE, &self.state), (HEALTH, &self.health), (DISCOVERED, &self.discovered)].into_iter()
+        [
+            (STATE, &self.state),
+            (HEALTH, &self.health),
+            (DISCOVERED, &self.discovered),
+            (INCIDENTS, &self.incidents),
+        ]
+        .into_iter()
     }
 }
 
@@ -204,9 +223,14 @@ pub fn read_health(directory: &Path) -> SavedHealth {
 /// out unknown sources of later releases.
 #[must_use]
 pub fn read_discovered(directory: &Path) -> Discovered {
-    let text = file::read(&path(directory, DISCOVERED)).ok();
+    read_list(&path(directory, DISCOVERED)).collect()
+}
+
+/// The entries of a JSON array that this release understands.
+fn read_list<T: DeserializeOwned>(path: &Path) -> impl Iterator<Item = T> + use<T> {
+    let text = file::read(path).ok();
     let saved: Option<Vec<_>> = text.and_then(|text| serde_json::from_slice(&text).ok());
-    saved.into_iter().flatten().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
+    saved.into_iter().flatten().filter_map(|entry| serde_json::from_value(entry).ok())
 }
 
 /// Reads the state file without locking the directory.

@@ -225,6 +225,7 @@ impl Snapshot<'_> {
             effective_weight: destination.weight.get(),
             in_kernel: true,
             in_file: false,
+            other_role: false,
             active: seen().map(|it| it.active).fold(0, u32::saturating_add),
             inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
             active_everywhere: 0,
@@ -311,6 +312,8 @@ impl Snapshot<'_> {
             effective_weight: held.map_or(0, |destination| destination.weight.get()),
             in_kernel: held.is_some(),
             in_file: true,
+            other_role: state == RealserverState::Down
+                && self.health.has_other_role(&service.name, &realserver.name),
             active: seen().map(|it| it.active).fold(0, u32::saturating_add),
             inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
             active_everywhere: 0,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use rustc_hash::FxHashMap;
 
 use crate::status::cluster::Node;
-use crate::status::{Finding, Realserver, RealserverState, Service, ServiceState, Status, Topic};
+use crate::status::{Finding, Realserver, Service, ServiceState, Status, Topic};
 use crate::support::object::Object;
 
 /// A realserver with its service.
@@ -46,7 +46,7 @@ impl<'a> Roots<'a> {
     pub(super) fn new(status: &'a Status) -> Self {
         let mut hosts: FxHashMap<Option<IpAddr>, Vec<Member<'_>>> = FxHashMap::default();
         for member @ (_, it) in members(status) {
-            if matches!(it.state, RealserverState::Down | RealserverState::Held) {
+            if it.has_failed() {
                 hosts.entry(it.address.parse().ok().as_ref().map(SocketAddr::ip)).or_default().push(member);
             }
         }

@@ -95,7 +95,7 @@ fn of_services<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<Anchor<'a>> {
     for (service, realservers) in services {
         all.push(Anchor::Service(&service.name));
         if room > 0 {
-            let realservers = worst(realservers, room, |it| it.state.level()).list;
+            let realservers = worst(realservers, room, |it| it.level()).list;
             room -= realservers.len();
             all.extend(realservers.into_iter().map(|it| Anchor::Realserver(&service.name, &it.name)));
         }

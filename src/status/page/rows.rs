@@ -44,7 +44,7 @@ impl<'a> Rows<'a> {
         let selected = cx.status.services.iter().filter_map(|service| {
             let (level, state, _) = cx.deliveries.of(service).shown(service);
             let realservers = matching(service, state, filter)?;
-            let inner = realservers.clone().map(|it| it.state.level()).max().unwrap_or(Level::Good);
+            let inner = realservers.clone().map(Realserver::level).max().unwrap_or(Level::Good);
             Some((level.max(inner.min(Level::Warn)), (service, level, state, realservers, inner)))
         });
         let Limited { list, more } = worst(selected, MAX_SERVICES, |(urgency, _)| *urgency);
@@ -54,7 +54,7 @@ impl<'a> Rows<'a> {
         list.sort_by_key(|(_, (urgency, _))| Reverse(*urgency));
         let mut room = MAX_REALSERVERS;
         let rows = list.into_iter().map(|(index, (_, (service, level, state, realservers, inner)))| {
-            let squares = worst(realservers.clone(), MAX_SQUARES, |it| it.state.level());
+            let squares = worst(realservers.clone(), MAX_SQUARES, |it| it.level());
             let table = Table::new(cx, service, realservers, room.min(each));
             let is_open = room > 0 && (expands_all || inner.max(service.state.level()) != Level::Good);
             room -= table.realservers.list.len();
@@ -126,7 +126,7 @@ impl<'a> Table<'a> {
         realservers: impl Iterator<Item = &'a Realserver>,
         max: usize,
     ) -> Self {
-        let realservers = worst(realservers, max, |it| it.state.level());
+        let realservers = worst(realservers, max, |it| it.level());
         let total = service.realservers.iter().map(connections).sum();
         Self { cx, service, realservers, total, is_counted: !cx.lacks_counters(service) }
     }

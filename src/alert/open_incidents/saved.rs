@@ -1,0 +1,92 @@
+//! The incidents in the state directory. With them, the next daemon resolves the problems that have ended while no daemon ran.
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, OpenIncidents, is_wanted, key};
+use crate::alert::incident::Incident;
+use crate::alert::message::{Message, OwnedOrigin};
+use crate::alert::queue::Delivery;
+use crate::alert::recipient::Recipient;
+use crate::alert::scope::is_common;
+
+/// An incident that may be open at its receiver. Readers ignore unknown fields, and skip an incident with an unknown occasion.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::alert) struct SavedIncident {
+    /// See [`Recipient::saved_id`].
+    recipient: String,
+    origin: OwnedOrigin,
+    message: Message,
+    is_reported: bool,
+}
+
+impl SavedIncident {
+    /// The incident, if this director has reported it.
+    pub(in crate::alert) fn reported(&self) -> Option<Incident> {
+        self.is_reported.then(|| Incident::of(&self.message))
+    }
+
+    /// Whether messages from `origin` belong to another incident at the receiver.
+    fn is_renamed(&self, origin: &OwnedOrigin) -> bool {
+        if origin.cluster.is_some() && is_common(self.message.occasion) {
+            self.origin.cluster != origin.cluster
+        } else {
+            self.origin != *origin
+        }
+    }
+}
+
+impl OpenIncidents {
+    /// All incidents, if they have changed since the last call.
+    pub(in crate::alert) fn take_unsaved(&mut self) -> Option<Vec<SavedIncident>> {
+        if !mem::take(&mut self.has_unsaved_changes) {
+            return None;
+        }
+        let save = |entry: &Entry| {
+            let Delivery { alert, message } = &entry.delivery;
+            Some(SavedIncident {
+                recipient: Recipient::all(alert).next()?.saved_id()?,
+                origin: message.former_origin.as_ref().unwrap_or(&self.origin).clone(),
+                // Receivers with incidents get neither list.
+                message: Message { realservers: Vec::new(), failing: Vec::new(), ..message.clone() },
+                is_reported: entry.is_reported,
+            })
+        };
+        Some(self.open.values().chain(self.closing.values()).filter_map(save).collect())
+    }
+
+    /// Takes over the incidents whose receivers are among `recipients`.
+    pub(in crate::alert) fn restore(
+        &mut self,
+        incidents: Vec<SavedIncident>,
+        recipients: &[Recipient],
+        now: Instant,
+    ) {
+        let recipients: Vec<_> = recipients
+            .iter()
+            .filter_map(|recipient| Some((recipient.saved_id()?, &recipient.alert)))
+            .collect();
+        for saved in incidents {
+            self.has_unsaved_changes = true;
+            let incident = Incident::of(&saved.message);
+            let alerts = recipients.iter().filter(|(id, _)| *id == saved.recipient).map(|(_, alert)| *alert);
+            let is_wanted_by_any = alerts.clone().any(|alert| is_wanted(alert, &incident));
+            let is_renamed = saved.is_renamed(&self.origin);
+            let message = Message { former_origin: is_renamed.then_some(saved.origin), ..saved.message };
+            // An alert that does not want the incident resolves it.
+            for alert in alerts.filter(|alert| !is_wanted_by_any || is_wanted(alert, &incident)) {
+                let delivery = Delivery { alert: Arc::clone(alert), message: message.clone() };
+                let entry =
+                    Entry { delivery, updated_at: now, is_reported: saved.is_reported, is_inherited: true };
+                if !is_renamed {
+                    self.open.extend(key(&entry.delivery).map(|key| (key, entry)));
+                } else if saved.is_reported {
+                    self.renamed.push(entry);
+                }
+            }
+        }
+    }
+}

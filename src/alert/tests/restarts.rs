@@ -1,0 +1,167 @@
+//! A daemon continues and resolves the incidents of its predecessor.
+
+use std::fs;
+use std::sync::Arc;
+
+use failover::{NodeId, NodeState};
+use tempfile::{TempDir, tempdir};
+
+use super::incidents::{down, unserved};
+use super::{Clock, config, sample, seconds};
+use crate::alert::webhook::body;
+use crate::alert::{Alerts, Delivery, DirectorState, Directors, Reach, ServiceSample};
+use crate::config::WebhookFormat;
+use crate::reconcile::state::Store;
+use crate::support::events::{Events, Kind};
+
+const PAGERDUTY: &str = "format = 'pagerduty'\nrouting_key = 'R0UTING'";
+
+struct Daemon {
+    alerts: Alerts,
+    clock: Clock,
+    directors: Option<Directors>,
+}
+
+/// The state directory. It stays open, because the child process of another test could inherit its lock for a moment.
+struct Machine {
+    store: Arc<Store>,
+    directory: TempDir,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let directory = tempdir().unwrap();
+        Self { store: Arc::new(Store::open(directory.path()).unwrap()), directory }
+    }
+
+    fn start(&self, keys: &str) -> Daemon {
+        self.store.flush(seconds(60)).unwrap();
+        let mut alerts = Alerts::new("a", Events::default()).with_store(Arc::clone(&self.store));
+        alerts.reload(&config(&format!("[[alert]]\nwebhook = 'https://example.com/'\n{keys}")));
+        Daemon { alerts, clock: Clock::start(), directors: None }
+    }
+}
+
+impl Daemon {
+    fn deliveries(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<Delivery> {
+        let now = self.clock.after(seconds(second));
+        self.alerts.track_outages(&now, samples);
+        self.alerts.due(&now, samples, self.directors.as_ref())
+    }
+
+    fn due(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<&'static str> {
+        self.deliveries(second, samples).iter().map(|delivery| delivery.message.occasion.name()).collect()
+    }
+
+    /// Makes this the second of two directors.
+    fn behind(self, first: NodeState) -> Self {
+        let id = |index| NodeId::new(index).unwrap();
+        let director = |index, state| DirectorState {
+            id: id(index),
+            state,
+            restarts: 0,
+            reach: Reach::default(),
+            has_settled: true,
+        };
+        let states = vec![director(0, first), director(1, NodeState::Online)];
+        let directors = Directors {
+            me: id(1),
+            states,
+            deadtime: seconds(1),
+            is_isolated: false,
+            sampled_by_owners: [].into(),
+        };
+        Self { directors: Some(directors), ..self }
+    }
+}
+
+fn healthy() -> ServiceSample {
+    sample("http", &[], 0)
+}
+
+#[test]
+fn an_inherited_outage_is_repeated_until_checks_show_its_end() {
+    let machine = Machine::new();
+    machine.start("format = 'alertmanager'\nheaders = { Authorization = 'old' }").due(0, &[unserved("http")]);
+    let mut daemon =
+        machine.start("format = 'alertmanager'\nheaders = { Authorization = 'new' }\nafter = '1h'");
+    assert!(daemon.due(0, &[ServiceSample { is_known: false, ..healthy() }]).is_empty());
+    assert_eq!(daemon.due(1, &[down("http")]), ["service_up"]);
+    assert_eq!(daemon.due(60, &[down("http")]), ["down"]);
+    assert_eq!(machine.start("format = 'alertmanager'").due(0, &[]), ["up"]);
+    assert!(machine.start("format = 'alertmanager'").due(0, &[]).is_empty());
+}
+
+#[test]
+fn a_resolution_that_may_be_undelivered_is_sent_again() {
+    let machine = Machine::new();
+    let mut daemon = machine.start(PAGERDUTY);
+    daemon.due(0, &[down("http")]);
+    assert_eq!(daemon.due(1, &[healthy()]), ["up"]);
+    daemon = machine.start(PAGERDUTY);
+    assert_eq!(daemon.due(0, &[healthy()]), ["up"]);
+    assert!(daemon.due(3600, &[healthy()]).is_empty());
+    assert!(machine.start(PAGERDUTY).due(0, &[healthy()]).is_empty());
+}
+
+#[test]
+fn an_inherited_fault_is_resolved_unless_it_is_found_again() {
+    let machine = Machine::new();
+    let keys = format!("{PAGERDUTY}\non = ['kernel_error', 'rules_error', 'sync_failed', 'node_dead']");
+    let mut daemon = machine.start(&keys);
+    for kind in [Kind::KernelError, Kind::RulesError, Kind::SyncFailed, Kind::NodeDead] {
+        daemon.alerts.events.record(kind, "node b", "fails", "test");
+    }
+    daemon.due(0, &[]);
+    daemon = machine.start(&keys);
+    daemon.alerts.events.record(Kind::RulesError, "node b", "fails", "test");
+    assert_eq!(daemon.due(0, &[]), ["rules_error"]);
+    let mut ends = daemon.due(300, &[]);
+    ends.sort_unstable();
+    assert_eq!(ends, ["kernel_recovered", "sync_complete"]);
+}
+
+#[test]
+fn a_standby_resolves_only_what_it_has_reported() {
+    for (first, expected) in [(NodeState::Dead, &["up"][..]), (NodeState::Online, &[])] {
+        let machine = Machine::new();
+        let mut daemon = machine.start(PAGERDUTY).behind(first);
+        daemon.due(0, &[]);
+        daemon.due(10, &[down("http")]);
+        daemon = machine.start(PAGERDUTY).behind(NodeState::Online);
+        assert!((0..=10).all(|second| daemon.due(second, &[healthy()]).is_empty()));
+        assert_eq!(daemon.due(11, &[healthy()]), expected);
+    }
+}
+
+#[test]
+fn a_new_cluster_resolves_the_incident_of_its_founder() {
+    let labels = |mut daemon: Daemon| -> Vec<_> {
+        let deliveries = daemon.deliveries(0, &[down("http")]);
+        let origin = daemon.alerts.incidents.origin.borrowed();
+        deliveries
+            .iter()
+            .map(|sent| body(&WebhookFormat::Alertmanager, origin, &sent.message)[0]["labels"].clone())
+            .collect()
+    };
+    let machine = Machine::new();
+    let before = labels(machine.start(PAGERDUTY));
+    let cluster = "[cluster]\nname = 'new'\nnodes = [{ name = 'a', links = ['192.0.2.1'] }, { name = 'b', links = ['192.0.2.2'] }, { name = 'c', links = ['192.0.2.3'] }]";
+    let after = labels(machine.start(&format!("{PAGERDUTY}\n{cluster}")));
+    assert_eq!(after[0]["cluster"], "new");
+    assert_eq!(after[1..], before);
+}
+
+#[test]
+fn the_file_has_no_secret_and_may_be_damaged() {
+    let machine = Machine::new();
+    machine.start(PAGERDUTY).due(0, &[unserved("http")]);
+    let file = machine.directory.path().join("incidents.json");
+    machine.store.flush(seconds(60)).unwrap();
+    let text = fs::read_to_string(&file).unwrap();
+    assert!(!text.contains("R0UTING") && !text.contains("example.com"), "{text}");
+    fs::write(&file, &text[..text.len() / 2]).unwrap();
+    assert!(machine.start(PAGERDUTY).due(0, &[]).is_empty());
+    fs::write(&file, text.replace("service_down", "of_a_later_release")).unwrap();
+    assert_eq!(machine.start(PAGERDUTY).due(0, &[]), ["up"]);
+}
