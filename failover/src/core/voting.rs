@@ -45,7 +45,7 @@ use crate::cib::{Cib, VOTERS_LEVEL, Voters};
 use crate::guard::Guard;
 use crate::lease_duration::longest_grant;
 use crate::message::Heartbeat;
-use crate::types::{MemberId, NodeId, NodeSet, Role};
+use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
 
 use policy::{Change, Facts};
 
@@ -197,7 +197,16 @@ impl Core {
         let placed = self.placements.vips.iter().filter_map(|it| it.owner);
         let owners: NodeSet =
             holders.chain(placed).chain((!self.leases.is_empty()).then_some(settings.me)).collect();
+        let mut heard = [NodeSet::default(); MAX_NODES];
+        for node in settings.others() {
+            if let Some(heartbeat) = self.membership.last_heartbeat(node)
+                && let Some(peers) = heard.get_mut(node.index())
+            {
+                *peers = heartbeat.status.peers_heard;
+            }
+        }
         Facts {
+            heard,
             voters: self.env.voters,
             absent: voters
                 .nodes

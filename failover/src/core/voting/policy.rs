@@ -2,7 +2,7 @@
 //! nodes only if the number ends odd.
 
 use crate::core::quorum::Electorate;
-use crate::types::{NodeId, NodeSet};
+use crate::types::{MAX_NODES, NodeId, NodeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
@@ -41,6 +41,8 @@ pub(super) struct Facts {
     pub(super) ready: NodeSet,
     /// The nodes without a vote that are not retiring, and are connected to all connected voters.
     pub(super) spares: NodeSet,
+    /// For each slot, the peers that its node hears.
+    pub(super) heard: [NodeSet; MAX_NODES],
     pub(super) directors: NodeSet,
     /// The nodes that are ready for VIPs, if they are directors.
     pub(super) successors: NodeSet,
@@ -59,14 +61,25 @@ impl Facts {
 
     fn grow(&self) -> Option<Change> {
         let spares = self.spares.intersection(self.ready);
+        // The second spare must reach the first spare when that is a voter. Otherwise the cluster would be left with an even number.
+        let has_partner =
+            |node: &NodeId| spares.without(*node).iter().any(|other| self.are_connected(*node, other));
+        let paired: NodeSet = spares.iter().filter(has_partner).collect();
         match self.voters.count {
             count if count.is_multiple_of(2) => {
                 self.promote(spares).or_else(|| self.demote(self.provisional?))
             }
-            _ if spares.len() >= 2 => self.promote(spares),
+            _ if !paired.is_empty() => self.promote(paired),
             1 if self.tie_break => self.promote(spares.intersection(self.directors)),
             _ => None,
         }
+    }
+
+    fn are_connected(&self, first: NodeId, second: NodeId) -> bool {
+        let hears = |listener: NodeId, sender| {
+            self.heard.get(listener.index()).is_some_and(|peers| peers.contains(sender))
+        };
+        hears(first, second) && hears(second, first)
     }
 
     fn retire(&self, retiring: NodeSet) -> Option<Change> {

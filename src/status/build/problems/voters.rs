@@ -46,7 +46,9 @@ fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
         {
             ("let another director join", TOKEN)
         }
-        0 => ("further nodes get a vote once they are heard and up to date", "lvsd events"),
+        0 => {
+            ("further nodes get a vote once they are up to date and all nodes hear each other", "lvsd events")
+        }
         1 => ("let a witness or another director join", TOKEN),
         _ => ("let another director and a witness join", TOKEN),
     };

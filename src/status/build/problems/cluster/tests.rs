@@ -192,7 +192,7 @@ fn too_few_voters_are_reported_with_the_next_step() {
         (1, 1, false, Some("no failover yet: only litsha21 votes; let another director and a witness join")),
         (1, 1, true, Some("votes; let another director join")),
         (2, 1, false, Some("votes; let a witness or another director join")),
-        (3, 1, false, Some("once they are heard and up to date")),
+        (3, 1, false, Some("once they are up to date and all nodes hear each other")),
         (2, 2, false, Some("no majority; let a witness or another director join")),
         (2, 2, true, None),
         (3, 3, false, None),
