@@ -74,7 +74,7 @@ impl Chain {
     }
 }
 
-/// A numbered regular chain, which the chain for source NAT reaches through verdict maps.
+/// A numbered regular chain, which the chain for source NAT reaches through verdict maps or jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Branch(pub(super) usize);
 

@@ -47,7 +47,8 @@ pub enum Match {
     Traffic(Family, Traffic),
     /// Packets from clients to a service.
     Service(ServiceId, Clients),
-    /// Packets from clients to a service whose mark lvsd sets. The group has one protocol and one range.
+    /// Packets from clients to a service whose mark lvsd sets. The group has one protocol. If it has several ranges, the rule's text
+    /// has no ports, and `layout` adds a jump for each range.
     MarkedService(PortGroup, Clients),
     /// Packets to these ports that IPVS has not translated yet.
     Ports(PortGroup),
@@ -128,7 +129,11 @@ impl Rule {
     /// 128.
     #[must_use]
     pub fn tag(&self) -> String {
-        tag(&self.owner, &self.text())
+        match self.matches.scattered_ports() {
+            // The text lacks these ports, but a change of them is a change of the rule.
+            Some(group) => tag(&self.owner, &format!("{group} {}", self.text())),
+            None => tag(&self.owner, &self.text()),
+        }
     }
 }
 
@@ -188,6 +193,14 @@ impl fmt::Display for Rule {
 }
 
 impl Match {
+    /// The ports, if this matches the clients of a service with several ranges.
+    fn scattered_ports(&self) -> Option<&PortGroup> {
+        match self {
+            Self::MarkedService(group, _) if group.ports.ranges.len() > 1 => Some(group),
+            _ => None,
+        }
+    }
+
     /// The virtual address, if this matches the clients of a service that has one.
     pub(super) fn service_address(&self) -> Option<IpAddr> {
         match self {
@@ -501,8 +514,7 @@ pub struct InstalledRule {
 
 impl From<&Rule> for InstalledRule {
     fn from(rule: &Rule) -> Self {
-        let text = rule.text();
-        Self { tag: tag(&rule.owner, &text), text, branch: None }
+        Self { tag: rule.tag(), text: rule.text(), branch: None }
     }
 }
 

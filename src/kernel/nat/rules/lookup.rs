@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 
 use ipvs::ServiceId;
 
-use super::{InstalledRule, Match, Rule, ip_keyword, tag};
+use super::{Clients, InstalledRule, Match, Rule, ip_keyword, tag};
+use crate::config::{PortGroup, Ports};
 use crate::kernel::nat::chain::Branch;
 
-/// The owner in the tags of the rules with a map.
+/// The owner in the tags of the rules that jump to a branch.
 pub(super) const OWNER: &str = "lookup";
 /// Bounds the number of maps for each of the [`KEYS`]. The kernel's time for a transaction grows with the square of that number: 2,500
 /// maps exceed the timeout of `nft`.
@@ -60,7 +61,9 @@ impl Tree {
     /// Returns the rules of one chain, and adds the branches to which they jump.
     fn arrange(&mut self, rules: &[&Rule], keys: &[Key]) -> Vec<InstalledRule> {
         let Some((key, further)) = keys.split_first() else {
-            return rules.iter().copied().map(InstalledRule::from).collect();
+            let runs =
+                rules.chunk_by(|one, next| one.matches.scattered_ports() == next.matches.scattered_ports());
+            return runs.flat_map(|run| self.select_ranges(run)).collect();
         };
         let keyed: Vec<_> = rules.iter().map(|rule| (key(&rule.matches), *rule)).collect();
         let mut chain = Vec::new();
@@ -81,6 +84,27 @@ impl Tree {
             }
         }
         chain
+    }
+
+    /// Puts rules for the same ranges of ports into one branch, and returns a jump for each range. Other rules are returned as they are.
+    ///
+    /// nft 1.0.6 lists a set after `ct original proto-dst` in a form that it cannot load, and would then refuse a saved copy of the host's
+    /// whole firewall.
+    fn select_ranges(&mut self, rules: &[&Rule]) -> Vec<InstalledRule> {
+        let installed: Vec<_> = rules.iter().copied().map(InstalledRule::from).collect();
+        let Some(group) = rules.first().and_then(|rule| rule.matches.scattered_ports()) else {
+            return installed;
+        };
+        let branch = Branch(self.branches.len());
+        self.branches.push(installed);
+        let mut jumps = Vec::new();
+        for range in &group.ports.ranges {
+            let ports = Ports { protocols: group.ports.protocols.clone(), ranges: vec![range.clone()] };
+            let matches = Clients::default().text_at(&PortGroup { address: group.address, ports });
+            let text = format!("{matches} jump {branch}");
+            jumps.push(InstalledRule { tag: tag(OWNER, &text), text, branch: None });
+        }
+        jumps
     }
 
     /// Returns a rule that jumps to the rules for the expression's value, or all the rules if they are too few for a map.

@@ -36,13 +36,13 @@ impl Clients {
         }
     }
 
-    /// The match for the clients of a group with one protocol and one range, see [`parts`].
+    /// The match for the clients of a group with one protocol. Several ranges are left to the rules that jump to this one.
     pub(super) fn text_at(self, PortGroup { address, ports }: &PortGroup) -> String {
         let (family, protocols) =
             (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));
         let mut matches =
             vec![format!("meta l4proto {protocols} ct original {} daddr {address}", ip_keyword(family))];
-        if let Some(range) = ports.ranges.first()
+        if let [range] = ports.ranges.as_slice()
             && ports.first() != 0
         {
             matches.push(format!("ct original proto-dst {}", port_text(range)));
@@ -199,14 +199,11 @@ impl ServiceSource {
     }
 }
 
-/// A group for each protocol and range. nft 1.0.6 lists a set after `ct original proto-dst` in a form that it cannot load, and would
-/// then refuse a saved copy of the host's whole firewall.
+/// A group for each protocol.
 fn parts(group: &PortGroup) -> impl Iterator<Item = PortGroup> {
-    group.ports.protocols.iter().flat_map(move |&protocol| {
-        group.ports.ranges.iter().map(move |range| PortGroup {
-            address: group.address,
-            ports: Ports { protocols: vec![protocol], ranges: vec![range.clone()] },
-        })
+    group.ports.protocols.iter().map(move |&protocol| PortGroup {
+        address: group.address,
+        ports: Ports { protocols: vec![protocol], ranges: group.ports.ranges.clone() },
     })
 }
 

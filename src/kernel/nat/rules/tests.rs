@@ -259,6 +259,19 @@ fn maps_are_compared_but_not_listed_as_changes() {
 }
 
 #[test]
+fn the_ranges_of_a_service_share_its_rules() {
+    let rules = service_rules(&["vip = 'a'\nprotocol = 'udp'\nport = [53, 123, '5000-6000']"]);
+    let table = layout(&rules);
+    assert_eq!(table.iter().filter(|rule| rule.text.ends_with(" jump services_0")).count(), 3);
+    let own = table.iter().filter(|rule| rule.owner() == Some("service s0"));
+    assert_eq!(own.map(|rule| rule.branch.is_some()).collect::<Vec<_>>(), [true, true]);
+
+    let fewer = service_rules(&["vip = 'a'\nprotocol = 'udp'\nport = [53, '5000-6000']"]);
+    let is_added = |change: &Change| matches!(change, Change::Add(owner, _) if owner == "service s0");
+    assert!(changes(&fewer, &table).iter().any(is_added));
+}
+
+#[test]
 fn many_addresses_with_few_ports_share_one_map() {
     let rule = |index: usize| Rule {
         owner: "service web".to_owned(),
