@@ -24,8 +24,9 @@ pub struct CertificateFiles {
 pub enum CertificateError {
     #[error("cannot read {0}: {1}")]
     Unreadable(PathBuf, io::Error),
-    #[error("{0} is damaged: {1}")]
-    Damaged(PathBuf, pem::Error),
+    /// The parser's error is left out, because it can quote a key in the same file.
+    #[error("{0} is damaged; copy the file again, with its line breaks")]
+    Damaged(PathBuf),
     #[error("{0} has no certificate in PEM format")]
     NoCertificate(PathBuf),
     #[error("{0} has no private key in PEM format")]
@@ -56,7 +57,7 @@ impl CertificateFiles {
             return Err(EncryptedKey(key));
         }
         let chain: Result<Vec<_>, _> = certificate_text.certificates().collect();
-        let chain = chain.map_err(|cause| Damaged(certificate.clone(), cause))?;
+        let chain = chain.map_err(|_| Damaged(certificate.clone()))?;
         if chain.is_empty() {
             return Err(NoCertificate(certificate));
         }

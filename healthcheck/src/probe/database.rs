@@ -1,6 +1,7 @@
 //! What the checks of all database servers have in common.
 
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::{Attempt, ProbeResult, Result, in_background};
 use crate::{Code, Database, DatabaseRole};
@@ -16,15 +17,26 @@ pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     .await
 }
 
-/// Fails if `queries` find a reason why the server refuses clients. Their own failure does not count: an account may lack the right to
-/// them, and a proxy may close the connection or stay silent.
+/// Runs queries whose failure does not count: an account may lack the right to them, and a proxy may close the connection or stay silent.
+/// They get half of the remaining time, so that the check still passes well before its deadline.
+pub(super) async fn optional<T>(
+    attempt: &Attempt<'_>,
+    queries: impl Future<Output = Result<T>>,
+) -> Option<T> {
+    let start = Instant::now();
+    let timeout = attempt.deadline().saturating_duration_since(start) / 2;
+    let shortened = Attempt { timeout, start, ..*attempt };
+    shortened.step(Code::L7Timeout, "no answer", queries).await.ok()
+}
+
+/// Fails if the [`optional`] `queries` find a reason why the server refuses clients.
 pub(super) async fn fail_on_refusal(
     attempt: &Attempt<'_>,
     queries: impl Future<Output = Result<Option<&'static str>>>,
 ) -> Result<()> {
-    match attempt.step(Code::L7Timeout, "no answer", queries).await {
-        Ok(Some(reason)) => Err(ProbeResult::own(Code::L7Status, reason)),
-        Ok(None) | Err(_) => Ok(()),
+    match optional(attempt, queries).await.flatten() {
+        Some(reason) => Err(ProbeResult::own(Code::L7Status, reason)),
+        None => Ok(()),
     }
 }
 

@@ -9,7 +9,7 @@ use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
 use self::info::Info;
 use super::connection::Connection;
-use super::database::{fail_on_refusal, judge_role};
+use super::database::{fail_on_refusal, judge_role, optional};
 use super::tls::TlsConfigs;
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Database, DatabaseRole};
@@ -32,16 +32,18 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
 
 async fn converse(attempt: &Attempt<'_>, server: &mut Connection, login: &Database) -> Result {
     attempt.step(Code::L7Timeout, "no answer", log_in_and_ping(server, login)).await?;
-    let replication =
-        attempt.step(Code::L7Timeout, "no answer", info(server, &["INFO", "replication"])).await;
-    if let Ok(replication) = &replication {
-        fail_on_refusal(attempt, refusal(server, login, replication)).await?;
-    }
-    // An account or a proxy may allow only `PING`.
+    let query = info(server, &["INFO", "replication"]);
     if login.role.is_none() && login.min_replicas == 0 {
+        // An account or a proxy may allow only `PING`.
+        let replication = optional(attempt, query).await;
+        if let Some(replication) = &replication {
+            fail_on_refusal(attempt, refusal(server, login, replication)).await?;
+        }
         return Ok(ProbeResult::own(Code::L7Ok, "PONG"));
     }
-    judge_replication(login, &replication?)
+    let replication = attempt.step(Code::L7Timeout, "no answer", query).await?;
+    fail_on_refusal(attempt, refusal(server, login, &replication)).await?;
+    judge_replication(login, &replication)
 }
 
 async fn log_in_and_ping(server: &mut Connection, login: &Database) -> Result<()> {
@@ -95,7 +97,7 @@ async fn refusal(
         return Ok(None);
     }
     // With `cluster-allow-reads-when-down`, a node serves or redirects readers.
-    if !is_for_writers && matches!(error_of_read(server).await?.as_deref(), None | Some("MOVED" | "ASK")) {
+    if !is_for_writers && error_of_read(server).await?.as_deref() != Some("CLUSTERDOWN") {
         return Ok(None);
     }
     Ok(Some("CLUSTERDOWN: cluster_state is fail; a slot has no node, or this node reaches no majority"))

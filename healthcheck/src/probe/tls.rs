@@ -161,7 +161,8 @@ fn read_authorities(path: &Path) -> Result<RootCertStore, String> {
     let certificates = crate::pem::read_certificates(path);
     let certificates = certificates.map_err(|error| match error {
         pem::Error::Io(error) => format!("cannot read {source}: {}", dialer::describe(&error)),
-        other => format!("cannot read {source}: {other}"),
+        // The parser's error can quote a private key in the same file.
+        _ => format!("{source} is damaged; copy the file again, with its line breaks"),
     })?;
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(certificates);

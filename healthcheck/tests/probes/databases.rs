@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 
 use crate::server::{Step, serve};
-use crate::{SHORT, check, monitor, probe};
+use crate::{check, monitor, probe};
 
 type Kind = fn(Box<Database>) -> Check;
 
@@ -187,14 +187,15 @@ fn only_a_galera_node_that_reports_a_refusal_fails() {
 fn only_a_redis_node_that_cannot_serve_readers_fails() {
     let lost = "master_link_status:down\r\nmaster_link_down_since_seconds:5";
     let new_of_6_0 = "master_link_status:down\r\nmaster_link_down_since_seconds:1800000000";
-    let cases: [(&[&str], &str); 8] = [
+    let cases: [(&[&str], &str); 9] = [
         (&["-NOPERM"], "L7OK PONG"),
         (&[lost, "-MASTERDOWN no link"], "L7STS MASTERDOWN"),
         (&[lost, "-NOPERM", "cluster_enabled:0"], "L7OK PONG"),
         (&[new_of_6_0, "-NOPERM", "# Keyspace"], "L7STS replica has no data"),
         (&[new_of_6_0, "-NOPERM", "db0:keys=1"], "L7OK PONG"),
         (&["role:master", "cluster_enabled:1", "-NOPERM"], "L7OK PONG"),
-        (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-NOPERM"], "L7STS CLUSTERDOWN"),
+        (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-NOPERM"], "L7OK PONG"),
+        (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-CLUSTERDOWN"], "L7STS CLUSTERDOWN"),
         (&["role:master", "cluster_enabled:1", "cluster_state:fail", "-MOVED 1 a:1"], "L7OK PONG"),
     ];
     let frame = |text: &&str| {
@@ -213,7 +214,10 @@ async fn a_proxy_that_answers_only_ping_passes() {
         &[Step::Read, Step::Write("+PONG\r\n"), Step::Read],
         &[Step::Read, Step::Write("+PONG\r\n"), Step::Hang],
     ] {
-        let outcome = probe(serve(script).await, &monitor(Check::Redis(Box::default()), 3 * SHORT)).await;
+        let timeout = std::time::Duration::from_secs(2);
+        let start = std::time::Instant::now();
+        let outcome = probe(serve(script).await, &monitor(Check::Redis(Box::default()), timeout)).await;
+        assert!(start.elapsed() < timeout);
         assert_eq!(outcome.detail, "PONG");
     }
 }

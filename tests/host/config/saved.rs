@@ -185,3 +185,14 @@ fn rules_for_ipvsadm_can_have_a_byte_order_mark() {
         assert_eq!(errors(marked), errors(rules.as_bytes()));
     }
 }
+
+#[test]
+fn a_key_without_line_breaks_is_not_quoted() {
+    let issued = rcgen::generate_simple_self_signed(["lb".to_owned()]).unwrap();
+    let key = issued.signing_key.serialize_pem().replace('\n', " ");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, issued.cert.pem() + &key).unwrap();
+    let files = config::CertificateFiles { certificate: file.path().into(), key: file.path().into() };
+    let expected = format!("{} is damaged; copy the file again, with its line breaks", file.path().display());
+    assert_eq!(files.read().unwrap_err().to_string(), expected);
+}

@@ -63,6 +63,7 @@ pub struct SeparateGateway<'a> {
     pub service: &'a VirtualService,
     pub vip: &'a Vip,
     pub gateway: &'a Vip,
+    all_vips: &'a [Vip],
 }
 
 impl SeparateGateway<'_> {
@@ -70,9 +71,26 @@ impl SeparateGateway<'_> {
     #[must_use]
     pub fn remedy(&self) -> String {
         match &self.gateway.with {
-            None => format!("write with = \"{}\" in the [[vip]] {}", leader(self.vip), self.gateway.name),
-            Some(other) => format!("write with = \"{other}\" in the [[vip]] {}", self.vip.name),
+            None => self.steps_to_follow(self.gateway, leader(self.vip)),
+            Some(other) => self.steps_to_follow(self.vip, other),
         }
+    }
+
+    /// A VIP with `with` can have neither followers nor a placement of its own.
+    fn steps_to_follow(&self, vip: &Vip, target: &Name) -> String {
+        let mut steps = vec![format!("write with = \"{target}\" in the [[vip]] {}", vip.name)];
+        let mut keys = Vec::new();
+        keys.extend((!vip.prefer.is_empty()).then_some("`prefer`"));
+        keys.extend((vip.stickiness.get() != 0).then_some("`stickiness`"));
+        keys.extend((!vip.preempt_delay.is_zero()).then_some("`preempt_delay`"));
+        keys.extend((!vip.monitors.is_empty()).then_some("`monitor`"));
+        if !keys.is_empty() {
+            steps.push(format!("remove its {}, or merge that into the [[vip]] {target}", keys.join(" and ")));
+        }
+        if self.all_vips.iter().any(|other| other.with.as_ref() == Some(&vip.name)) {
+            steps.push(format!("change each with = \"{}\" to \"{target}\"", vip.name));
+        }
+        steps.join("; ")
     }
 
     pub(crate) fn warning(&self) -> Diagnostic {
@@ -123,7 +141,7 @@ impl<'a> Search<'a> {
         let vip = config.vips.get(self.networks.vip_at(endpoint.address())?)?;
         let mut gateways = servers.filter_map(|server| self.gateway(server, vip));
         let gateway = gateways.find(|gateway| leader(gateway) != leader(vip))?;
-        Some(SeparateGateway { service, vip, gateway })
+        Some(SeparateGateway { service, vip, gateway, all_vips: &config.vips })
     }
 
     /// A firewall mark can stand for any VIP outside the network of the realservers, so one that stays with a gateway is enough.
@@ -135,7 +153,9 @@ impl<'a> Search<'a> {
         if vips.iter().any(|vip| gateways.iter().any(|gateway| leader(gateway) == leader(vip))) {
             return None;
         }
-        Some(SeparateGateway { service, vip: vips.first().copied()?, gateway: gateways.first().copied()? })
+        let vip = vips.first().copied()?;
+        let gateway = gateways.first().copied()?;
+        Some(SeparateGateway { service, vip, gateway, all_vips: &self.config.vips })
     }
 
     /// The probable gateway of a realserver: if possible, one that stays with `vip`.
@@ -181,6 +201,16 @@ mod tests {
         assert!(!warns(&FILE.replace("'nat'", "'nat', source_nat = true")));
         assert!(!warns(&FILE.replace("10.0.0.31", "10.0.1.31")));
         assert!(!warns(&FILE.replace("name = 'b'", "name = 'b', role = 'witness'")));
+    }
+
+    #[test]
+    fn the_remedy_names_all_that_with_forbids() {
+        let rest = "'eth1', prefer = { b = 1 } },
+            { name = 'third', addresses = ['10.0.9.1/24'], interface = 'eth2', with = 'inner'";
+        let config = Config::parse("lvsd.toml".as_ref(), FILE.replace("'eth1'", rest).as_bytes()).unwrap();
+        let remedy = config.separate_gateways()[0].remedy();
+        assert!(remedy.contains("remove its `prefer`"), "{remedy}");
+        assert!(remedy.ends_with("change each with = \"inner\" to \"web\""), "{remedy}");
     }
 
     #[test]

@@ -97,7 +97,9 @@ async fn a_redis_node_fails_while_its_cluster_is_down() {
     site.until_prints(&redis(port, "get key"), "CLUSTERDOWN");
     site.expect(port, "type = 'redis'", "L7STS CLUSTERDOWN").await;
     site.expect(port, &login, "L7OK").await;
-    site.run(&redis(port, "acl setuser lvsd '+cluster|info' +exists '~lvsd'"));
+    site.run(&redis(port, "acl setuser lvsd '+cluster|info'"));
+    site.expect(port, &login, "L7OK").await;
+    site.run(&redis(port, "acl setuser lvsd +exists '~lvsd'"));
     site.expect(port, &login, "L7STS CLUSTERDOWN").await;
 
     let writers = format!("{login}, role = 'primary'");
