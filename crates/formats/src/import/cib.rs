@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use config::text::{self, shell_word};
+use config::text::{self, operand, operands};
 use failover::cib::{Cib, Colocation, Constraint, Order, Resource};
 use failover::{NoQuorumPolicy, Role, Score};
 
@@ -59,9 +59,8 @@ impl File<'_> {
         let mut groups: Vec<Group> = cib.declaration.vips.iter().map(|vip| self.group(vip, draft)).collect();
         for (vip, node) in &cib.moves {
             let advice = format!(
-                "left out: when lvsd runs, `lvsd vip move {} {}` does the same",
-                shell_word(vip),
-                shell_word(node)
+                "left out: when lvsd runs, `lvsd vip move {}` does the same",
+                operands(&[&vip, &node])
             );
             draft.notes.add(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
         }
@@ -105,7 +104,7 @@ impl File<'_> {
         for name in standby {
             let advice = format!(
                 "left out: when lvsd runs, `lvsd node standby {}` does the same",
-                shell_word(&name.to_lowercase())
+                operand(&name.to_lowercase())
             );
             draft.notes.add(&self.place(name), format!("standby of {name}"), advice);
         }

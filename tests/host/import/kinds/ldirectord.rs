@@ -140,3 +140,11 @@ fn a_program_keeps_root_and_needs_no_request() {
         .has(&[r#"], user = "root""#, "Not needed: checkcount, request"])
         .notes(&[]);
 }
+
+#[test]
+fn the_request_of_a_replaced_check_is_noted() {
+    for kind in ["service=ldap", "service=http_proxy"] {
+        let result = service(389, &[kind, "request=\"a\"", "receive=\"b\""]);
+        result.lacks("no effect").notes(&["f:3: ...no check for", "f:4: ...left out", "f:5: ...left out"]);
+    }
+}

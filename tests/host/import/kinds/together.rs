@@ -42,3 +42,14 @@ fn the_resources_of_a_node_stay_together() {
         .has(&["prefer = { lb2 = 200 }", "\"eth1\"\nwith = \"vip1\""])
         .notes(&[]);
 }
+
+#[test]
+fn a_single_file_joins_only_instances_with_the_same_priority_and_state() {
+    let single = |line: &str| {
+        let file = instance("web", "eth0", "192.0.2.1", line) + &instance("mail", "eth0", "192.0.2.2", "");
+        import("keepalived", &[("a", &file)])
+    };
+    single("state BACKUP").has(&["with = \"web\""]);
+    single("priority 150").lacks("with =").lacks("prefer =");
+    single("state MASTER").lacks("with =").lacks("prefer =");
+}

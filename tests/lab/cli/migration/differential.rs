@@ -59,7 +59,7 @@ fn compare(text: &str, failures: &[Step], noted: Option<Noted>) {
     drop(keepalived);
 
     let mut lvsd = Pair::new(text);
-    let notes = lvsd.start_lvsd();
+    let report = lvsd.start_lvsd();
     for (index, (step, state)) in steps.iter().zip(&states).enumerate() {
         lvsd.take(*step);
         let noted = if index == failures.len() { noted } else { None };
@@ -72,7 +72,7 @@ fn compare(text: &str, failures: &[Step], noted: Option<Noted>) {
     // With equal priorities, either director can be the master.
     assert!(lvsd.master == 0 || !text.contains(PREFERS_FIRST));
     if let Some(Noted { note, .. }) = noted {
-        assert!(notes.contains(note), "{notes}");
+        assert!(report.contains(note), "{report}");
         assert_ne!(states.last(), Some(&lvsd.state()), "the note is needless");
     }
 }

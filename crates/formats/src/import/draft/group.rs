@@ -26,6 +26,10 @@ pub(in crate::import) struct Group {
     pub(in crate::import) addresses: Vec<Address>,
     /// Each director's preference score for owning this group of VIP addresses.
     pub(in crate::import) prefer: Vec<(String, Score)>,
+    /// Whether the VRRP instance has `state MASTER`.
+    pub(in crate::import) starts_as_master: bool,
+    /// Whether one file stands for several directors, so that equal scores in `prefer` are only assumed.
+    pub(in crate::import) has_assumed_scores: bool,
     /// The placement keys other than `prefer`, such as `stickiness`.
     pub(in crate::import) keys: Keys,
     /// The VIP's `on_acquire` and `on_release` programs.

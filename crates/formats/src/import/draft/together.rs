@@ -89,12 +89,24 @@ struct NatPair {
     gateway: usize,
 }
 
-/// For each director, how many others the group prefers to it.
-fn ranks(group: &Group, directors: &[String]) -> Vec<usize> {
+/// Groups with equal values elect the same director.
+#[derive(PartialEq, Eq)]
+enum Ranks {
+    /// For each director, how many others the group prefers to it.
+    Known(Vec<usize>),
+    /// The files of other directors are missing. Instances that differ in the given file can have different masters.
+    Assumed { scores: Vec<i32>, starts_as_master: bool },
+}
+
+fn ranks(group: &Group, directors: &[String]) -> Ranks {
     let scores: Vec<i32> = directors.iter().map(|director| group.score(director)).collect();
+    if group.has_assumed_scores {
+        return Ranks::Assumed { scores, starts_as_master: group.starts_as_master };
+    }
     let mut sorted = scores.clone();
     sorted.sort_unstable();
-    scores.iter().map(|own| sorted.len() - sorted.partition_point(|score| score <= own)).collect()
+    let ranks = scores.iter().map(|own| sorted.len() - sorted.partition_point(|score| score <= own));
+    Ranks::Known(ranks.collect())
 }
 
 /// Unites the sets of the groups at two positions.

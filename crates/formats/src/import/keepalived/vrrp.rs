@@ -128,6 +128,9 @@ fn group(
     }
     let score = Score::new(priority.map_or(DEFAULT_PRIORITY, |(_, priority)| priority).into());
     group.prefer = director.nodes.iter().map(|node| (node.clone(), score)).collect();
+    group.has_assumed_scores = director.nodes.len() > 1;
+    let mut states = blocks.iter().filter_map(|instance| instance.block.peek("state"));
+    group.starts_as_master = states.any(|state| state.peek(1) == "MASTER");
     group.keys = preemption(blocks);
     tracking::add_monitors(blocks, &mut group, director, machine);
     Some(group)

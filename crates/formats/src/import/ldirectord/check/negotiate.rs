@@ -46,8 +46,20 @@ impl<'a> Reader<'a> {
             "mysql" => self.database("mysql", target),
             "pgsql" => self.database("postgresql", target),
             "simpletcp" => self.simple(target),
-            _ => self.substitute(target, &format!("lvsd has no check for {service}")),
+            _ => self.unsupported(service, target),
         }
+    }
+
+    fn unsupported(&self, service: &str, target: &Target<'_>) -> Monitor {
+        let used: &[&str] = match service {
+            "http_proxy" => &["request", "receive", "httpmethod", "virtualhost"],
+            "ldap" | "oracle" => &["request", "receive"],
+            _ => &[],
+        };
+        for line in used.iter().filter_map(|name| self.own(name)) {
+            line.leave_out("the monitor sends no such request; one with type = \"exec\" can");
+        }
+        self.substitute(target, &format!("lvsd has no check for {service}"))
     }
 
     fn substitute(&self, target: &Target<'_>, reason: &str) -> Monitor {
