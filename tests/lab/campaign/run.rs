@@ -10,7 +10,7 @@ use harness::client::Load;
 use harness::three_directors::NAMES;
 use serde_json::Value;
 
-use super::action::{Action, Step};
+use super::action::{Action, Fault, Step};
 use super::clients::{self, Clients, Kind, Slot};
 use super::config::WEBHOOK_PORT;
 use super::forwarders::ForwarderWatcher;
@@ -32,6 +32,8 @@ const ARP_INTERVAL: Duration = Duration::from_millis(500);
 const BURST: usize = 6;
 /// The shortest pause between two observations. A step ends only if no VIP has moved for this time.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Younger connections can break when their director fails (docs/directors.md, "Connections after a move").
+const SYNC_DELAY: Duration = Duration::from_secs(2);
 /// The time that an observation leaves sessions for their answers.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
@@ -100,6 +102,7 @@ impl Run {
     }
 
     pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
+        self.let_sessions_age(step);
         let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
         let mut violations = Vec::new();
         let mut history = self.apply(number, step, &mut violations);
@@ -135,6 +138,18 @@ impl Run {
         let distinct: BTreeMap<_, _> = violations.into_iter().map(|it| (it.what.clone(), it)).collect();
         let known = std::mem::replace(&mut self.known, distinct.keys().cloned().collect());
         distinct.into_values().filter(|it| !known.contains(&it.what)).collect()
+    }
+
+    /// Waits before the failure of a node until all sessions must survive that failure.
+    fn let_sessions_age(&self, step: &Step) {
+        let is_failure = |action: &Action| {
+            matches!(action, Action::Begin(Fault::Node(..) | Fault::Program(_), _) | Action::LoseMajority(_))
+        };
+        if step.0.iter().any(is_failure)
+            && let Some(youngest) = self.sessions.iter().map(|tracked| tracked.session.opened).max()
+        {
+            sleep(SYNC_DELAY.saturating_sub(youngest.elapsed()));
+        }
     }
 
     fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {

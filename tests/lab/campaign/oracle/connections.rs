@@ -17,8 +17,6 @@ use crate::campaign::model::Model;
 /// The defaults of `expire_after` for TCP, and of `expire_quiesced_after`.
 const EXPIRE_AFTER: Duration = Duration::from_secs(30);
 const EXPIRE_QUIESCED_AFTER: Duration = Duration::from_secs(300);
-/// Younger connections break when their director fails.
-const SYNC_DELAY: Duration = Duration::from_secs(2);
 /// The time in which a client of a dead realserver learns of it: the checks, up to 5 s more, and the client's next retransmission.
 const RESET: Duration = Duration::from_secs(16);
 
@@ -207,9 +205,6 @@ impl Tracked {
         }
         if !history.has_lost_forwarder(service.vip) {
             return None;
-        }
-        if history.phases[0].began - self.session.opened < SYNC_DELAY {
-            return Some(Exemption::YoungConnection);
         }
         // With source NAT, a connection breaks if the realserver sends first, as it also does when its answer was lost.
         let may_send_first = matches!(self.slot.kind, Kind::Busy | Kind::Download);

@@ -18,7 +18,6 @@ pub(crate) enum Exemption {
     DeletedWhileDown,
     BootDuringDrain,
     // docs/directors.md, "Connections after a move".
-    YoungConnection,
     SourceNatFailover,
     /// docs/reference/status.md, "Different realservers".
     OtherAssignment,

@@ -39,7 +39,10 @@ pub(crate) fn during_step(
     let (now, service) = (history.now(), request.service);
     let exemption = exemption(history, service);
     if let Some(exemption) = exemption {
-        exemptions.count(exemption, request.answer.is_err());
+        // An outdated director also does harm if it sends a new client to a drained realserver.
+        let is_misdirected = exemption == Exemption::RequestAtOutdatedDirector
+            && request.answer.as_ref().is_ok_and(|realserver| now.model.overrides.contains_key(realserver));
+        exemptions.count(exemption, request.answer.is_err() || is_misdirected);
     }
     if exemption == Some(Exemption::RequestAtOutdatedDirector) {
         return None;
