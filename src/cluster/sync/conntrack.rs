@@ -18,6 +18,12 @@ use super::scan::{Scanned, Selection};
 use crate::config::IpProtocol;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 
+/// The lifetime in seconds of a UDP entry that gets no packet, as the default of `nf_conntrack_udp_timeout`.
+const UDP_TIMEOUT: u32 = 30;
+/// IPVS keeps a finished UDP flow for minutes. The flows of a busy DNS service would fill conntrack's table, which has at least 65,536
+/// entries on a machine with more than 1 GB.
+const MAX_UDP_FLOWS: usize = 16_384;
+
 /// Adds the conntrack entries of each VIP that this director acquires.
 pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     let mut owned = context.owned.clone();
@@ -55,9 +61,17 @@ async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()
         services.destination_of(*record).is_some_and(|(service, _)| tracked.contains(&service))
     };
     let mut scan = context.scan(vips, Selection::Synchronised);
+    let mut udp_flows = 0;
     while let Some(scanned) = scan.recv().await {
         let Scanned::Records(batch) = scanned else { continue };
-        let flows: Vec<_> = records(&batch).flatten().filter(is_tracked).filter_map(flow).collect();
+        let mut flows = Vec::new();
+        for entry in records(&batch).flatten().filter(is_tracked).filter_map(flow) {
+            let is_udp = entry.protocol == IpProtocol::Udp.number();
+            udp_flows += usize::from(is_udp);
+            if !is_udp || udp_flows <= MAX_UDP_FLOWS {
+                flows.push(entry);
+            }
+        }
         tokio::task::spawn_blocking(move || transfer::add_missing(&flows)).await??;
     }
     Ok(())
@@ -80,7 +94,7 @@ fn flow(record: Record<'_>) -> Option<ServiceFlow> {
         service: (record.virtual_address(), record.virtual_port()).into(),
         realserver: record.realserver()?.into(),
         source: record.client(),
-        timeout: record.timeout(),
+        timeout: if protocol == IpProtocol::Udp { UDP_TIMEOUT } else { record.timeout() },
         is_closed: false,
         ftp: None,
     })
