@@ -74,9 +74,9 @@ fn invalid_keys_are_errors_and_unsuitable_files_are_warnings() {
 [cluster]
 name = "web"
 nodes = [
-  { name = "a", links = ["10.0.0.1", "10.1.0.1"] },
-  { name = "b", links = ["10.0.0.2", "10.1.0.2"] },
-  { name = "c", links = ["10.0.0.3", "10.1.0.3"] },
+  { name = "first.invalid", links = ["10.0.0.1", "10.1.0.1"] },
+  { name = "second.invalid", links = ["10.0.0.2", "10.1.0.2"] },
+  { name = "third.invalid", links = ["10.0.0.3", "10.1.0.3"] },
 ]
 keys = "authkeys"
 
@@ -137,8 +137,8 @@ file: 1 problem
     );
 
     // On a node, `lvsd run` would fail.
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
-    write("node", &CLUSTER.replace("name = \"a\"", &format!("name = \"{host}\"")));
+    let host = lvsd::daemon::node_name(None).unwrap().to_lowercase();
+    write("node", &CLUSTER.replace("first.invalid", &host));
     let (is_valid, stderr) = check("node");
     assert!(!is_valid && stderr.contains("its mode is 0644"), "{stderr}");
 }
