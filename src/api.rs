@@ -29,6 +29,7 @@ mod membership;
 mod openapi;
 mod origin;
 mod pages;
+mod parameters;
 mod realserver;
 mod recorder;
 mod reload;
@@ -288,7 +289,7 @@ pub async fn serve_status(
         router = authentication::require(router, credentials, status.tokens.clone());
     }
     if credentials.is_none() || status.has_actions() {
-        let certificate = certificate.as_ref().and_then(Certificate::end_entity);
+        let certificate = certificate.as_ref().map(Certificate::end_entity);
         let names = host::KnownNames { patterns: names, certificate, status: Some(status) };
         let require = if credentials.is_some() { host::require_for_actions } else { host::require };
         router = require(router, names);

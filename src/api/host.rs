@@ -13,6 +13,7 @@ use axum::response::IntoResponse;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
+use tokio::sync::watch;
 
 use super::status::{ALIVE, READY, StatusApi};
 use crate::alert::host_name;
@@ -24,7 +25,7 @@ const FOR_ALL_NAMES: [&str; 4] = ["/metrics", ALIVE, READY, "/v1/alerts"];
 pub(super) struct KnownNames {
     /// Host name patterns. A leading `*` matches any prefix.
     pub(super) patterns: Vec<String>,
-    pub(super) certificate: Option<CertificateDer<'static>>,
+    pub(super) certificate: Option<watch::Receiver<Option<CertificateDer<'static>>>>,
     /// The source of the names of the cluster's nodes, which can change while the daemon runs.
     pub(super) status: Option<StatusApi>,
 }
@@ -43,7 +44,8 @@ impl KnownNames {
     }
 
     fn is_certified(&self, host: &str) -> Option<()> {
-        let certificate = ParsedCertificate::try_from(self.certificate.as_ref()?).ok()?;
+        let current = self.certificate.as_ref()?.borrow();
+        let certificate = ParsedCertificate::try_from(current.as_ref()?).ok()?;
         verify_server_name(&certificate, &ServerName::try_from(host).ok()?).ok()
     }
 }
@@ -67,7 +69,7 @@ fn require_unless(router: Router, names: KnownNames, is_exempt: fn(&Request) -> 
                 Some(host) if !names.contains(&host).await => {
                     let text = format!(
                         "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \
-                         lvsd.toml and restart lvsd.\n"
+                         lvsd.toml and reload lvsd.\n"
                     );
                     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
                 }

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::routing::{MethodRouter, get};
-use axum::{Json, Router};
+use axum::{Json, Router, middleware};
 use schemars::generate::{Contract, SchemaSettings};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::Reply;
+use super::parameters::refuse_ignored;
 use super::server::render;
 
 pub(super) const PATH: &str = "/v1/openapi.json";
@@ -70,7 +71,9 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         summary: &'static str,
         handler: MethodRouter<S>,
     ) -> Self {
-        self.route::<Q, A>("post", path, summary, None, handler)
+        let query: SchemaOf = Q::json_schema;
+        let guard = middleware::from_fn_with_state(query, refuse_ignored);
+        self.route::<Q, A>("post", path, summary, None, handler.route_layer(guard))
     }
 
     /// Adds a POST route whose request has a text body.

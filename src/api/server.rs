@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::caller::Connection;
@@ -90,7 +90,7 @@ fn make_room(connections: &mut VecDeque<(AbortHandle, StreamFlag)>, limits: Limi
 }
 
 /// Accepts requests until shutdown, then finishes the requests in flight. HTTP keep-alive is off, so the limits of a connection are also
-/// limits per request. Clients must use TLS if there is a certificate.
+/// limits per request. Clients must use TLS if there is a certificate. Dropping the future closes all connections.
 pub(super) async fn serve<L: Listener<Io: Connection>>(
     mut listener: L,
     router: Router,
@@ -101,6 +101,7 @@ pub(super) async fn serve<L: Listener<Io: Connection>>(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(MAX_HEAD).keep_alive(false);
     let mut connections = VecDeque::new();
+    let mut tasks = JoinSet::new();
     let graceful = GracefulShutdown::new();
     tokio::pin!(end);
     loop {
@@ -108,6 +109,7 @@ pub(super) async fn serve<L: Listener<Io: Connection>>(
             () = &mut end => break,
             accepted = listener.accept() => accepted,
         };
+        while tasks.try_join_next().is_some() {}
         make_room(&mut connections, limits);
         let is_stream = StreamFlag::default();
         let extensions = (Extension(is_stream.clone()), Extension(stream.caller()));
@@ -128,13 +130,13 @@ pub(super) async fn serve<L: Listener<Io: Connection>>(
         };
         let whole = limits.whole.unwrap_or(Duration::MAX);
         let flag = is_stream.clone();
-        let task = tokio::spawn(async move {
+        let task = tasks.spawn(async move {
             tokio::pin!(connection);
             if timeout(whole, &mut connection).await.is_err() && flag.kind().is_some() {
                 connection.await;
             }
         });
-        connections.push_front((task.abort_handle(), is_stream));
+        connections.push_front((task, is_stream));
         // Without this, a burst of connections would evict requests that have had no turn yet.
         tokio::task::yield_now().await;
     }

@@ -26,38 +26,48 @@ fn versions(files: &CertificateFiles) -> [Version; 2] {
         .map(|path| fs::metadata(path).ok().map(|file| (file.ctime(), file.ctime_nsec())))
 }
 
+fn read_end_entity(files: &CertificateFiles) -> Option<CertificateDer<'static>> {
+    read_certificates(&files.certificate).ok()?.into_iter().next()
+}
+
 /// A server certificate that is reloaded when another program renews its files.
 pub struct Certificate {
     files: CertificateFiles,
     /// The last seen ctimes of the certificate and the key. Locked while a thread checks the files.
     versions: Arc<Mutex<[Version; 2]>>,
     config: watch::Sender<Arc<ServerConfig>>,
+    end_entity: watch::Sender<Option<CertificateDer<'static>>>,
 }
 
 impl Certificate {
     pub fn open(files: CertificateFiles) -> anyhow::Result<Self> {
         let versions = Arc::new(Mutex::new(versions(&files)));
         let config = watch::Sender::new(Arc::new(files.read()?));
-        Ok(Self { files, versions, config })
+        let end_entity = watch::Sender::new(read_end_entity(&files));
+        Ok(Self { files, versions, config, end_entity })
     }
 
-    /// Reads the end-entity certificate, without the rest of the chain.
+    /// Follows the end-entity certificate, without the rest of the chain.
     #[must_use]
-    pub fn end_entity(&self) -> Option<CertificateDer<'static>> {
-        read_certificates(&self.files.certificate).ok()?.into_iter().next()
+    pub fn end_entity(&self) -> watch::Receiver<Option<CertificateDer<'static>>> {
+        self.end_entity.subscribe()
     }
 
     /// Returns the TLS acceptor for a new connection, after reloading the certificate if its files have changed.
     pub fn acceptor(&self) -> impl Future<Output = TlsAcceptor> + use<> {
         let (files, known, config) = (self.files.clone(), Arc::clone(&self.versions), self.config.clone());
         let current = config.subscribe();
+        let end_entity = self.end_entity.clone();
         let renew = async move {
             let mut known = known.lock_owned().await;
             spawn_blocking(move || {
                 let versions = versions(&files);
                 if std::mem::replace(&mut *known, versions) != versions {
                     match files.read() {
-                        Ok(new) => drop(config.send_replace(Arc::new(new))),
+                        Ok(new) => {
+                            config.send_replace(Arc::new(new));
+                            end_entity.send_replace(read_end_entity(&files));
+                        }
                         // The program that renews the certificate may not have written the key yet.
                         Err(error) => {
                             tracing::warn!("the status page keeps its previous certificate: {error:#}")

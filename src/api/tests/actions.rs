@@ -415,3 +415,24 @@ async fn scripts_and_forms_act_over_https() {
         ["Drain None; by token operator", "Enable None; by token limited"]
     );
 }
+
+#[tokio::test]
+async fn parameters_in_the_body_are_refused_and_other_bodies_are_harmless() {
+    let server = Server::start(false, true).await;
+    let post = async |body: &'static str| send(server.request("post", DRAIN, "operator").body(body)).await;
+    for body in [
+        "dry_run=true",
+        "why=upgrade&dry%5Frun=true\n",
+        r#"{"dryRun": true}"#,
+        "\u{feff}{'why': 'upgrade', dry_run: True}",
+        "--x\r\nContent-Disposition: form-data; name=\"dry_run\"\r\n\r\ntrue\r\n--x--\r\n",
+    ] {
+        let (status, text) = post(body).await;
+        assert!(status == 400 && text.contains("/v1/realserver?dry_run=VALUE"), "{body}: {text}");
+    }
+    assert!(server.recorded(Kind::OperatorCommand).is_empty());
+    for body in ["", "{}", "null", "why=dry_run", r#"{"labels": {"service": "http"}}"#] {
+        assert_eq!(post(body).await.0, 200, "{body}");
+    }
+    assert_eq!(server.recorded(Kind::OperatorCommand).len(), 5);
+}
