@@ -47,6 +47,7 @@ use crate::cluster::peers::Calls;
 use crate::config::{Alert, Config, Name, Occasion};
 use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
+use crate::support::object::Object;
 use downtime_log::DowntimeLog;
 use event_filter::EventFilter;
 use incident::{Incident, is_follow_up, is_selected};
@@ -182,8 +183,22 @@ impl Alerts {
             self.configured.iter().flat_map(|(alert, _)| Recipient::all(alert)).collect();
         self.incidents.retain(&recipients);
         let saved = std::mem::take(&mut self.saved);
+        if saved.is_empty() {
+            return;
+        }
         self.shared.inherit(saved.iter().filter_map(SavedIncident::reported));
         self.incidents.restore(saved, &recipients, Instant::now());
+        self.incidents.confirm(&self.events.since(0));
+    }
+
+    /// Keeps the inherited incidents of these problems open. A problem is named by the kind and the object of its event.
+    pub fn set_lasting_problems(&mut self, problems: &[(Kind, Object)]) {
+        // The object of an incident is parsed from a message, which can yield another variant.
+        let incident = |(kind, object): &(Kind, Object)| Incident {
+            problem: Occasion::Event(*kind),
+            object: Object::from(object.to_string()),
+        };
+        self.incidents.lasting = problems.iter().map(incident).collect();
     }
 
     /// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.

@@ -27,6 +27,7 @@ mod import;
 mod ipvs;
 mod migrate;
 mod names;
+mod node_option;
 mod operator;
 mod output;
 mod plan;
@@ -55,6 +56,7 @@ use crate::daemon::{Options, node_name};
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Store};
 use crate::support::log;
+use node_option::Invocation;
 use output::Format;
 
 pub use cib::XML;
@@ -68,7 +70,7 @@ struct Arguments {
     /// The control socket of the daemon.
     #[arg(long, global = true, value_name = "PATH", default_value = api::SOCKET)]
     socket: PathBuf,
-    /// The name of this node in the cluster; by default the host name.
+    /// The name of this node in the cluster; by default the host name. It selects no other node.
     #[arg(long, global = true, value_name = "NAME")]
     node: Option<String>,
     #[command(subcommand)]
@@ -268,10 +270,25 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some((program, arguments)) = ipvs::invocation(&arguments) {
         return ipvs::run(&program, &arguments);
     }
-    let matches = help::with_groups(Arguments::command()).get_matches_from(arguments);
+    let matches = help::with_groups(Arguments::command()).get_matches_from(&arguments);
     let Arguments { socket, node, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let result = match command {
+    let invocation = Invocation::new(&matches, &arguments);
+    let result = match node.as_deref().map(|node| invocation.check(&socket, node)) {
+        Some(Err(refusal)) => {
+            let reply = api::Reply { done: false, message: refusal.to_string() };
+            apply::print_reply(&reply, Format { json: invocation.has_flag("json") })
+        }
+        Some(Ok(())) | None => dispatch(socket, node, command),
+    };
+    result.unwrap_or_else(|error| {
+        log::print_error(&format!("{error:#}"));
+        ExitCode::FAILURE
+    })
+}
+
+fn dispatch(socket: PathBuf, node: Option<String>, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::Run { config, adopt } => {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })
         }
@@ -313,11 +330,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
         Command::Man { directory: Some(directory) } => write_manual_pages(Arguments::command(), &directory),
         Command::Man { directory: None } => print_manual_page(Arguments::command()),
-    };
-    result.unwrap_or_else(|error| {
-        log::print_error(&format!("{error:#}"));
-        ExitCode::FAILURE
-    })
+    }
 }
 
 /// Loads a configuration file with its discovered realservers. The error includes the report of the file's problems.

@@ -67,7 +67,7 @@ pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
 pub use settings::{ClusterSettings, SettingsError};
 pub(crate) use storage::rewrite_cib;
-pub use storage::stored_cib;
+pub use storage::{stored_cib, stored_node};
 pub(crate) use takeover::adopt::pass_addresses;
 pub(crate) use takeover::stale::release_removed_vips;
 pub use takeover::stale::{StaleVips, is_only_realserver, release_expired_vips};

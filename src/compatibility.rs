@@ -31,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 24] = [
+const BROKEN: [(&str, &str); 27] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -56,7 +56,12 @@ const BROKEN: [(&str, &str); 24] = [
     ("4222e03: an override leaves `since` of a realserver alone", STATE_AGE),
     ("4222e03: `one_packet` is ignored by NAT, also with the engine `sip`", SIP_ANSWERS),
     ("4222e03: changed files with secrets can take effect without a reload", SECRETS_AT_RELOAD),
+    ("777ffa7: a command with `--node` of another node changes its own node", OTHER_EFFECT),
+    ("777ffa7: an action ignores its parameters in the body", OTHER_EFFECT),
+    ("777ffa7: a director is healthy although its status page cannot be served", SILENT_PAGE),
 ];
+const OTHER_EFFECT: &str = "the caller got another effect than it had asked for, and a report of success";
+const SILENT_PAGE: &str = "monitoring and actions depend on the page";
 const FORMER_KIND: &str = "a field has one value; `former_kind` has this one";
 const OVERRIDDEN: &str = "what it reported can no longer happen";
 const CHECK_DURATION: &str = "two releases use the name for different metrics, and the later one counts";

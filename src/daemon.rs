@@ -8,6 +8,7 @@
 //! in the kernel. [`End`] lists the other ways to end.
 
 mod end;
+mod page;
 mod signals;
 
 use std::path::PathBuf;
@@ -17,19 +18,17 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use failover::core::Shutdown;
-use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::api::tls::Certificate;
-use crate::api::{self, Access, Socket, StatusApi};
+use crate::api::{Socket, StatusApi};
 use crate::cluster::cib::Xml;
 use crate::cluster::former::Removal;
 use crate::cluster::{self, ClusterSettings, Names, received_file, sync};
-use crate::config::{Config, Role, StatusPage};
-use crate::director::{self, Director, DirectorParts, Request};
+use crate::config::{Config, Role};
+use crate::director::{Director, DirectorParts, PageSettings, Request};
 use crate::kernel::nat::RulesThread;
 use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, NullKernel};
@@ -37,12 +36,13 @@ use crate::membership::founding::{Founder, Intent};
 use crate::realservers::checks::Checks;
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Found, Store};
-use crate::rollout::{Peers, Rollout};
+use crate::rollout::{self, Peers, Rollout};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
 use crate::support::threads;
 use crate::support::watchdog::Watchdog;
+use page::PageServer;
 use signals::Signals;
 
 pub use end::End;
@@ -59,9 +59,6 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 const TRIM_DELAYS: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_millis(600), Duration::from_secs(3)];
 
-/// The time between two attempts to serve the status page.
-const PAGE_RETRY: Duration = Duration::from_secs(10);
-
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The path of the control socket.
@@ -74,11 +71,14 @@ pub struct Options {
 }
 
 /// Runs the daemon until SIGTERM, SIGINT or `lvsd release`, or until a thread fails. Only a release removes the services from the kernel.
-pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<End> {
+pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnce()) -> anyhow::Result<End> {
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
-    let config = discover(received_file::prefer(config, store.directory(), &node), &store, &node);
+    let config = received_file::prefer(config, store.directory(), &node);
+    let version = stored_version(&config, &store, &node)?;
+    let is_file_outdated = version.is_some();
+    let config = discover(version.unwrap_or(config), &store, &node);
     let settings =
         ClusterSettings::new(&config, &node)?.map(|it| received_file::prefer_keys(it, store.directory()));
     if let Some(removal) = Removal::check(store.directory(), &config, &node) {
@@ -103,7 +103,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<En
     let runtime = new_runtime()?;
     let (director, ending) = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
-        let page = status_page(&config, &node)?;
+        let own_names = vec![node.clone(), node_name(None)?];
         let mut signals = Signals::register()?;
 
         for warning in warnings {
@@ -132,9 +132,14 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<En
             nat,
             watchdog: watchdog.clone(),
         };
-        let handover = SHUTDOWN_TIMEOUT + director::handover_timeout(&config);
-        let (status, director) = start_director(config, parts, inbox).await?;
+        let StartedDirector { status, page_settings, thread: director } =
+            start_director(config, parts, inbox).await?;
         rollout.start().await;
+        if is_file_outdated {
+            // The refusal of this reload gives the file its event and its problem.
+            let reload = Request::Reload { cut: false, user: None, reply: oneshot::channel().0 };
+            drop(requests.send(reload).await);
+        }
         let view = StatusApi::new(status, events.clone(), watchdog)
             .with_updates(requests.clone())
             .with_config_history(rollout.public_history());
@@ -144,33 +149,60 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<En
             async move { while ended.changed().await.is_ok() {} }
         };
         let mut tasks = JoinSet::new();
-        if let Some(page) = page {
-            tasks.spawn(serve_page(page, view.clone(), events.clone(), until_end()));
-        }
+        let page = PageServer {
+            settings: page_settings,
+            own_names,
+            status: view.clone(),
+            director: requests.clone(),
+            events: events.clone(),
+        };
+        tasks.spawn(page.run());
         let recorder = tokio::spawn(view.clone().record_history(history, until_end()));
         tokio::spawn(trim_heap(events));
         tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
+        on_ready();
 
         let ending = tokio::select! {
             shutdown = signals.until_stop(&requests, &mut tasks) => End::Stop(shutdown),
             () = founder.until_restart() => End::Restart,
             Some(removal) = removal => End::Removed(removal),
         };
-        if !matches!(ending, End::Restart) {
-            notify_manager(&[sd_notify::NotifyState::Stopping]);
-        }
-        drop(timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await);
-        drop(timeout(handover, requests.closed()).await);
+        stop_director(&ending, &requests).await;
         drop((end, requests));
-        let limit =
-            if matches!(ending, End::Stop(Shutdown::Restart)) { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT };
-        drop(tokio::join!(timeout(limit, tasks.join_all()), timeout(SHUTDOWN_TIMEOUT, recorder)));
+        drop(tokio::join!(
+            timeout(api_timeout(&ending), tasks.join_all()),
+            timeout(SHUTDOWN_TIMEOUT, recorder)
+        ));
         Ok::<_, anyhow::Error>((director, ending))
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
     join(director).map(|()| ending)
+}
+
+const fn api_timeout(ending: &End) -> Duration {
+    if matches!(ending, End::Stop(Shutdown::Restart)) { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT }
+}
+
+async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>) {
+    if !matches!(ending, End::Restart) {
+        notify_manager(&[sd_notify::NotifyState::Stopping]);
+    }
+    // The director limits its handover by the active configuration.
+    if timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await.is_ok() {
+        requests.closed().await;
+    }
+}
+
+/// Returns the configuration that stands in for a file with outdated members.
+fn stored_version(config: &Config, store: &Store, node: &str) -> anyhow::Result<Option<Config>> {
+    let directory = store.directory();
+    // `lvsd cluster recover` changes the members by a restart, and a former member can begin anew with any file.
+    if config.cluster.is_none() || Intent::read(directory)?.is_some() || Removal::read(directory).is_some() {
+        return Ok(None);
+    }
+    rollout::replace_outdated(config, directory, node)
 }
 
 /// Prepares the cluster thread, after completing `lvsd cluster init` or `lvsd cluster recover`.
@@ -235,44 +267,6 @@ async fn until_applied(events: &Events, last: &mut u64) {
     }
 }
 
-/// Returns the status page's settings, with the names of this machine added to the accepted host names.
-fn status_page(config: &Config, node: &str) -> anyhow::Result<Option<StatusPage>> {
-    let Some(mut page) = config.status.clone() else { return Ok(None) };
-    page.names.extend([node.to_owned(), node_name(None)?]);
-    Ok(Some(page))
-}
-
-/// Serves the status page until `end`. Load balancing does not depend on the page, so a missing listen address or certificate only causes a
-/// warning and retries.
-async fn serve_page(page: StatusPage, status: StatusApi, events: Events, end: impl Future<Output = ()>) {
-    tokio::pin!(end);
-    let mut reported = None;
-    let (listener, access) = loop {
-        match open_page(&page).await {
-            Ok(opened) => break opened,
-            Err(error) => {
-                let error = format!("the status page is not served: {error:#}");
-                if reported.as_ref() != Some(&error) {
-                    events.record(Kind::Warned, "status", error.clone(), "start");
-                    reported = Some(error);
-                }
-            }
-        }
-        tokio::select! {
-            () = &mut end => return,
-            () = tokio::time::sleep(PAGE_RETRY) => {}
-        }
-    };
-    api::serve_status(listener, access, status, end).await;
-}
-
-async fn open_page(page: &StatusPage) -> anyhow::Result<(TcpListener, Access)> {
-    let StatusPage { listen, certificate, credentials, names, token_file } = page.clone();
-    let certificate = certificate.map(Certificate::open).transpose()?;
-    let listener = TcpListener::bind(listen).await.with_context(|| format!("listen at {listen}"))?;
-    Ok((listener, Access { credentials, certificate, names, token_file }))
-}
-
 /// Adds the realservers discovered in DNS and files. No lookup result can prevent the daemon from starting.
 fn discover(config: Config, store: &Store, node: &str) -> Config {
     let role = config.cluster.as_ref().and_then(|cluster| cluster.node(node)).map(|node| node.role);
@@ -297,27 +291,33 @@ fn open_kernel(is_witness: bool, store: &Store) -> anyhow::Result<(kernel::Handl
     Ok((kernel, nat.context("start the thread for NAT rules")?))
 }
 
+struct StartedDirector {
+    status: watch::Receiver<Arc<Status>>,
+    page_settings: watch::Receiver<Option<PageSettings>>,
+    thread: JoinHandle<anyhow::Result<()>>,
+}
+
 /// Starts the director in a thread of its own, since it blocks while it changes the kernel. Returns its status as soon as `config` is
 /// in force.
 async fn start_director(
     config: Config,
     parts: DirectorParts,
     requests: mpsc::Receiver<Request>,
-) -> anyhow::Result<(watch::Receiver<Arc<Status>>, JoinHandle<anyhow::Result<()>>)> {
+) -> anyhow::Result<StartedDirector> {
     let runtime = new_runtime()?;
     let (ready, status) = oneshot::channel();
     let run = async move {
         let director = Director::start(config, parts).await?;
-        drop(ready.send(director.status()));
+        drop(ready.send((director.status(), director.page_settings())));
         director.run(requests).await
     };
     let thread =
         threads::spawn_runtime("director", runtime, run).context("start the thread of the director")?;
-    let Ok(status) = status.await else {
+    let Ok((status, page_settings)) = status.await else {
         join(thread)?;
         bail!("the director ended at its start");
     };
-    Ok((status, thread))
+    Ok(StartedDirector { status, page_settings, thread })
 }
 
 fn join(director: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -13,6 +13,7 @@
 //! | [`RoutedVips`], `VipPrograms`, [`Alerts`] | what is advertised, which programs have run, and who was notified |
 //! | `StatusPublisher` | the latest status, which no decision about traffic reads |
 
+mod alerts;
 mod cluster;
 mod connections;
 mod discovery;
@@ -23,6 +24,7 @@ mod first_checks;
 mod loading;
 mod names;
 mod overrides;
+mod page;
 mod plan;
 mod prediction;
 mod realservers;
@@ -42,10 +44,9 @@ use anyhow::anyhow;
 use failover::core::{LocalStatus, Shutdown};
 use failover::{Coverage, NotReady};
 use healthcheck::HealthChange;
-use jiff::Zoned;
 use tokio::sync::{mpsc, watch};
 
-use crate::alert::{Alerts, Moment};
+use crate::alert::Alerts;
 use crate::cluster::{self as cluster_thread};
 use crate::config::Config;
 use crate::kernel::nat::{NatEvent, RulesThread};
@@ -60,13 +61,13 @@ use crate::support::events::{Cause, Events};
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL, Watchdog};
 
 pub use cluster::cib::CibSession;
-pub use cluster::handover_timeout;
 pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use failed_checks::FailedCheck;
 pub use first_checks::FirstChecks;
 pub use loading::{ActiveFile, RolloutStatus};
 pub use overrides::{Overridden, OverrideCommand};
+pub use page::PageSettings;
 pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
 pub use prediction::{OperatorCommand, Prediction};
 pub use request::{MoveTarget, Request};
@@ -128,6 +129,7 @@ pub struct Director {
     vip_programs: VipPrograms,
     nat: RulesThread,
     status: StatusPublisher,
+    page: page::Page,
     storage: Storage,
     events: Events,
     watchdog: Watchdog,
@@ -151,11 +153,12 @@ impl Director {
             examination: None,
             reconciler,
             routed_vips: RoutedVips::default(),
-            alerts: Alerts::new(&node, events.clone()).with_calls(calls),
+            alerts: Alerts::new(&node, events.clone()).with_calls(calls).with_store(Arc::clone(&store)),
             cluster: cluster.map(|handle| ClusterMember::new(handle, &node, events.clone())),
             vip_programs: VipPrograms::new(events.clone()),
             nat,
             status: StatusPublisher::new(node.clone()),
+            page: page::Page::default(),
             storage: Storage::new(store),
             events,
             watchdog,
@@ -181,6 +184,12 @@ impl Director {
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Arc<Status>> {
         self.status.subscribe()
+    }
+
+    /// Subscribes to `[status]` of the active configuration.
+    #[must_use]
+    pub fn page_settings(&self) -> watch::Receiver<Option<PageSettings>> {
+        self.page.subscribe()
     }
 
     /// Handles events until a request stops the director, or a thread of a component ends.
@@ -302,12 +311,7 @@ impl Director {
             self.apply_queued_checks();
         }
         if self.alerts.next_timeout().is_some_and(|due| due <= now) {
-            let samples = self.realservers.samples(&self.config).await;
-            let directors = self
-                .cluster
-                .as_ref()
-                .and_then(|member| member.directors(&self.config, self.realservers.peers()));
-            self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
+            self.sample_for_alerts(now).await;
         }
         Box::pin(self.clean_up_examination()).await;
         self.realservers.on_health_timeout(&self.config, &mut self.reconciler, now);

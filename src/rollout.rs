@@ -8,7 +8,7 @@
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
 //! | `commands` | `confirm`, `rollback` and `history` |
 //! | `members`, `rotation` | versions with other nodes, and a new key for the heartbeats |
-//! | `restart` | files that only a restart can load |
+//! | `restart`, `outdated` | files that only a restart can load, and files that a restart must not load |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
 //! | `peers`, `document` | the calls to other nodes, and the signed revision in the CIB |
@@ -27,6 +27,7 @@ mod members;
 mod message;
 mod node;
 mod outcome;
+mod outdated;
 mod peers;
 mod restart;
 mod rotation;
@@ -47,9 +48,10 @@ pub use history::{History, Version};
 pub use members::NewMember;
 pub use message::NodePlan;
 pub use outcome::{Outcome, Report};
+pub(crate) use outdated::replace_outdated;
 pub use peers::Peers;
 pub(crate) use restart::forget_revision;
-pub use storage::record_joined_file;
+pub use storage::{record_joined_file, standalone_name};
 
 use node::Node;
 use storage::Disk;

@@ -46,6 +46,7 @@
 //! | 4            | the same; directors compare their checks            | `realservers` is applied  |
 //!
 //! From level 4 on, documents can also have `with` and `monitors` in a VIP, and a session begins with a [`BootId`](crate::BootId).
+//! From level 5 on, the answer to the trial of a file names the VIPs whose interface the node lacks.
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
@@ -80,7 +81,7 @@ const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
 /// The level of optional protocol features (format level) that this release can read, and announces to its peers.
-pub(crate) const FORMAT_LEVEL: u8 = 4;
+pub(crate) const FORMAT_LEVEL: u8 = 5;
 /// The initial sequence counter, with the protocol feature level in its top byte. The first message of a session has this value plus 1.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 

@@ -18,7 +18,7 @@ use super::recipient::{Recipient, RecipientId};
 use super::scope::{is_common, is_of_outage};
 use super::send::MAX_AGE;
 use crate::config::{Alert, Name, Occasion};
-use crate::support::events::Kind;
+use crate::support::events::{Event, Kind};
 use crate::support::object::Object;
 
 pub(super) use saved::SavedIncident;
@@ -42,6 +42,8 @@ pub(super) struct OpenIncidents {
     /// The members of the cluster with their numbers of links, if there is a cluster.
     pub(super) nodes: Option<BTreeMap<Name, usize>>,
     pub(super) origin: OwnedOrigin,
+    /// The present problems for which a new daemon records no event.
+    pub(super) lasting: BTreeSet<Incident>,
     has_unsaved_changes: bool,
 }
 
@@ -117,6 +119,21 @@ impl OpenIncidents {
                 Problem::Unknown => {}
             }
             self.open.insert((recipient, incident), entry);
+        }
+    }
+
+    /// Keeps the incidents open whose problems the daemon has found again during its start. These `events` cause no messages.
+    pub(super) fn confirm(&mut self, events: &[Event]) {
+        let mut found = BTreeSet::new();
+        for message in events.iter().map(Message::event) {
+            if is_end(&message) {
+                found.remove(&Incident::of(&message));
+            } else {
+                found.insert(Incident::of(&message));
+            }
+        }
+        for ((_, incident), entry) in &mut self.open {
+            entry.is_inherited &= !found.contains(incident);
         }
     }
 
@@ -201,7 +218,7 @@ impl OpenIncidents {
             (Occasion::Event(Kind::NodeDead), Object::Node(node)) => of_node(node, 1),
             (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) => of_node(node, *link),
             (Occasion::Event(Kind::QuorumLost), _) => Problem::Continues,
-            _ if !entry.is_inherited => Problem::Continues,
+            _ if !entry.is_inherited || self.lasting.contains(incident) => Problem::Continues,
             _ if now < entry.updated_at + REDETECTION => Problem::Unknown,
             _ => Problem::Ended,
         }

@@ -153,9 +153,12 @@ impl SharedMessages {
             // A restarted director detects an ongoing outage again, but does not learn of past cluster events.
             let may_be_unknown = follows_own_report || delivery.message.is_repetition && !is_of_checks;
             // A total outage cannot be relayed, and a sender with an earlier release does not report it.
-            let is_sent_by_all =
-                is_of_owner && is_of_total_outage(delivery.message.occasion) && can_send(&directors.me);
+            let is_sent_by_all = is_of_total_outage(delivery.message.occasion);
             match earlier.or(sender) {
+                // The message waits until the other directors find the same failures, or this one counts as cut off.
+                sender if is_sent_by_all && !can_send(&directors.me) => {
+                    self.waiting.push(Waiting { delivery, sender, follows_own_report });
+                }
                 Some((node, _)) if node == directors.me => due.push(delivery),
                 // A duplicate is harmless: the incident receiver merges this notification with the other director's.
                 Some(_) if (may_be_unknown || is_sent_by_all) && delivery.alert.action.has_incidents() => {

@@ -1,5 +1,7 @@
 //! `lvsd run`.
 
+mod backoff;
+
 use std::env;
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -19,6 +21,7 @@ use crate::daemon::{self, End, Options};
 use crate::kernel::lease_filter;
 use crate::reconcile::state::Store;
 use crate::support::log;
+use backoff::Backoff;
 
 /// The exit status without a configuration file, and of a former member, so that systemd does not restart the daemon: `EX_CONFIG` of `sysexits.h`.
 const NO_CONFIG: u8 = 78;
@@ -35,7 +38,8 @@ pub(super) fn should_adopt() -> bool {
 pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     log::start(colour(&io::stderr()));
     let directory = Store::default_directory();
-    let store = Store::open(&directory)?;
+    let backoff = Backoff::wait(config);
+    let store = Store::open(&directory).inspect_err(|_| backoff.record_failure())?;
     let is_missing = matches!(config.try_exists(), Ok(false));
     let loaded = if is_missing {
         Err(anyhow!("there is no configuration file {}", config.display()))
@@ -43,25 +47,28 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
         Config::load_for(&this_node(options.node.as_deref()), config)
             .map_err(|report| file_error(config, &report))
     };
-    let error = match loaded.and_then(|config| daemon::run(config, store, options)) {
+    let mut was_ready = false;
+    let error = match loaded.and_then(|config| daemon::run(config, store, options, || was_ready = true)) {
         Ok(End::Stop(_)) => return Ok(ExitCode::SUCCESS),
         Ok(End::Restart) => execute_again(),
-        Ok(End::Removed(removal)) => return retire(&removal),
+        Ok(End::Removed(removal)) => return retire(&removal).inspect_err(|_| backoff.record_failure()),
         Err(error) => error,
     };
     // No VIP may stay without a lease, whatever the error is.
     let released = Store::open(&directory).map_err(Into::into);
-    let vips_are_left = match released.and_then(|store| cluster::release_expired_vips(&store)) {
-        Ok(released) => !released.expiring.is_empty(),
-        Err(error) => {
-            tracing::error!("{error:#}");
-            true
-        }
-    };
+    let released = released.and_then(|store| cluster::release_expired_vips(&store));
+    let has_leases = released.as_ref().is_ok_and(|vips| !vips.expiring.is_empty());
+    let vips_are_left = has_leases || released.is_err();
+    if let Err(error) = released {
+        tracing::error!("{error:#}");
+    }
     // `NO_CONFIG` stops systemd from restarting the daemon, so avoid it while the next start still has VIPs to release.
     if is_missing && !vips_are_left {
         log::print_error(&format!("{error:#}\n\n{}", first_steps(config)));
         return Ok(ExitCode::from(NO_CONFIG));
+    }
+    if !was_ready && !has_leases {
+        backoff.record_failure();
     }
     Err(error)
 }

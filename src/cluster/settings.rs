@@ -57,10 +57,21 @@ pub enum SettingsError {
     Keys { path: String, cause: keys::ReadError },
     /// A reload changes a setting that must be the same on all running directors.
     #[error(
-        "[cluster] {0} cannot change while lvsd runs: restart the directors one at a time \
-         (run `lvsd node standby` first to avoid an interruption)"
+        "[cluster] {} cannot change while lvsd runs: restart the directors one at a time \
+         (run `lvsd node standby` first to avoid an interruption)",
+        .0.join(", ")
     )]
-    Fixed(&'static str),
+    Fixed(Vec<&'static str>),
+    #[error(
+        "the file has no [cluster], but this node is a member of the cluster {0}; copy [cluster] from the file of another director. \
+         Do not restart lvsd with this file: this node would take the VIPs beside their owner"
+    )]
+    MissingCluster(String),
+    #[error(
+        "[cluster] cannot be added while lvsd runs: restart lvsd with this file, or leave [cluster] out and run `lvsd cluster init`, \
+         which interrupts nothing"
+    )]
+    AddedCluster,
     /// An operator's file has other nodes than the active configuration.
     #[error(
         "[cluster] nodes cannot change while lvsd runs, except with `lvsd cluster join` and `lvsd cluster remove`: \
@@ -201,21 +212,22 @@ impl ClusterSettings {
         node: &str,
         is_version: bool,
     ) -> Result<(), SettingsError> {
-        let fixed = match (&before.cluster, &after.cluster) {
-            (None, None) => None,
-            (Some(before), Some(after)) if !allows_nodes(before, after, node, is_version) => {
-                return Err(SettingsError::Nodes);
-            }
-            (Some(before), Some(after)) => [
-                ("name", before.name != after.name),
-                ("port", before.port != after.port),
-                ("deadtime", before.deadtime != after.deadtime),
-            ]
-            .into_iter()
-            .find_map(|(key, changed)| changed.then_some(key)),
-            _ => Some("as a whole"),
+        let (before, after) = match (&before.cluster, &after.cluster) {
+            (None, None) => return Ok(()),
+            (None, Some(_)) => return Err(SettingsError::AddedCluster),
+            (Some(before), None) => return Err(SettingsError::MissingCluster(before.name.to_string())),
+            (Some(before), Some(after)) => (before, after),
         };
-        fixed.map_or(Ok(()), |key| Err(SettingsError::Fixed(key)))
+        if !allows_nodes(before, after, node, is_version) {
+            return Err(SettingsError::Nodes);
+        }
+        let fixed = [
+            ("name", before.name != after.name),
+            ("port", before.port != after.port),
+            ("deadtime", before.deadtime != after.deadtime),
+        ];
+        let changed: Vec<_> = fixed.into_iter().filter_map(|(key, differs)| differs.then_some(key)).collect();
+        if changed.is_empty() { Ok(()) } else { Err(SettingsError::Fixed(changed)) }
     }
 }
 

@@ -46,6 +46,13 @@ pub fn stored_cib(directory: &Path) -> Cib {
     fs::read(directory.join(COMMITTED)).ok().and_then(|text| Cib::read(&text).ok()).unwrap_or_default()
 }
 
+/// The name of the node that has stored the committed CIB.
+#[must_use]
+pub fn stored_node(directory: &Path) -> Option<String> {
+    let text = fs::read_to_string(directory.join(COMMITTED)).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("# node ")).map(str::to_owned)
+}
+
 /// Replaces the latest stored CIB with one that counts as committed in a new term. The cluster thread must not run.
 pub(crate) fn rewrite_cib(
     directory: &Path,

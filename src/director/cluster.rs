@@ -24,7 +24,7 @@ use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::{Call, PeerReport, Topic};
 use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, Report, Tense, now};
-use crate::config::{Config, Node, Vip};
+use crate::config::{Config, Node};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
 use crate::realservers::peers::PeerHealth;
@@ -131,14 +131,6 @@ pub(super) fn routes_change(member: Option<&ClusterMember>) -> impl Future<Outpu
         }
         std::future::pending().await
     }
-}
-
-/// How long the handover of all VIPs may take when the daemon shuts down.
-#[must_use]
-pub fn handover_timeout(config: &Config) -> Duration {
-    let owned = config.cluster.as_ref().map(|cluster| cluster.deadtime + HANDOVER).unwrap_or_default();
-    let programs = config.vips.iter().map(Vip::program_timeout).max().unwrap_or_default();
-    owned + programs + config.routed_vips.iter().map(|vip| vip.withdraw_delay).max().unwrap_or_default()
 }
 
 impl ClusterMember {

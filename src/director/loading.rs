@@ -104,6 +104,8 @@ pub(super) struct ConfigLoader {
     file: ActiveConfig,
     /// When and why the latest version of the configuration file was rejected.
     rejected: Option<(Timestamp, String)>,
+    /// The keys of `[cluster]` in the rejected file that only a restart can change.
+    needs_restart: Vec<&'static str>,
     /// Whether to take over services and addresses of the configuration that other programs have added.
     pub(super) adopt: bool,
     /// Whether the active version is still being written to the configuration file.
@@ -125,6 +127,7 @@ impl ConfigLoader {
             lookups: Lookups::new(events.clone()),
             file: ActiveConfig::of(&Config::default(), Timestamp::now()),
             rejected: None,
+            needs_restart: Vec::new(),
             adopt,
             loaded_files: broadcast::Sender::new(FILE_QUEUE),
             is_file_outdated: false,
@@ -142,6 +145,10 @@ impl ConfigLoader {
 
     pub(super) fn rejected(&self) -> Option<&(Timestamp, String)> {
         self.rejected.as_ref()
+    }
+
+    pub(super) fn needs_restart(&self) -> &[&'static str] {
+        &self.needs_restart
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -212,6 +219,10 @@ impl ConfigLoader {
         if let Some(error) = error {
             if matches!(input, Input::File(_)) {
                 self.rejected = Some((Timestamp::now(), error.headline()));
+                self.needs_restart = match error {
+                    RequestError::Cluster(cluster::SettingsError::Fixed(keys)) => keys.clone(),
+                    _ => Vec::new(),
+                };
             } else if self.version_error.replace(error.headline()) == self.version_error {
                 return;
             }
@@ -230,6 +241,10 @@ impl ConfigLoader {
         (self.rejected, self.version_error) = (None, None);
         self.is_file_outdated = file.author.is_none();
         drop(self.loaded_files.send(file));
+    }
+
+    pub(super) fn forget_refusal(&mut self) {
+        self.rejected = None;
     }
 
     pub(super) fn resume_reloads(&mut self, active: &Config) {

@@ -61,6 +61,8 @@ pub struct Preview {
     pub warnings: Vec<String>,
     /// Whether the file names another file with the keys of the cluster.
     pub changes_keys: bool,
+    /// The VIPs whose interface this director does not have.
+    pub without_interface: Vec<String>,
 }
 
 /// What a reload has changed, as text for the operator.
@@ -188,6 +190,13 @@ pub(super) fn check_interfaces(
     let mut new = config.vips.iter().filter(|_| config.cluster.is_none()).filter(is_new);
     let missing = new.find_map(|vip| missing_interface(vip, &observed.links));
     missing.map_or(Ok(()), |why| Err(RequestError::NoInterface(why)))
+}
+
+pub(super) fn without_interface<'a>(config: &'a Config, observed: &KernelState) -> Vec<&'a Vip> {
+    if config.is_witness {
+        return Vec::new();
+    }
+    config.vips.iter().filter(|vip| !observed.links.contains_key(&vip.interface)).collect()
 }
 
 /// The addresses of VIPs that another program has probably added: this machine has others on the same interface.

@@ -15,9 +15,12 @@ use tokio::sync::oneshot;
 use super::first_checks::ChangedServices;
 use super::loading::{Input, Job, Loaded, Step};
 use super::overrides::shared_overrides;
-use super::plan::{Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, plan};
+use super::plan::{
+    Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, plan, without_interface,
+};
 use super::{Director, RequestError};
 use crate::config::{Config, Diagnostic, Difference, Name};
+use crate::kernel::missing_interface;
 use crate::reconcile::ATTEMPTS;
 use crate::support::events::{Cause, Kind};
 
@@ -99,6 +102,9 @@ impl Director {
             changes_keys: keys != active_keys,
             ..self.describe(&plan)
         };
+        preview.notes.extend(self.obstacles(&config));
+        let unusable = without_interface(&config, self.reconciler.observed());
+        preview.without_interface = unusable.iter().map(|vip| vip.name.to_string()).collect();
         if preview.changes.is_empty() && !preview.differences.is_empty() {
             ONLY_SETTINGS.clone_into(&mut preview.summary);
         }
@@ -115,6 +121,15 @@ impl Director {
             preview.tried = Some(tried);
             drop(reply.send(Ok(preview)));
         });
+    }
+
+    /// Describes the settings that this machine accepts, but cannot use.
+    fn obstacles(&self, config: &Config) -> Vec<String> {
+        let kernel = self.reconciler.observed();
+        let vips = without_interface(config, kernel).into_iter();
+        let mut obstacles: Vec<_> = vips.filter_map(|vip| missing_interface(vip, &kernel.links)).collect();
+        obstacles.extend(self.page.try_address(config));
+        obstacles
     }
 
     /// What a reload with this configuration would change in the kernel now.
@@ -166,10 +181,8 @@ impl Director {
         for warning in warnings {
             self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
         }
-        if is_reload && config.status != self.config.status {
-            let warning = "the changes of [status] need a restart of the daemon";
-            self.events.record(Kind::Warned, path.clone(), warning, cause);
-            message.push(warning.to_owned());
+        if is_reload {
+            message.extend(self.obstacles(&config));
         }
         message.push(summary.clone());
         self.events.record(Kind::Applied, path, summary, cause);
@@ -182,6 +195,7 @@ impl Director {
         self.loader.on_applied(&self.config);
         self.realservers.configure(&self.config, &mut self.reconciler, health, overrides, cause).await;
         self.alerts.reload(&self.config);
+        self.page.configure(&self.config);
         Ok(Applied { differences, message: message.join("\n") })
     }
 

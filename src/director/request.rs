@@ -51,7 +51,11 @@ pub enum Request {
         reply: oneshot::Sender<(ActiveFile, broadcast::Receiver<ActiveFile>)>,
     },
     ResumeReloads,
+    /// Tells that the active version has replaced the configuration file, which a reload may have refused.
+    ForgetRefusal,
     SetRolloutStatus(RolloutStatus),
+    /// Tells why the status page is not served, or that this fault has ended.
+    SetPageError(Option<String>),
     /// Returns what a reload with this configuration text would change.
     Plan {
         path: PathBuf,
@@ -180,8 +184,16 @@ impl Director {
             }
             Request::WatchFiles { reply } => drop(reply.send(self.loader.watch_files(&self.config))),
             Request::ResumeReloads => self.loader.resume_reloads(&self.config),
+            Request::ForgetRefusal => {
+                self.loader.forget_refusal();
+                self.status.invalidate();
+            }
             Request::SetRolloutStatus(status) => {
                 self.loader.rollout = (Timestamp::now(), status);
+                self.status.invalidate();
+            }
+            Request::SetPageError(error) => {
+                self.page.set_error(error);
                 self.status.invalidate();
             }
             Request::Plan { path, text, try_checks, is_version, reply } => {

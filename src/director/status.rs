@@ -207,6 +207,8 @@ impl Director {
             config,
             file: loader.file(),
             rejected: loader.rejected(),
+            needs_restart: loader.needs_restart(),
+            page_error: self.page.error(),
             rollout: loader
                 .rollout
                 .1

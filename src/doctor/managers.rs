@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use nix::net::if_::if_nametoindex;
 
-use crate::config::text::shell_word;
+use crate::config::text::{decode, shell_word};
 use crate::status::findings::Code;
 use crate::status::{Finding, Status};
 use crate::support::events::{Event, Subkind};
@@ -93,7 +93,8 @@ fn networkd(interface: &str) -> Option<Finding> {
     drop_ins.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
     let files = [file].into_iter().chain(drop_ins.iter().map(AsRef::as_ref));
     let text = files
-        .filter_map(|file| fs::read_to_string(file).ok())
+        .filter_map(|file| fs::read(file).ok())
+        .map(|bytes| decode(&bytes).into_owned())
         .collect::<Vec<_>>()
         .join("\n")
         .replace(' ', "");

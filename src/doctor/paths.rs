@@ -11,7 +11,7 @@ use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum, Protocol, ServiceId
 use tokio::task::JoinSet;
 
 use super::DoctorRun;
-use crate::config::text::shell_word;
+use crate::config::text::operands;
 use crate::config::{Interface, Realserver, SeparateGateway, VirtualService};
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::foreign_rules::ForeignRules;
@@ -301,11 +301,14 @@ impl DoctorRun {
         option: Option<String>,
     ) -> String {
         let option = option.map(|option| format!(" {option}")).unwrap_or_default();
-        let (name, address) = (shell_word(realserver.name.as_str()), realserver.endpoint.address());
+        let names = operands(&[&service.name, &realserver.name]);
+        let options = format!("-c {}{option}", file(&self.config));
+        // No option can follow `--`.
+        let arguments = if names.starts_with("--") { [options, names] } else { [names, options] };
         format!(
-            "lvsd realserver setup {} {name} -c {}{option} | ssh root@{address} sh",
-            service.name,
-            file(&self.config)
+            "lvsd realserver setup {} | ssh root@{} sh",
+            arguments.join(" "),
+            realserver.endpoint.address()
         )
     }
 }

@@ -72,7 +72,7 @@ pub struct HealthRecord {
     /// Whether the realserver is dead because it refuses connections.
     refuses: bool,
     /// Whether the realserver is a database that is down only because of its role.
-    has_other_role: bool,
+    pub has_other_role: bool,
     pub(super) recheck: Option<Recheck>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,

@@ -1,5 +1,6 @@
 //! `lvsd apply` up to the commit: each node tries the file, and then stores it. An error until then has changed nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +17,13 @@ use super::outcome::{self, Outcome, Report};
 use super::peers::Peer;
 use super::storage::checksum;
 use crate::cluster::EditError;
+use crate::config::{Config, Interface, Purpose};
 use crate::support::events::{Cause, Kind};
 use crate::support::format::listed;
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
-/// The most services that a refusal names.
+/// The most services or VIPs that a refusal names.
 const MAX_LISTED: usize = 5;
 pub(super) const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
 
@@ -117,6 +119,7 @@ impl Change<'_> {
         self.check_nodes().await?;
         let for_witness = self.for_witness(&self.text).await;
         self.try_everywhere(for_witness.as_deref().unwrap_or_default()).await?;
+        self.check_interfaces().await?;
         let version = self.base.as_ref().map(|it| it.version);
         if self.is_unchanged().await {
             let hint = if self.report.differences.is_empty() {
@@ -244,6 +247,44 @@ impl Change<'_> {
         }
         ensure!(refusals.is_empty(), outcome::by_nodes(refusals));
         Ok(())
+    }
+
+    /// Refuses a VIP that no director could own. One director with the interface suffices.
+    async fn check_interfaces(&self) -> anyhow::Result<()> {
+        let Some((own, others)) = self.report.nodes.split_first() else { return Ok(()) };
+        let mut ownerless = own.without_interface.clone();
+        for (peer, plan) in self.peers.iter().zip(others) {
+            if peer.is_director {
+                ownerless.retain(|vip| plan.without_interface.contains(vip));
+            }
+        }
+        if ownerless.is_empty() || self.options.force {
+            return Ok(());
+        }
+        // An interface that has failed must not block other changes.
+        let before = self.interfaces(self.node.text(self.former).await?).await?;
+        let after = self.interfaces(Arc::clone(&self.text)).await?;
+        ownerless.retain(|vip| before.get(vip) != after.get(vip));
+        ensure!(
+            ownerless.is_empty(),
+            "vip {} would have no owner: no running director has its interface; correct `interface`, or use --force",
+            listed(&ownerless, MAX_LISTED)
+        );
+        Ok(())
+    }
+
+    /// The interface of each VIP. Empty if the file is invalid here.
+    async fn interfaces(&self, text: Text) -> anyhow::Result<BTreeMap<String, Interface>> {
+        let path = self.node.file.clone();
+        let config =
+            tokio::task::spawn_blocking(move || Config::parse_for(&Purpose::Description, &path, &text))
+                .await?;
+        Ok(config
+            .unwrap_or_default()
+            .vips
+            .iter()
+            .map(|vip| (vip.name.to_string(), vip.interface.clone()))
+            .collect())
     }
 
     async fn is_unchanged(&self) -> bool {

@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::message::{Message, NodePlan, NodeState, Text, decode, encode};
+use super::message::{INTERFACES_LEVEL, Message, NodePlan, NodeState, Text, decode, encode};
 use super::node::Node;
 use super::storage::{Storage, checksum};
 use crate::cluster::peers::Call;
@@ -90,13 +90,22 @@ pub(super) async fn try_file(
         is_version: true,
         reply,
     };
-    let Preview { differences, mut changes, summary, notes, tried, emptied, warnings, changes_keys } =
-        node.ask(plan).await?.map_err(|error| match error {
-            RequestError::File(report) => {
-                anyhow!(RequestError::File(report.in_file(name.into())).for_caller())
-            }
-            error => anyhow!(error.for_caller()),
-        })?;
+    let Preview {
+        differences,
+        mut changes,
+        summary,
+        notes,
+        tried,
+        emptied,
+        warnings,
+        changes_keys,
+        mut without_interface,
+    } = node.ask(plan).await?.map_err(|error| match error {
+        RequestError::File(report) => {
+            anyhow!(RequestError::File(report.in_file(name.into())).for_caller())
+        }
+        error => anyhow!(error.for_caller()),
+    })?;
     ensure!(
         !changes_keys,
         "`lvsd apply` cannot change [cluster] keys; `lvsd cluster rotate-key` makes a new key. For another path, edit the file and run `lvsd reload` on each node"
@@ -115,7 +124,19 @@ pub(super) async fn try_file(
     let edited =
         on_disk.await?.is_some_and(|it| it != base && it != new && !node.state().follower.may_replace(it));
     let (tried, notes) = (tried.unwrap_or_default(), [warnings, notes].concat());
-    Ok(NodePlan { edited, emptied, changes, tried, notes, differences, ..NodePlan::default() })
+    if node.peers.as_ref().is_some_and(|peers| peers.report.borrow().view.format_level < INTERFACES_LEVEL) {
+        without_interface.clear();
+    }
+    Ok(NodePlan {
+        edited,
+        emptied,
+        without_interface,
+        changes,
+        tried,
+        notes,
+        differences,
+        ..NodePlan::default()
+    })
 }
 
 pub(super) async fn store(node: &Node, text: Text) -> anyhow::Result<()> {

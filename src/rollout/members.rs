@@ -17,6 +17,7 @@ use super::message::Text;
 use super::node::Node;
 use super::peers::Peers;
 use super::storage::checksum;
+use crate::config::text::operand;
 use crate::config::{self, Name, edit};
 
 /// A machine that wants to join.
@@ -154,8 +155,9 @@ impl<'a> Members<'a> {
                 None => continue,
             };
             bail!(
-                "the member {0} has {shared}; to replace that node, run `lvsd cluster remove {0}` on a director first",
-                other.name
+                "the member {0} has {shared}; to replace that node, run `lvsd cluster remove {operand}` on a director first",
+                other.name,
+                operand = operand(&other.name)
             );
         }
         ensure!(

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::config::Difference;
 use crate::realservers::checks::trial::Tried;
 
+/// The lowest [format level](failover::wire) at which nodes send [`NodePlan::without_interface`].
+pub(super) const INTERFACES_LEVEL: u8 = 5;
+
 /// The content of a configuration file.
 pub(super) type Text = Arc<[u8]>;
 
@@ -55,6 +58,9 @@ pub struct NodePlan {
     pub edited: bool,
     /// The served services that would have no realserver.
     pub emptied: Vec<String>,
+    /// The VIPs whose interface this director does not have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub without_interface: Vec<String>,
     /// The first changes of the kernel, and a summary of all changes.
     pub changes: Vec<String>,
     pub tried: Vec<Tried>,

@@ -35,6 +35,7 @@ use crate::support::background::Pending;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many files stay that the history does not name. The revisions of the newest ones may be on their way.
 const MAX_UNLISTED: usize = 8;
+const FOLDER: &str = "versions";
 const HISTORY: &str = "history.json";
 const FOLLOWER: &str = "follower.json";
 
@@ -57,7 +58,7 @@ pub(super) struct Disk(Arc<Mutex<Storage>>, watch::Receiver<Vec<PublicVersion>>)
 
 impl Disk {
     pub(super) fn new(state_directory: &Path, file: PathBuf, is_witness: bool) -> Self {
-        let (directory, state_directory) = (state_directory.join("versions"), state_directory.to_owned());
+        let (directory, state_directory) = (state_directory.join(FOLDER), state_directory.to_owned());
         let (public, versions) = watch::channel(Vec::new());
         Self(Arc::new(Mutex::new(Storage { directory, state_directory, file, is_witness, public })), versions)
     }
@@ -87,6 +88,21 @@ pub(super) struct Storage {
 }
 
 impl Storage {
+    /// Opens only the folder, while no daemon uses it.
+    pub(super) fn before_start(state_directory: &Path) -> Self {
+        Self {
+            directory: state_directory.join(FOLDER),
+            state_directory: state_directory.to_owned(),
+            file: PathBuf::new(),
+            is_witness: false,
+            public: watch::Sender::default(),
+        }
+    }
+
+    pub(super) fn path(&self, file: Checksum) -> PathBuf {
+        self.directory.join(file_name(file))
+    }
+
     /// The file that the daemon would load at its next start.
     pub(super) fn config_file(&self) -> anyhow::Result<ConfigFile> {
         let file = ConfigFile::at(&self.file);
@@ -113,9 +129,7 @@ impl Storage {
 
     /// The text of a version, unless its file is missing or damaged.
     pub(super) fn text(&self, file: Checksum) -> Option<Vec<u8>> {
-        read_limited(&self.directory.join(file_name(file)), MAX_BYTES)
-            .ok()
-            .filter(|text| checksum(text) == file)
+        read_limited(&self.path(file), MAX_BYTES).ok().filter(|text| checksum(text) == file)
     }
 
     pub(super) fn store(&self, text: &[u8]) -> anyhow::Result<()> {
@@ -205,9 +219,16 @@ impl Storage {
     }
 }
 
+/// The name under which a daemon has last made a version of its own.
+#[must_use]
+pub fn standalone_name(state_directory: &Path) -> Option<String> {
+    let history = Storage::before_start(state_directory).history().ok()?;
+    history.versions.into_iter().find(|version| !version.shared).map(|version| version.node)
+}
+
 /// Lets the next daemon begin without a revision.
 pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
-    Disk::new(state_directory, PathBuf::new(), false).0.try_lock()?.save(&Saved::default())
+    Storage::before_start(state_directory).save(&Saved::default())
 }
 
 /// Tells the next daemon that a join has written this file, which would otherwise count as edited by hand after later versions.

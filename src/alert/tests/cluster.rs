@@ -19,7 +19,7 @@ pub(super) struct Cluster {
     pub(super) states: [NodeState; 3],
     restarts: [u32; 3],
     /// See [`Connectivity::realservers`].
-    realservers: [u8; 3],
+    pub(super) realservers: [u8; 3],
     is_isolated: bool,
 }
 

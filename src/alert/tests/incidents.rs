@@ -259,17 +259,30 @@ fn a_reload_resolves_a_total_outage_without_its_service_or_its_alert() {
 }
 
 #[test]
-fn all_directors_report_a_total_outage_at_the_owner() {
-    for (service, senders) in [("owned", 3), ("http", 1)] {
+fn all_directors_report_a_total_outage() {
+    for service in ["owned", "http"] {
         let mut cluster = Cluster::with(&alertmanager("limit = 1"));
         cluster.observe_all(0, &[]);
         assert_eq!(cluster.observe_all(10, &[down(service)]), [format!("0: down {service}")]);
         for (second, sample, occasion) in
             [(11, unserved(service), "service_down"), (12, down(service), "service_up")]
         {
-            let expected: Vec<_> =
-                (0..senders).map(|index| format!("{index}: {occasion} {service}")).collect();
+            let expected: Vec<_> = (0..3).map(|index| format!("{index}: {occasion} {service}")).collect();
             assert_eq!(cluster.observe_all(second, &[sample]), expected);
         }
+    }
+}
+
+#[test]
+fn the_first_director_to_find_a_total_outage_reports_it_unless_it_is_cut_off() {
+    for (others_follow_at, expected) in [(18, &["service_down http"][..]), (60, &[])] {
+        let mut cluster = Cluster::with(&alertmanager("limit = 1"));
+        cluster.observe_all(0, &[]);
+        let mut messages = Vec::new();
+        for second in 10..40 {
+            cluster.realservers = if second < others_follow_at { [2, 0, 2] } else { [0; 3] };
+            messages.extend(cluster.observe(1, second, &[unserved("http")]));
+        }
+        assert_eq!(messages, expected);
     }
 }

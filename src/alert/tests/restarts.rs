@@ -13,6 +13,7 @@ use crate::alert::{Alerts, Delivery, DirectorState, Directors, Reach, ServiceSam
 use crate::config::WebhookFormat;
 use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
+use crate::support::object::Object;
 
 const PAGERDUTY: &str = "format = 'pagerduty'\nrouting_key = 'R0UTING'";
 
@@ -35,8 +36,12 @@ impl Machine {
     }
 
     fn start(&self, keys: &str) -> Daemon {
+        self.start_after(Events::default(), keys)
+    }
+
+    fn start_after(&self, events: Events, keys: &str) -> Daemon {
         self.store.flush(seconds(60)).unwrap();
-        let mut alerts = Alerts::new("a", Events::default()).with_store(Arc::clone(&self.store));
+        let mut alerts = Alerts::new("a", events).with_store(Arc::clone(&self.store));
         alerts.reload(&config(&format!("[[alert]]\nwebhook = 'https://example.com/'\n{keys}")));
         Daemon { alerts, clock: Clock::start(), directors: None }
     }
@@ -164,4 +169,39 @@ fn the_file_has_no_secret_and_may_be_damaged() {
     assert!(machine.start(PAGERDUTY).due(0, &[]).is_empty());
     fs::write(&file, text.replace("service_down", "of_a_later_release")).unwrap();
     assert_eq!(machine.start(PAGERDUTY).due(0, &[]), ["up"]);
+}
+
+#[test]
+fn an_inherited_problem_without_a_new_event_stays_open_while_it_lasts() {
+    let keys = format!("{PAGERDUTY}\non = ['node_standby', 'vip_monitor_failed']");
+    for (kind, object, end) in [
+        (Kind::NodeStandby, Object::Node("b".into()), "node_online"),
+        (
+            Kind::VipMonitorFailed,
+            Object::Named("monitor /bin/primary of vip db".into()),
+            "vip_monitor_passed",
+        ),
+    ] {
+        let machine = Machine::new();
+        let mut daemon = machine.start(&keys);
+        daemon.alerts.events.record(kind, object.clone(), "begins", "test");
+        daemon.due(0, &[]);
+        daemon = machine.start(&keys);
+        daemon.alerts.set_lasting_problems(&[(kind, object)]);
+        assert!(daemon.due(300, &[]).is_empty());
+        daemon.alerts.set_lasting_problems(&[]);
+        assert_eq!(daemon.due(301, &[]), [end]);
+    }
+}
+
+#[test]
+fn an_inherited_fault_that_is_found_during_the_start_stays_open() {
+    let machine = Machine::new();
+    let keys = format!("{PAGERDUTY}\non = ['kernel_error']");
+    let mut daemon = machine.start(&keys);
+    daemon.alerts.events.record(Kind::KernelError, "interface eth1", "does not exist", "test");
+    assert_eq!(daemon.due(0, &[]), ["kernel_error"]);
+    let events = Events::default();
+    events.record(Kind::KernelError, "interface eth1", "does not exist", "test");
+    assert!(machine.start_after(events, &keys).due(300, &[]).is_empty());
 }

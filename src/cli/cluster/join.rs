@@ -112,6 +112,7 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
     let (cluster, role) = (&welcome.cluster, role.name());
     let past = checks::past(&machine, &joiner, &welcome)?;
     if past == Past::Joined {
+        checks::same_links(&machine, &options.links)?;
         start.prepare()?;
         return Ok(format!("{name} is a {role} of the cluster {cluster} already\n{}", start.run()?));
     }

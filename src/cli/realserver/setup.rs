@@ -87,6 +87,13 @@ pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {
     ensure!(Uid::effective().is_root(), "--apply and --undo change this machine; run them as root");
     let (service, directory) = (&options.service, Store::default_directory());
     if options.undo {
+        // The file, or the service in it, may be gone by now.
+        if !options.realservers.is_empty()
+            && let Ok(config) = load(&Purpose::Description, &options.config)
+            && let Ok(servers) = Servers::new(&config, options)
+        {
+            servers.refuse_other_machine(&Machine::read(&directory)?)?;
+        }
         Record::open(&directory)?.undo(service)?;
     } else {
         let (config, machine) = (load(&Purpose::Description, &options.config)?, Machine::read(&directory)?);

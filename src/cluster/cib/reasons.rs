@@ -6,6 +6,7 @@ use failover::{Score, VipFault};
 use super::cluster_state::ClusterState;
 use super::explanation::{CandidateScores, ExplainedTerm, Explanation};
 use super::simulate::{Candidate, PredictedPlacement};
+use crate::config::text::operands;
 use crate::support::format::span;
 
 impl ClusterState {
@@ -88,7 +89,10 @@ impl PredictedPlacement {
         let trusted = awaited.trusted_in.filter(|_| awaited.priority.readiness == Readiness::Distrusted);
         let trusted = trusted.map(|left| {
             let (left, vip, node) = (span(left.as_secs()), &self.vip, &awaited.name);
-            format!("; it is trusted again in {left}, or after `lvsd vip cleanup {vip} {node}`")
+            format!(
+                "; it is trusted again in {left}, or after `lvsd vip cleanup {}`",
+                operands(&[&vip, &node])
+            )
         });
         let why = || advantage(best, awaited) + &trusted.unwrap_or_default();
         (awaited.priority < best.priority).then(|| (awaited, why()))

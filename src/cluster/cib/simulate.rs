@@ -11,6 +11,7 @@ use failover::{BootTime, NodeId, Score, VipFault, VipId};
 
 use super::cluster_state::ClusterState;
 use super::connectivity_checks::ConnectivityChecks;
+use crate::config::text::{operand, operands};
 
 const SAME_FILE: &str = "give all directors the same lvsd.toml";
 const FROM_DOCUMENT: &str = "from the document (`lvsd cib query`, `lvsd cib replace`)";
@@ -286,9 +287,9 @@ fn sentence(veto: &ScoreTerm<'_>) -> String {
 /// What an operator can do about a veto that bans a VIP from a node.
 fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
     Some(match veto {
-        Reason::Standby => format!("run `lvsd node online {node}` first"),
+        Reason::Standby => format!("run `lvsd node online {}` first", operand(&node)),
         Reason::Failed(_) | Reason::Fault(VipFault::FailedTooOften) => {
-            format!("run `lvsd vip cleanup {vip} {node}` first")
+            format!("run `lvsd vip cleanup {}` first", operands(&[&vip, &node]))
         }
         Reason::Preferred { .. } => format!("change `prefer` of {vip} in lvsd.toml"),
         Reason::Location { id, .. } => format!("remove location {id} {FROM_DOCUMENT}"),
@@ -305,7 +306,7 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
         Reason::NoVote => "let a third node join first; see `lvsd cluster token`".to_owned(),
         Reason::Follows { leader } => format!("move {leader} there"),
         Reason::MonitorFails { .. } | Reason::Fault(VipFault::Monitor) => {
-            format!("`lvsd explain vip {vip}` on {node} shows the last check")
+            format!("`lvsd explain vip {}` on {node} shows the last check", operand(&vip))
         }
         Reason::Fault(VipFault::LinkDown | VipFault::AddressInUse | VipFault::Follower | VipFault::Other)
         | Reason::NoResult { .. }

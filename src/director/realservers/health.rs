@@ -23,6 +23,7 @@ impl Realservers {
         let mut services = BTreeSet::new();
         let mut before = BTreeMap::new();
         let mut overrides = Vec::new();
+        let mut reportable = Vec::new();
         self.report_path_changes(changes);
         for change in changes {
             let mut state = None;
@@ -35,11 +36,19 @@ impl Realservers {
                 self.health.get(&change.key).and_then(|record| record.agent_report.as_override());
             overrides
                 .extend((requested_state != change.findings.agent_report.as_override()).then_some(change));
+            // A replica in a service for writers is down already when it fails.
+            let had_other_role = self.health.get(&change.key).is_some_and(|record| record.has_other_role);
+            let has_replica_failed = had_other_role
+                && matches!(change.key, Key::Realserver(..))
+                && change.findings.has_other_role == Some(false);
+            if change.from != change.to || has_replica_failed {
+                reportable.push(change);
+            }
             self.health.record(change, now);
         }
         let service_changes = self.update_services(config, reconciler, now, &services, Cause::Check);
         self.has_unsaved_changes = true;
-        self.report_health_changes(changes, &before);
+        self.report_health_changes(&reportable, &before);
         // Realserver weights can change with each health check, so they cause no events.
         let describe =
             |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.agent_report));
@@ -92,11 +101,11 @@ impl Realservers {
     /// Records events for changes of health. `before` has the former state of each realserver, and the start of that state.
     fn report_health_changes(
         &self,
-        changes: &[HealthChange<Key>],
+        changes: &[&HealthChange<Key>],
         before: &BTreeMap<&Key, (Option<MemberState>, Option<Instant>)>,
     ) {
         let mut counts = BTreeMap::new();
-        for change in changes.iter().filter(|change| change.from != change.to) {
+        for change in changes {
             let (kind, effect) = match (&change.key, change.to) {
                 (_, Health::Unknown) | (Key::Draining(..), _) => continue,
                 // Finding a replica at the start is no failure.
@@ -129,6 +138,7 @@ impl Realservers {
             let since = before.get(&change.key).and_then(|(_, since)| *since);
             let lasted = match (change.from, since) {
                 (Health::Unknown, _) | (_, None) => String::new(),
+                (from, _) if from == change.to => "; it had another role".to_owned(),
                 (from, Some(since)) => {
                     let word = if from == Health::Up { "up" } else { "down" };
                     format!("; it was {word} for {}", span(since.elapsed().as_secs()))

@@ -62,10 +62,12 @@ impl Realservers {
         };
         let fewest_failures = failing().map(count).min();
         let is_unserved = self.peers.is_unserved_at_owner(config, &self.health, service);
+        // The incident of a demoted primary lasts until another realserver serves.
+        let problems = down().filter(|entry| is_unserved || is_faulty(entry));
         let mut sample = ServiceSample {
             unserved_for: is_unserved.then_some(fewest_failures.unwrap_or(u32::MAX)),
             is_known: self.health.is_known(&service.name),
-            down: down().filter(is_faulty).map(|(it, _)| it.name.to_string()).collect(),
+            down: problems.map(|(realserver, _)| realserver.name.to_string()).collect(),
             service: service.name.clone(),
             group: service.group.clone(),
             realservers: service.realservers.iter().map(|realserver| realserver.name.clone()).collect(),

@@ -10,7 +10,7 @@ use super::packet_trace::{Headers, PacketTrace};
 use super::table::{self, Checkpoint, Mode};
 use super::targets::Target;
 use super::tracer::{Attempt, Outcome, Step};
-use crate::config::text::shell_word;
+use crate::config::text::{operand, shell_word};
 use crate::doctor::DoctorRun;
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
@@ -220,7 +220,7 @@ impl Explainer<'_> {
 
             Some(Checkpoint::Ipvs) => (
                 "in IPVS, which has no available realserver or no route to it".to_owned(),
-                format!("lvsd explain service {}", self.target.service.name),
+                format!("lvsd explain service {}", operand(&self.target.service.name)),
             ),
             Some(Checkpoint::Departure) => (
                 "because it leaves with another source than the service's".to_owned(),

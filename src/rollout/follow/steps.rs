@@ -137,6 +137,9 @@ impl Task {
             Ok(on_disk) => self.on_disk = on_disk,
             Err(error) => return Ok(End::Failed(format!("{error:#}"))),
         }
+        if self.on_disk == file {
+            drop(node.director.send(Request::ForgetRefusal).await);
+        }
         Ok(End::Complete)
     }
 

@@ -18,6 +18,7 @@ use crate::cluster::Report;
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::former::{self, Reason};
 use crate::config;
+use crate::config::text::operand;
 use crate::rollout::Rollout;
 use crate::rollout::apply::Options;
 
@@ -59,9 +60,12 @@ impl Rollout {
             let options = Options { user, comment: Some(format!("{name} is removed")), ..Options::default() };
             members.change(&members.without(leaver), options).await
         };
-        steps
-            .await
-            .with_context(|| format!("the removal is not complete; repeat `lvsd cluster remove {name}`"))?;
+        steps.await.with_context(|| {
+            format!(
+                "the removal is not complete; repeat `lvsd cluster remove {operand}`",
+                operand = operand(&name)
+            )
+        })?;
         let report = members.peers.report.borrow();
         let voters: Vec<_> =
             report.view.nodes.iter().filter(|it| it.is_voter).map(|it| it.name.as_str()).collect();
@@ -127,7 +131,11 @@ fn is_retiring(view: &View, id: MemberId) -> bool {
 
 fn check_other_removals(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     if let Some(other) = view.nodes.iter().find(|it| it.member != leaver.id && is_retiring(view, it.member)) {
-        bail!("the removal of {0} is not complete; run `lvsd cluster remove {0}` first", other.name);
+        bail!(
+            "the removal of {0} is not complete; run `lvsd cluster remove {operand}` first",
+            other.name,
+            operand = operand(&other.name)
+        );
     }
     Ok(())
 }
@@ -144,9 +152,10 @@ fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()>
         let successor = vip.then.and_then(|it| vip.candidate(it));
         ensure!(
             successor.is_some_and(|it| it.move_error.is_none() && (it.priority.serves || !serves)),
-            "no other director is ready for the vip {}; `lvsd status` shows why. To remove {1} nevertheless, run `lvsd node standby {1}` first",
+            "no other director is ready for the vip {}; `lvsd status` shows why. To remove {1} nevertheless, run `lvsd node standby {operand}` first",
             vip.vip,
-            leaver.name
+            leaver.name,
+            operand = operand(&leaver.name)
         );
     }
     check_routed_vips(&report.view, leaver)
@@ -162,8 +171,9 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     ensure!(
         advertised(true)
             .all(|own| advertised(false).any(|it| it.vip == own.vip && it.serving >= own.serving)),
-        "no other director serves a routed vip as well as {0}; `lvsd status` shows why. To remove {0} nevertheless, run `lvsd node standby {0}` first",
-        leaver.name
+        "no other director serves a routed vip as well as {0}; `lvsd status` shows why. To remove {0} nevertheless, run `lvsd node standby {operand}` first",
+        leaver.name,
+        operand = operand(&leaver.name)
     );
     Ok(())
 }
@@ -172,7 +182,10 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
 fn check(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     let (name, cib) = (leaver.name.as_str(), view.latest_document().cib());
     if let Some((vip, _)) = cib.reservations.iter().find(|(_, it)| it.node == name) {
-        bail!("only {name} may own the vip {vip}; run `lvsd vip manage {vip}` first");
+        bail!(
+            "only {name} may own the vip {vip}; run `lvsd vip manage {operand}` first",
+            operand = operand(&vip)
+        );
     }
     if is_retiring(view, leaver.id) {
         return Ok(());

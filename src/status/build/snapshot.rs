@@ -32,6 +32,10 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) file: &'a ActiveConfig,
     /// When and why the latest version of the configuration file was rejected.
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
+    /// The keys of `[cluster]` in the rejected file that only a restart can change.
+    pub(crate) needs_restart: &'a [&'static str],
+    /// Since when and why the status page is not served.
+    pub(crate) page_error: Option<&'a (Timestamp, String)>,
     /// Since when and why a change of the configuration is not complete, and the command that helps.
     pub(crate) rollout: Option<(Timestamp, &'a str, &'static str)>,
     pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,

@@ -104,3 +104,29 @@ fn a_cluster_has_one_incident_for_the_replica_and_one_for_the_service() {
     primary.set_behaviour(REPLICA);
     until_open(&receiver, &[]);
 }
+
+#[test]
+fn a_dead_replica_and_a_demoted_primary_without_a_successor_are_failed_realservers() {
+    let topology = Topology::new();
+    let [first, second]: [Realserver; 2] = topology.realservers(Forward::Nat);
+    let receiver = Webhook::start(&topology.client, 9001, None);
+    let primary = Server::start(&first.node, PORT, PRIMARY);
+    let replica = Server::start(&second.node, PORT, REPLICA);
+    let service = writer(&[first.at_port(PORT), second.at_port(PORT)]);
+    let director = topology.start_director(&service.replace("['down']", "['realserver_down']"));
+    until_realserver(&director, "writer", "rs1", RealserverState::Up);
+    until_realserver(&director, "writer", "rs2", RealserverState::Down);
+
+    replica.set_behaviour(Behaviour::Reset);
+    until_open(&receiver, &["realserver_down"]);
+    replica.set_behaviour(REPLICA);
+    until_open(&receiver, &[]);
+
+    primary.set_behaviour(REPLICA);
+    until_open(&receiver, &["realserver_down"]);
+    throughout(Duration::from_secs(2), "the incident stays open", || {
+        receiver.messages().last().is_some_and(|message| message["event_action"] == "trigger")
+    });
+    replica.set_behaviour(PRIMARY);
+    until_open(&receiver, &[]);
+}

@@ -130,6 +130,8 @@ fn serves_only_after_setup(forward: Forward, checksum: Option<&str>) {
                 topology.client.enter(|| TcpStream::connect_timeout(&server, Duration::from_millis(300)));
             assert!(connection.is_err(), "{vip} answers without setup");
             realserver.apply(&file, name);
+            let other = config(&service(name, VIP, 80, "{ address = '192.168.71.9', forward = 'dr' }"));
+            assert!(!realserver.setup(&other, &[name, "192.168.71.9", "--undo"]).status.success());
             assert_serves(vip);
             realserver.undo(name);
             assert_eq!(realserver.state(), before, "after --undo for {vip}");

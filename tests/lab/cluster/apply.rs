@@ -222,3 +222,15 @@ fn nodes_agree_after_simultaneous_changes_an_absence_and_reloads() {
         "{history}"
     );
 }
+
+#[test]
+fn an_interface_that_no_director_has_is_refused() {
+    let cluster = start(&file("rr"));
+    let misspelt = file("rr").replace("eth0", "eht0");
+    cluster.directors[0].fail_to_apply(&misspelt, &["vip web would have no owner", "has no interface eht0"]);
+    assert_all_use(&cluster, "rr");
+
+    cluster.nodes[2].run(["ip", "link", "add", "eht0", "up", "type", "dummy"]);
+    cluster.directors[0].apply(&misspelt, "-m renamed");
+    until("the director with that interface has the VIP", || cluster.nodes[2].has_address("eht0", VIP));
+}

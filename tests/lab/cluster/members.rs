@@ -5,4 +5,5 @@ mod by_hand;
 mod founding;
 mod joining;
 mod life_cycle;
+mod mistakes;
 mod streams;

@@ -5,12 +5,13 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::Path,
     process::Command,
+    time::Duration,
 };
 
 use fixtures::repository;
 use harness::director::LVSD;
 use harness::network::Lab;
-use harness::wait::until;
+use harness::wait::{throughout, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -93,9 +94,24 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     run("systemctl stop lvsd").unwrap();
     assert_eq!(main_pid(), None);
     assert_eq!(table(), reloaded, "the kernel must keep the services");
+    a_refused_file_slows_the_restarts_down();
     monitors_see_other_units();
     units_of_releases_start_programs();
     become_witness();
+}
+
+fn a_refused_file_slows_the_restarts_down() {
+    let good = fs::read(FILE_PATH).unwrap();
+    fs::write(FILE_PATH, "[[servise]]").unwrap();
+    run("systemctl start lvsd").unwrap_err();
+    let restarts =
+        || run("systemctl show --property=NRestarts --value lvsd").unwrap().parse::<u32>().unwrap();
+    until("systemd tries again and again", || restarts() >= 5);
+    throughout(Duration::from_secs(3), "the daemon waits before its next attempt", || restarts() <= 6);
+    fs::write(FILE_PATH, good).unwrap();
+    run("systemctl start lvsd").unwrap();
+    assert!(!Path::new("/run/lvsd/failed-start.json").exists(), "the restart after a crash would wait");
+    run("systemctl stop lvsd").unwrap();
 }
 
 /// The sandbox lets the monitors of VIPs see a unit, and the process of another user.
@@ -123,11 +139,30 @@ fn monitors_see_other_units() {
     run("systemctl start lab-proxy lvsd").unwrap();
     let owned = || run("ip address show unit0").unwrap().matches("198.51.100.").count();
     until("both monitors pass", || owned() == 2);
+    during_a_slow_reload_of_systemd(|| assert_eq!(owned(), 2, "the main process still runs"));
     run("systemctl restart lvsd").unwrap();
     assert_eq!(owned(), 2, "VIPs with required monitors stay during a restart");
     run("systemctl stop lab-proxy").unwrap();
     until("both monitors fail", || owned() == 0);
     run("systemctl stop lvsd").unwrap();
+}
+
+/// Repeats `observe` while systemd is silent for longer than the pass of a required monitor counts.
+fn during_a_slow_reload_of_systemd(observe: impl Fn()) {
+    let generator = Path::new("/run/systemd/system-generators/slow");
+    fs::create_dir_all(generator.parent().unwrap()).unwrap();
+    fs::write(generator, "#!/bin/sh\nexec /bin/sleep 10\n").unwrap();
+    fs::set_permissions(generator, Permissions::from_mode(0o755)).unwrap();
+    let reload = std::thread::spawn(|| run("systemctl daemon-reload"));
+    let mut was_silent = false;
+    while !reload.is_finished() {
+        observe();
+        was_silent |= run("lvsd explain vip v2").is_ok_and(|text| text.contains("systemd does not answer"));
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    reload.join().unwrap().unwrap();
+    assert!(was_silent);
+    fs::remove_file(generator).unwrap();
 }
 
 fn write_keys() {

@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
     path::Path,
     process::Command,
     time::Duration,
@@ -139,4 +139,42 @@ fn the_page_appears_with_its_certificate_and_needs_a_password() {
     let password = fs::read_to_string(directory.join("status-password")).unwrap();
     let login = format!("admin:{}", password.trim_end());
     until("the password is accepted", || status("/", &["--user", &login]) == "200");
+}
+
+#[test]
+fn the_page_follows_each_reload_and_leaves_no_weaker_listener() {
+    let topology = Topology::new();
+    let director = topology.start_director("");
+    let reload = |status: &str| {
+        director.write(&config(status));
+        director.expect_exit(0, "reload")
+    };
+    let connect = || topology.director.enter(|| TcpStream::connect(PAGE));
+    let has_problem =
+        || director.request("GET", "/v1/alerts").unwrap().1.contains("status page is not served");
+    let open = format!("[status]\nlisten = '{PAGE}'\n");
+
+    let other_program = topology.director.enter(|| TcpListener::bind(PAGE)).unwrap();
+    assert!(reload(&open).contains("cannot listen at 127.0.0.1:8694"));
+    until("the port in use is a problem", has_problem);
+    drop(other_program);
+    reload(&open);
+    assert_eq!(request(&topology.director, "GET", "/").0, "HTTP/1.1 200 OK");
+    until("the problem has ended", || !has_problem());
+
+    create_certificate(&topology.director, director.config().parent().unwrap());
+    let mut early_visitor = connect().unwrap();
+    write!(early_visitor, "GET / HTTP/1.1\r\nHost: {PAGE}\r\n").unwrap();
+    reload(&format!("{open}user = 'admin'\npassword_file = 'status-password'\n"));
+    assert_eq!(request(&topology.director, "GET", "/").0, "HTTP/1.1 401 Unauthorized");
+    drop(early_visitor.write_all(b"\r\n"));
+    assert_eq!(early_visitor.read(&mut [0]).unwrap_or_default(), 0);
+
+    reload(&format!("{open}certificate = 'missing.crt'\n"));
+    assert!(connect().is_err());
+    until("the missing certificate is a problem", has_problem);
+    reload(&open);
+    assert!(connect().is_ok());
+    reload("");
+    assert!(connect().is_err());
 }

@@ -78,6 +78,18 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
     }
 }
 
+/// Refuses a repeated join with other links, which would change nothing.
+pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<()> {
+    let nodes = edit::nodes(&read_limited(&machine.file, MAX_BYTES)?).unwrap_or_default();
+    ensure!(
+        given.is_empty()
+            || nodes.iter().any(|node| node.name.as_str() == machine.name && node.links == given),
+        "{0} is a member with other links; to change them, run `lvsd cluster remove {0}` on a director first",
+        machine.name
+    );
+    Ok(())
+}
+
 /// Returns this machine's address on each link: those that were `given`, or else the source of its route to the `director`.
 pub(super) fn links(given: &[IpAddr], director: &[IpAddr]) -> anyhow::Result<Vec<IpAddr>> {
     let listed = director.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -88,11 +88,7 @@ impl<'a> Servers<'a> {
     pub(super) fn on(&self, machine: &Machine) -> anyhow::Result<Vec<Server<'a>>> {
         let place = &self.place;
         let mut servers = self.named()?;
-        if let Some(Server { name, address, .. }) = servers.iter().find(|it| !machine.has(it.address)) {
-            bail!(
-                "{place}: this machine lacks {address}, the address of realserver {name}; run --apply there"
-            );
-        }
+        self.refuse_other_machine(machine)?;
         if servers.is_empty() {
             servers.extend(self.all().filter(|server| machine.has(server.address)));
         }
@@ -104,6 +100,19 @@ impl<'a> Servers<'a> {
         Ok(servers)
     }
 
+    /// Fails if the command names a realserver of the file that is another machine.
+    pub(super) fn refuse_other_machine(&self, machine: &Machine) -> anyhow::Result<()> {
+        let option = if self.options.undo { "--undo" } else { "--apply" };
+        for Server { name, address, .. } in self.named().unwrap_or_default() {
+            ensure!(
+                machine.has(address),
+                "{}: this machine lacks {address}, the address of realserver {name}; run {option} there",
+                self.place
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the combined network settings required by `servers`, which all run on one machine. Fails if the settings conflict.
     pub(super) fn needs(&self, servers: &[Server<'_>]) -> anyhow::Result<Needs> {
         let mut needs = Needs::new();
@@ -112,6 +121,13 @@ impl<'a> Servers<'a> {
         }
         if let Some(conflict) = needs.iter().find_map(|one| needs.iter().find_map(|it| one.conflict(it))) {
             bail!("{}: {conflict}", self.place);
+        }
+        for gateway in &self.options.gateways {
+            if !needs.contains(&Need::Gateway(*gateway)) {
+                eprintln!(
+                    "warning: --gateway {gateway} is not used: only realservers of its family with NAT and without source_nat need it"
+                );
+            }
         }
         Ok(needs)
     }

@@ -13,6 +13,7 @@ use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{Text, Writer};
 use crate::cluster::peers::trust::{Pin, Pins, PublicKey, Trust};
 use crate::cluster::peers::{Peer, PeerError, Settings};
+use crate::config::text::operand;
 
 /// The JSON answer to a `KeyCall`: the key, or why the node has none.
 type KeyAnswer = Result<PublicKey, String>;
@@ -35,8 +36,9 @@ impl Calls {
             let key = self.key_of(&settings, node, *role).await.with_context(|| node.name.clone())?;
             if node.key.is_some_and(|listed| listed != key.0) {
                 bail!(
-                    "{0} has another key than in [cluster] nodes; run `lvsd cluster remove {0}`, and let that machine join again",
-                    node.name
+                    "{0} has another key than in [cluster] nodes; run `lvsd cluster remove {operand}`, and let that machine join again",
+                    node.name,
+                    operand = operand(&node.name)
                 );
             }
             if let Some((other, _)) = nodes.iter().find(|(_, pin)| pin.key == key) {

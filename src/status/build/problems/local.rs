@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use super::{Kind, List, SHOW_LOG};
-use crate::config::text::shell_word;
+use crate::config::text::{operand, operands, shell_word};
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
@@ -83,17 +83,17 @@ impl List<'_> {
             if severity > Health::Ok {
                 let object = Object::Service(service.name.clone());
                 let what = format!("{}: {}", service.state.into_str(), service.reason);
-                let command = format!("lvsd explain {object}");
+                let command = format!("lvsd explain service {}", operand(&service.name));
                 self.add(Topic::Service, severity, object, what, command, service.since);
             }
             for it in &service.realservers {
-                if matches!(it.state, RealserverState::Down | RealserverState::Held) {
+                if it.has_failed() {
                     let name = format!("{}/{}", service.name, it.name);
                     let object = Object::realserver(&service.name, &it.name);
                     let what = format!("{}: {}", it.state.into_str(), it.reason);
                     let command = match it.broken_path().filter(|path| path.check.is_unreachable()) {
                         Some(_) => setup(service, it),
-                        None => format!("lvsd explain realserver {}", shell_word(&name)),
+                        None => format!("lvsd explain realserver {}", operand(&name)),
                     };
                     let topic =
                         if it.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
@@ -120,7 +120,7 @@ impl List<'_> {
                 "many clients connect to {}, but none completes its handshake",
                 snapshot.address(*id)
             );
-            let command = format!("lvsd doctor {}", service.name);
+            let command = format!("lvsd doctor {}", operand(&service.name));
             let finding =
                 Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
             let since = self.start(Kind::Handshakes, &finding.object);
@@ -167,8 +167,20 @@ impl List<'_> {
             self.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
         }
         if let Some((since, _)) = snapshot.rejected {
-            let what = "the changed file was refused; the previous configuration is still active".to_owned();
-            self.add(Topic::Refused, Health::Degraded, Object::File, what, "lvsd check", *since);
+            let mut what =
+                "the changed file was refused; the previous configuration is still active".to_owned();
+            if !snapshot.needs_restart.is_empty() {
+                what = format!(
+                    "{what}: a change of [cluster] {} needs a restart",
+                    snapshot.needs_restart.join(", ")
+                );
+            }
+            // Only the daemon can tell that a valid file does not fit its cluster.
+            let command = if snapshot.config.cluster.is_some() { "lvsd plan" } else { "lvsd check" };
+            self.add(Topic::Refused, Health::Degraded, Object::File, what, command, *since);
+        }
+        if let Some((since, what)) = snapshot.page_error {
+            self.add(Topic::Other, Health::Degraded, "status".into(), what.clone(), "lvsd events", *since);
         }
         if let Some((since, what, command)) = snapshot.rollout {
             self.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
@@ -201,5 +213,5 @@ impl List<'_> {
 }
 
 fn setup(service: &Service, realserver: &Realserver) -> String {
-    format!("lvsd realserver setup {} {}", service.name, shell_word(&realserver.name))
+    format!("lvsd realserver setup {}", operands(&[&service.name, &realserver.name]))
 }

@@ -166,6 +166,7 @@ fn an_interrupted_join_leaves_no_voter_and_can_be_repeated() {
     second.start();
     until("all three vote", || first.status().cluster.is_some_and(|it| it.votes == 3));
     assert!(second.try_join(0, &token).contains("already"));
+    assert_refused(&second, &format!("{token} --link 192.168.71.32"), "other links");
 
     second.node.run("ip link set eth0 down".split(' '));
     until("the fault is known", || second.status().cluster.is_some_and(|it| !it.nodes[1].faults.is_empty()));

@@ -27,10 +27,12 @@ lvsd_needs_standby: "{{ (lvsd_needs_upgrade or lvsd_restart | bool) and not lvsd
 
 # What keeps the next director waiting: problems that did not exist before, and whether this director can take over VIPs. The directors that
 # still have the former configuration are reported as problems, too. A lost quorum has the same object as "no failover yet".
+# Versions up to 0.3.0 do not report a status page that cannot be served.
 lvsd_after: "{{ lvsd_now.stdout | from_json }}"
 lvsd_nodes: "{{ lvsd_after.cluster.nodes | default([]) }}"
 lvsd_lost_quorum: "{{ lvsd_cluster.quorate | default(false) and not lvsd_after.cluster.quorate | default(true) }}"
 lvsd_known_problems: "{{ lvsd_before.problems | map(attribute='object') | reject('in', ['cluster'] if lvsd_lost_quorum else []) | list +
+  (['status'] if lvsd_needs_upgrade else []) +
   lvsd_nodes | selectattr('config_match', 'false') | map(attribute='name') | map('regex_replace', '^', 'node ') | list }}"
 lvsd_new_problems: "{{ lvsd_after.problems | rejectattr('object', 'in', lvsd_known_problems) | map(attribute='what') | list +
   lvsd_nodes | selectattr('name', 'eq', lvsd_after.node) | map(attribute='not_ready') | select | list }}"

@@ -1,0 +1,42 @@
+//! Passes the present state of this director to the alerts.
+
+use std::time::Instant;
+
+use healthcheck::Health;
+use jiff::Zoned;
+
+use super::Director;
+use crate::alert::Moment;
+use crate::realservers::health::vip_monitors;
+use crate::support::events::Kind;
+use crate::support::object::Object;
+
+impl Director {
+    pub(super) async fn sample_for_alerts(&mut self, now: Instant) {
+        let problems = self.lasting_problems();
+        self.alerts.set_lasting_problems(&problems);
+        let samples = self.realservers.samples(&self.config).await;
+        let directors =
+            self.cluster.as_ref().and_then(|member| member.directors(&self.config, self.realservers.peers()));
+        self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
+    }
+
+    /// The present problems for which a new daemon records no event.
+    fn lasting_problems(&self) -> Vec<(Kind, Object)> {
+        let mut problems = Vec::new();
+        for (key, _) in self.config.vips.iter().flat_map(vip_monitors) {
+            if self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up) {
+                problems.push((Kind::VipMonitorFailed, key.object()));
+            }
+        }
+        if let Some(member) = &self.cluster {
+            let report = member.handle.report.borrow();
+            for node in &report.view.document.cib().standby {
+                problems.push((Kind::NodeStandby, Object::Node(node.clone())));
+            }
+        } else if self.reconciler.state().standby {
+            problems.push((Kind::NodeStandby, Object::from(&self.node)));
+        }
+        problems
+    }
+}

@@ -1,0 +1,72 @@
+//! Keeps a restart from changing the members, for example after a tool has restored the file from before a join.
+//!
+//! Refusing to start would stop each director that the tool restarts. The daemon therefore does what it does after a refused reload: it
+//! runs with the version that it had before.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::anyhow;
+use failover::MemberId;
+
+use super::storage::{Storage, checksum};
+use crate::cluster::stored_cib;
+use crate::config::{Config, Node, edit};
+
+/// Returns the stored version of the cluster's file if `config` has members of an earlier time.
+pub(crate) fn replace_outdated(
+    config: &Config,
+    state_directory: &Path,
+    node: &str,
+) -> anyhow::Result<Option<Config>> {
+    let Some(cluster) = &config.cluster else { return Ok(None) };
+    // Without a list of voters, no node has ever joined, and operators change the members by restarts.
+    let Some(voters) = stored_cib(state_directory).voters else { return Ok(None) };
+    let storage = Storage::before_start(state_directory);
+    let saved = storage.saved().unwrap_or_default();
+    // The last daemon may have ended during a switch, which the follower completes.
+    if !saved.is_shared || saved.follower.may_replace(checksum(config.text.expose())) {
+        return Ok(None);
+    }
+    let Some(revision) = saved.follower.revision() else { return Ok(None) };
+    let Some(text) = storage.text(revision.file) else { return Ok(None) };
+    let members = edit::nodes(&text).unwrap_or_default();
+    let is_member = members.iter().any(|member| member.name.as_str().eq_ignore_ascii_case(node));
+    if !is_member || !is_outdated(&cluster.nodes, &members, voters.highest) {
+        return Ok(None);
+    }
+    // Version 0.3.0 has made versions of outdated files. A restart with the right file repairs such a cluster.
+    let has_voters = |nodes: &[Node]| voters.nodes.keys().all(|id| nodes.iter().any(|node| node.id == *id));
+    if !has_voters(&members) && has_voters(&cluster.nodes) {
+        return Ok(None);
+    }
+
+    let path = storage.path(revision.file);
+    let problem = format!(
+        "{} has other [cluster] nodes than version {} of the cluster; copy `nodes` from {}",
+        config.path.display(),
+        revision.version,
+        path.display()
+    );
+    let stored = Config::parse_for(&config.purpose, &config.path, &text);
+    let stored = stored
+        .map_err(|report| anyhow!("{problem}. That version has problems here\n{}", report.in_file(path)))?;
+    if stored.cluster.as_ref().is_none_or(|former| former.name != cluster.name) {
+        return Ok(None);
+    }
+    // The file can also be from a removal that this node has missed. The follower then needs its text, which no running peer may have.
+    drop(storage.store(config.text.expose()));
+    tracing::warn!("{problem}, and run `lvsd reload`. Until then, lvsd runs with that version");
+    Ok(Some(stored))
+}
+
+/// Ids only grow. A file with a higher id than this node has ever seen is therefore from a join that this node has missed.
+fn is_outdated(listed: &[Node], members: &[Node], highest: MemberId) -> bool {
+    let highest = members.iter().map(|member| member.id).fold(highest, MemberId::max);
+    let is_later = listed.iter().any(|node| node.id > highest);
+    !is_later && identities(listed) != identities(members)
+}
+
+fn identities(nodes: &[Node]) -> BTreeSet<(MemberId, &str)> {
+    nodes.iter().map(|node| (node.id, node.name.as_str())).collect()
+}
