@@ -30,8 +30,12 @@ pub(super) fn file(model: &Model) -> String {
     lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
     lines.extend(model.services().flat_map(|index| service(scenario, index)));
     let file = lines.join("\n") + "\n";
-    let edited = model.members.as_ref().map(|nodes| edit::with_nodes(file.as_bytes(), nodes).unwrap());
-    edited.map_or(file, |it| String::from_utf8(it).unwrap())
+    match &model.members {
+        Some(nodes) if !model.is_standalone => {
+            String::from_utf8(edit::with_nodes(file.as_bytes(), nodes).unwrap()).unwrap()
+        }
+        _ => file,
+    }
 }
 
 fn cluster(scenario: &Scenario) -> Vec<String> {
