@@ -31,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 27] = [
+const BROKEN: [(&str, &str); 29] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -58,6 +58,8 @@ const BROKEN: [(&str, &str); 27] = [
     ("4222e03: changed files with secrets can take effect without a reload", SECRETS_AT_RELOAD),
     ("777ffa7: a command with `--node` of another node changes its own node", OTHER_EFFECT),
     ("777ffa7: an action ignores its parameters in the body", OTHER_EFFECT),
+    ("777ffa7: an action without parameters ignores `dry_run`, `node`, `vip` and `version`", OTHER_EFFECT),
+    ("777ffa7: `lvsd import` ends with 0 although `notify` or a check changes its meaning", OTHER_EFFECT),
     ("777ffa7: a director is healthy although its status page cannot be served", SILENT_PAGE),
 ];
 const OTHER_EFFECT: &str = "the caller got another effect than it had asked for, and a report of success";

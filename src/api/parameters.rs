@@ -98,7 +98,9 @@ fn field_names(body: &str) -> Vec<String> {
         let names = body.split(['{', ',']).filter_map(|field| Some(field.split_once(':')?.0));
         return names.map(|name| name.trim().trim_matches(['"', '\'']).to_owned()).collect();
     }
-    body.lines().flat_map(form_fields).map(|(name, _)| name.trim().to_owned()).collect()
+    // A line can also be YAML, as in `dry_run: true`.
+    let names = body.lines().flat_map(form_fields).map(|(name, _)| name);
+    names.filter_map(|name| Some(name.split(": ").next()?.trim().to_owned())).collect()
 }
 
 fn form_fields(text: &str) -> Vec<(String, String)> {

@@ -26,7 +26,7 @@ pub(super) struct Options {
     /// Only try the file on all nodes, and print the plan.
     #[arg(long)]
     dry_run: bool,
-    /// Apply and keep the file even if a service loses its last realserver.
+    /// Apply and keep the file even if a service loses its last realserver, or no director has the interface of a VIP.
     #[arg(long)]
     force: bool,
     /// Also replace files that were edited by hand on other nodes. Their history keeps them.

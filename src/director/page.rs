@@ -63,7 +63,7 @@ impl Page {
         let settings = PageSettings::of(config)?;
         let listen = settings.page.listen;
         let active = self.settings.borrow().as_ref().map(|active| active.page.listen);
-        if active == Some(listen) {
+        if active == Some(listen) || settings.is_optional {
             return None;
         }
         let error = TcpListener::bind(listen).err()?;

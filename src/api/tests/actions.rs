@@ -422,6 +422,7 @@ async fn parameters_in_the_body_are_refused_and_other_bodies_are_harmless() {
     let post = async |body: &'static str| send(server.request("post", DRAIN, "operator").body(body)).await;
     for body in [
         "dry_run=true",
+        "dry_run: true",
         "why=upgrade&dry%5Frun=true\n",
         r#"{"dryRun": true}"#,
         "\u{feff}{'why': 'upgrade', dry_run: True}",
