@@ -144,10 +144,6 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             .with_updates(requests.clone())
             .with_config_history(rollout.public_history());
         let (end, ended) = watch::channel(());
-        let until_end = || {
-            let mut ended = ended.clone();
-            async move { while ended.changed().await.is_ok() {} }
-        };
         let mut tasks = JoinSet::new();
         let page = PageServer {
             settings: page_settings,
@@ -157,9 +153,9 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             events: events.clone(),
         };
         tasks.spawn(page.run());
-        let recorder = tokio::spawn(view.clone().record_history(history, until_end()));
+        let recorder = tokio::spawn(view.clone().record_history(history, until_closed(ended.clone())));
         tokio::spawn(trim_heap(events));
-        tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_end()));
+        tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_closed(ended)));
         notify_manager(&[sd_notify::NotifyState::Ready]);
         on_ready();
 
@@ -179,6 +175,10 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
     join(director).map(|()| ending)
+}
+
+async fn until_closed(mut channel: watch::Receiver<()>) {
+    while channel.changed().await.is_ok() {}
 }
 
 const fn api_timeout(ending: &End) -> Duration {
