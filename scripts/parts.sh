@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The parts of `scripts/test --extended`. After the build, each takes at most 15 minutes on two slow processors, and needs no other part.
+# The parts of `scripts/test --extended`. Each needs no other part, and should take at most 15 minutes on two slow processors.
 #
 # shellcheck disable=SC2016,SC2034 # `stage` expands its command, and scripts/test uses the list
 PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages)
