@@ -7,7 +7,8 @@ use lvsd::config::{Config, Preference, Server, Source};
 use super::{root, toml_files};
 
 fn print(file: &Path) -> String {
-    let output = crate::lvsd_command().args(["check", "--print"]).arg(file).output();
+    // A host with the name of a witness would read less of the file.
+    let output = crate::lvsd_command().args(["check", "--print", "--node", "other"]).arg(file).output();
     let output = output.expect("lvsd runs");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("UTF-8")
