@@ -48,7 +48,7 @@ pub enum Match {
     /// Packets from clients to a service.
     Service(ServiceId, Clients),
     /// Packets from clients to a service whose mark lvsd sets. The group has one protocol. If it has several ranges, the rule's text
-    /// has no ports, and `layout` adds a jump for each range.
+    /// has no ports, and `layout` adds a map of the ranges.
     MarkedService(PortGroup, Clients),
     /// Packets to these ports that IPVS has not translated yet.
     Ports(PortGroup),

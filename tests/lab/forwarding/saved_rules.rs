@@ -91,7 +91,7 @@ fn an_outdated_table_from_a_saved_firewall_is_replaced() {
 
     let table = || node.run(["nft", "list", "table", "inet", "lvsd"]);
     let current = table();
-    assert!(!current.contains("proto-dst 81"), "{current}");
+    assert!(saved.contains(" 81 : jump") && !current.contains(" 81 : jump"), "{current}");
     for first_line in ["flush ruleset", "# adds to the present rules"] {
         load(node, &format!("{first_line}\n{saved}"));
         until("lvsd has replaced the saved table", || table() == current);

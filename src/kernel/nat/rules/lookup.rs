@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ipvs::ServiceId;
 
 use super::{Clients, InstalledRule, Match, Rule, ip_keyword, tag};
-use crate::config::{PortGroup, Ports};
+use crate::config::port_text;
 use crate::kernel::nat::chain::Branch;
 
 /// The owner in the tags of the rules that jump to a branch.
@@ -86,10 +86,10 @@ impl Tree {
         chain
     }
 
-    /// Puts rules for the same ranges of ports into one branch, and returns a jump for each range. Other rules are returned as they are.
+    /// Puts rules for the same ranges of ports into one branch, and returns a map that leads there. Other rules are returned as they are.
     ///
     /// nft 1.0.6 lists a set after `ct original proto-dst` in a form that it cannot load, and would then refuse a saved copy of the host's
-    /// whole firewall.
+    /// whole firewall. It lists a map correctly.
     fn select_ranges(&mut self, rules: &[&Rule]) -> Vec<InstalledRule> {
         let installed: Vec<_> = rules.iter().copied().map(InstalledRule::from).collect();
         let Some(group) = rules.first().and_then(|rule| rule.matches.scattered_ports()) else {
@@ -97,14 +97,10 @@ impl Tree {
         };
         let branch = Branch(self.branches.len());
         self.branches.push(installed);
-        let mut jumps = Vec::new();
-        for range in &group.ports.ranges {
-            let ports = Ports { protocols: group.ports.protocols.clone(), ranges: vec![range.clone()] };
-            let matches = Clients::default().text_at(&PortGroup { address: group.address, ports });
-            let text = format!("{matches} jump {branch}");
-            jumps.push(InstalledRule { tag: tag(OWNER, &text), text, branch: None });
-        }
-        jumps
+        let jump = |range| format!("{} : jump {branch}", port_text(range));
+        let elements: Vec<_> = group.ports.ranges.iter().map(jump).collect();
+        let expression = format!("{} ct original proto-dst", Clients::default().text_at(group));
+        vec![verdict_map(&expression, &elements)]
     }
 
     /// Returns a rule that jumps to the rules for the expression's value, or all the rules if they are too few for a map.
@@ -123,7 +119,11 @@ impl Tree {
             elements.push(format!("{value} : jump {}", Branch(self.branches.len())));
             self.branches.push(branch);
         }
-        let text = format!("{expression} vmap {{ {} }}", elements.join(", "));
-        vec![InstalledRule { tag: tag(OWNER, &text), text, branch: None }]
+        vec![verdict_map(expression, &elements)]
     }
+}
+
+fn verdict_map(expression: &str, elements: &[String]) -> InstalledRule {
+    let text = format!("{expression} vmap {{ {} }}", elements.join(", "));
+    InstalledRule { tag: tag(OWNER, &text), text, branch: None }
 }

@@ -36,7 +36,7 @@ impl Clients {
         }
     }
 
-    /// The match for the clients of a group with one protocol. Several ranges are left to the rules that jump to this one.
+    /// The match for the clients of a group with one protocol. Several ranges are left to the map that jumps to this rule.
     pub(super) fn text_at(self, PortGroup { address, ports }: &PortGroup) -> String {
         let (family, protocols) =
             (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));

@@ -262,7 +262,10 @@ fn maps_are_compared_but_not_listed_as_changes() {
 fn the_ranges_of_a_service_share_its_rules() {
     let rules = service_rules(&["vip = 'a'\nprotocol = 'udp'\nport = [53, 123, '5000-6000']"]);
     let table = layout(&rules);
-    assert_eq!(table.iter().filter(|rule| rule.text.ends_with(" jump services_0")).count(), 3);
+    let jumps: Vec<_> = table.iter().filter(|rule| rule.text.contains("jump")).collect();
+    assert_eq!(jumps.len(), 1, "a new flow needs one lookup");
+    let map = "vmap { 53 : jump services_0, 123 : jump services_0, 5000-6000 : jump services_0 }";
+    assert!(jumps[0].text.ends_with(map), "{jumps:?}");
     let own = table.iter().filter(|rule| rule.owner() == Some("service s0"));
     assert_eq!(own.map(|rule| rule.branch.is_some()).collect::<Vec<_>>(), [true, true]);
 
