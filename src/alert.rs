@@ -80,7 +80,7 @@ pub struct Alerts {
     event_filter: EventFilter,
     incidents: OpenIncidents,
     store: Option<Arc<Store>>,
-    /// The incidents of the previous daemon, until the first configuration names their recipients.
+    /// The incidents of the previous daemon, until a configuration has a recipient of incidents.
     saved: Vec<SavedIncident>,
     shared: SharedMessages,
     /// Whether the health of services has been sampled since alerts were enabled.
@@ -132,6 +132,7 @@ impl Alerts {
             *self = Self {
                 calls: self.calls.clone(),
                 store: self.store.take(),
+                saved: std::mem::take(&mut self.saved),
                 ..Self::new(&self.node, self.events.clone())
             };
             return;
@@ -182,10 +183,10 @@ impl Alerts {
         let recipients: Vec<_> =
             self.configured.iter().flat_map(|(alert, _)| Recipient::all(alert)).collect();
         self.incidents.retain(&recipients);
-        let saved = std::mem::take(&mut self.saved);
-        if saved.is_empty() {
+        if self.saved.is_empty() || !alerts.iter().any(|alert| alert.action.has_incidents()) {
             return;
         }
+        let saved = std::mem::take(&mut self.saved);
         self.shared.inherit(saved.iter().filter_map(SavedIncident::reported));
         self.incidents.restore(saved, &recipients, Instant::now());
         self.incidents.confirm(&self.events.since(0));

@@ -198,12 +198,10 @@ impl OpenIncidents {
             Some(sample) if !sample.is_known => Problem::Unknown,
             _ => Problem::Ended,
         };
-        // A new daemon records an event for each node and link that it hears, and for its quorum.
-        let of_node = |name: &str, link: u8| {
+        let is_removed = |name: &str, link: u8| {
             let has_link =
                 |(node, links): (&Name, &usize)| node.as_str() == name && usize::from(link) <= *links;
-            let exists = self.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(has_link));
-            if exists { Problem::Continues } else { Problem::Ended }
+            self.nodes.as_ref().is_some_and(|nodes| !nodes.iter().any(has_link))
         };
         match (incident.problem, &incident.object) {
             (Occasion::Down, service) => {
@@ -215,9 +213,10 @@ impl OpenIncidents {
             (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
                 of_service(service, &|sample| sample.down.contains(realserver))
             }
-            (Occasion::Event(Kind::NodeDead), Object::Node(node)) => of_node(node, 1),
-            (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) => of_node(node, *link),
-            (Occasion::Event(Kind::QuorumLost), _) => Problem::Continues,
+            (Occasion::Event(Kind::NodeDead), Object::Node(node)) if is_removed(node, 1) => Problem::Ended,
+            (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) if is_removed(node, *link) => {
+                Problem::Ended
+            }
             _ if !entry.is_inherited || self.lasting.contains(incident) => Problem::Continues,
             _ if now < entry.updated_at + REDETECTION => Problem::Unknown,
             _ => Problem::Ended,

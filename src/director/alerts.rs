@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use failover::core::View;
 use healthcheck::Health;
 use jiff::Zoned;
 
@@ -22,7 +23,7 @@ impl Director {
     }
 
     /// The present problems for which a new daemon records no event.
-    fn lasting_problems(&self) -> Vec<(Kind, Object)> {
+    pub(super) fn lasting_problems(&self) -> Vec<(Kind, Object)> {
         let mut problems = Vec::new();
         for (key, _) in self.config.vips.iter().flat_map(vip_monitors) {
             if self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up) {
@@ -31,6 +32,7 @@ impl Director {
         }
         if let Some(member) = &self.cluster {
             let report = member.handle.report.borrow();
+            problems.extend(silences(&report.view));
             for node in &report.view.document.cib().standby {
                 problems.push((Kind::NodeStandby, Object::Node(node.clone())));
             }
@@ -39,4 +41,23 @@ impl Director {
         }
         problems
     }
+}
+
+/// The nodes, the links and the majority that are not heard. Alerts that a reload adds have missed the events about their return.
+fn silences(view: &View) -> Vec<(Kind, Object)> {
+    let mut problems = Vec::new();
+    if !view.quorate {
+        problems.push((Kind::QuorumLost, Object::from("cluster")));
+    }
+    for node in &view.nodes {
+        if !node.state.is_heard() {
+            problems.push((Kind::NodeDead, Object::Node(node.name.clone())));
+        }
+        for (number, link) in (1..).zip(&node.links) {
+            if !link.up {
+                problems.push((Kind::LinkDown, Object::Link(number, node.name.clone())));
+            }
+        }
+    }
+    problems
 }

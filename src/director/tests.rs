@@ -1,5 +1,6 @@
 //! The director with a fake kernel.
 
+mod alerts;
 mod golden;
 mod health;
 mod limits;

@@ -10,7 +10,7 @@ use super::incidents::{down, unserved};
 use super::{Clock, config, sample, seconds};
 use crate::alert::webhook::body;
 use crate::alert::{Alerts, Delivery, DirectorState, Directors, Reach, ServiceSample};
-use crate::config::WebhookFormat;
+use crate::config::{Config, WebhookFormat};
 use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
@@ -40,9 +40,13 @@ impl Machine {
     }
 
     fn start_after(&self, events: Events, keys: &str) -> Daemon {
+        self.start_with(events, &webhook(keys))
+    }
+
+    fn start_with(&self, events: Events, config: &Config) -> Daemon {
         self.store.flush(seconds(60)).unwrap();
         let mut alerts = Alerts::new("a", events).with_store(Arc::clone(&self.store));
-        alerts.reload(&config(&format!("[[alert]]\nwebhook = 'https://example.com/'\n{keys}")));
+        alerts.reload(config);
         Daemon { alerts, clock: Clock::start(), directors: None }
     }
 }
@@ -80,6 +84,10 @@ impl Daemon {
     }
 }
 
+fn webhook(keys: &str) -> Config {
+    config(&format!("[[alert]]\nwebhook = 'https://example.com/'\n{keys}"))
+}
+
 fn healthy() -> ServiceSample {
     sample("http", &[], 0)
 }
@@ -98,6 +106,18 @@ fn an_inherited_outage_is_repeated_until_checks_show_its_end() {
 }
 
 #[test]
+fn incidents_outlast_starts_without_a_recipient_of_incidents() {
+    for without in [config(""), webhook("")] {
+        let machine = Machine::new();
+        machine.start(PAGERDUTY).due(0, &[down("http")]);
+        machine.start_with(Events::default(), &without).due(0, &[healthy()]);
+        let mut daemon = machine.start_with(Events::default(), &without);
+        daemon.alerts.reload(&webhook(PAGERDUTY));
+        assert_eq!(daemon.due(0, &[healthy()]), ["up"]);
+    }
+}
+
+#[test]
 fn a_resolution_that_may_be_undelivered_is_sent_again() {
     let machine = Machine::new();
     let mut daemon = machine.start(PAGERDUTY);
@@ -112,9 +132,9 @@ fn a_resolution_that_may_be_undelivered_is_sent_again() {
 #[test]
 fn an_inherited_fault_is_resolved_unless_it_is_found_again() {
     let machine = Machine::new();
-    let keys = format!("{PAGERDUTY}\non = ['kernel_error', 'rules_error', 'sync_failed', 'node_dead']");
+    let keys = format!("{PAGERDUTY}\non = ['kernel_error', 'rules_error', 'sync_failed']");
     let mut daemon = machine.start(&keys);
-    for kind in [Kind::KernelError, Kind::RulesError, Kind::SyncFailed, Kind::NodeDead] {
+    for kind in [Kind::KernelError, Kind::RulesError, Kind::SyncFailed] {
         daemon.alerts.events.record(kind, "node b", "fails", "test");
     }
     daemon.due(0, &[]);
@@ -173,9 +193,14 @@ fn the_file_has_no_secret_and_may_be_damaged() {
 
 #[test]
 fn an_inherited_problem_without_a_new_event_stays_open_while_it_lasts() {
-    let keys = format!("{PAGERDUTY}\non = ['node_standby', 'vip_monitor_failed']");
+    let keys = format!(
+        "{PAGERDUTY}\non = ['node_standby', 'node_dead', 'link_down', 'quorum_lost', 'vip_monitor_failed']"
+    );
     for (kind, object, end) in [
         (Kind::NodeStandby, Object::Node("b".into()), "node_online"),
+        (Kind::NodeDead, Object::Node("b".into()), "node_up"),
+        (Kind::LinkDown, Object::Link(1, "b".into()), "link_up"),
+        (Kind::QuorumLost, Object::from("cluster"), "quorum_gained"),
         (
             Kind::VipMonitorFailed,
             Object::Named("monitor /bin/primary of vip db".into()),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::status::RouteState;
 
-const FILE: &str = r#"
+pub(super) const FILE: &str = r#"
 [[vip]]
 name = "anycast"
 addresses = ["203.0.113.1/32"]
