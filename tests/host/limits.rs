@@ -92,6 +92,7 @@ fn tables_are_counted_before_they_are_built() {
     for file in [inline, dotted] {
         assert_refused(CHECK, &file, "the limit for its size");
     }
+    assert_refused(CHECK, &format!("a = [{}]", "{abcd=1},".repeat(1_000_000)), "which lvsd cannot get");
     let valid = with_pool(1, 1, &realservers(1)) + "# " + &"{.".repeat(100_000);
     assert_eq!(run(CHECK, &valid).0, Some(0));
 }

@@ -20,7 +20,10 @@ pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 /// The limit on value and line separators, each of which costs the TOML parser about 200 bytes. 16 MiB of realservers stay below the limit.
 const MAX_SEPARATORS: usize = 4_000_000;
 
-/// Any file can have this many tables, each of which costs the TOML parser about 1.1 kB.
+/// The bytes that the TOML parser allocates for a table with one key, including its tokens.
+const MEMORY_PER_TABLE: usize = 1500;
+
+/// Any file can have this many tables.
 const MIN_TABLE_LIMIT: usize = 100_000;
 
 /// A larger file can have a table for each so many bytes outside comments and indentation. No valid file is denser:
@@ -107,7 +110,7 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     readable.map(|()| file.into_inner())
 }
 
-/// Refuses a file whose tables would take much more memory than those of any valid file of its size.
+/// Refuses a file whose tables would take much more memory than those of any valid file of its size, or more than this process can get.
 fn check_tables(text: &str, problems: &Problems) -> Result<(), Reported> {
     let mut tables = 0;
     let mut bytes = 0;
@@ -129,7 +132,24 @@ fn check_tables(text: &str, problems: &Problems) -> Result<(), Reported> {
         );
         return Err(problems.add_to_file(what, "put addresses in quotes, or is it the right file?"));
     }
+    // A fixed limit would refuse valid files that releases have accepted.
+    let memory = tables.saturating_mul(MEMORY_PER_TABLE);
+    if tables > MIN_TABLE_LIMIT && !can_allocate(memory) {
+        let megabytes = memory / 1_000_000;
+        let what =
+            format!("the file's {tables} tables need about {megabytes} MB of memory, which lvsd cannot get");
+        return Err(problems.add_to_file(what, "write realservers as strings, or move them into a `file`"));
+    }
     Ok(())
+}
+
+/// Whether the kernel grants this much address space. A failed allocation in the parser would abort the process.
+fn can_allocate(bytes: usize) -> bool {
+    let mut trial = Vec::<u8>::new();
+    let result = trial.try_reserve_exact(bytes);
+    // The compiler may omit an unused allocation.
+    std::hint::black_box(&trial);
+    result.is_ok()
 }
 
 /// Returns the byte ranges of the `[[tables]]` that have `name` twice, up to as many as a report shows.
