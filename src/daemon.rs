@@ -41,7 +41,7 @@ use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
 use crate::support::threads;
-use crate::support::watchdog::Watchdog;
+use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 use page::PageServer;
 use signals::Signals;
 
@@ -140,7 +140,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             let reload = Request::Reload { cut: false, user: None, reply: oneshot::channel().0 };
             drop(requests.send(reload).await);
         }
-        let view = StatusApi::new(status, events.clone(), watchdog)
+        let view = StatusApi::new(status, events.clone(), watchdog.clone())
             .with_updates(requests.clone())
             .with_config_history(rollout.public_history());
         let (end, ended) = watch::channel(());
@@ -164,7 +164,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             () = founder.until_restart() => End::Restart,
             Some(removal) = removal => End::Removed(removal),
         };
-        stop_director(&ending, &requests).await;
+        stop_director(&ending, &requests, || watchdog.hung() == Some(Component::Director)).await;
         drop((end, requests));
         drop(tokio::join!(
             timeout(api_timeout(&ending), tasks.join_all()),
@@ -177,7 +177,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     join(director).map(|()| ending)
 }
 
-async fn until_closed(mut channel: watch::Receiver<()>) {
+async fn until_closed<T: Send + Sync>(mut channel: watch::Receiver<T>) {
     while channel.changed().await.is_ok() {}
 }
 
@@ -185,13 +185,16 @@ const fn api_timeout(ending: &End) -> Duration {
     if matches!(ending, End::Stop(Shutdown::Restart)) { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT }
 }
 
-async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>) {
+/// Waits until the director has ended or hangs. A handover can take as long as the configuration allows, but reports to the watchdog.
+async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>, is_hung: impl Fn() -> bool) {
     if !matches!(ending, End::Restart) {
         notify_manager(&[sd_notify::NotifyState::Stopping]);
     }
-    // The director limits its handover by the active configuration.
-    if timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await.is_ok() {
-        requests.closed().await;
+    if timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await.is_err() {
+        return;
+    }
+    while !requests.is_closed() && !is_hung() {
+        drop(timeout(REPORT_INTERVAL, requests.closed()).await);
     }
 }
 
@@ -345,5 +348,22 @@ fn new_runtime() -> anyhow::Result<Runtime> {
 fn notify_manager(states: &[sd_notify::NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "cannot notify the service manager");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_waits_for_a_slow_director_until_it_hangs() {
+        let (requests, _inbox) = mpsc::channel(1);
+        let start = Instant::now();
+        let progress = Duration::from_secs(600);
+        let stop = stop_director(&End::Restart, &requests, || start.elapsed() >= progress);
+        timeout(progress + 2 * REPORT_INTERVAL, stop).await.unwrap();
+        assert!(start.elapsed() >= progress);
     }
 }

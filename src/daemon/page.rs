@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
+use super::until_closed;
 use crate::api::tls::Certificate;
 use crate::api::{self, Access, StatusApi};
 use crate::config::StatusPage;
@@ -82,8 +83,7 @@ impl PageServer {
 
     /// Serves until the settings differ from `page`. That also closes all connections: a live page must not outlast its password.
     async fn serve(&mut self, page: &StatusPage, listener: TcpListener, access: Access) {
-        let mut director = self.settings.clone();
-        let end = async move { while director.changed().await.is_ok() {} };
+        let end = until_closed(self.settings.clone());
         let is_outdated =
             |settings: &Option<PageSettings>| settings.as_ref().is_none_or(|new| new.page != *page);
         let server = api::serve_status(listener, access, self.status.clone(), end);
