@@ -222,7 +222,9 @@ impl Storage {
 /// The name under which a daemon has last made a version of its own.
 #[must_use]
 pub fn standalone_name(state_directory: &Path) -> Option<String> {
-    let history = Storage::before_start(state_directory).history().ok()?;
+    // The caller has no lock on the directory, and `Storage::history` would rename a damaged file.
+    let bytes = fs::read(state_directory.join(FOLDER).join(HISTORY)).ok()?;
+    let history: History = serde_json::from_slice(&bytes).ok()?;
     history.versions.into_iter().find(|version| !version.shared).map(|version| version.node)
 }
 
@@ -233,8 +235,7 @@ pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
 
 /// Tells the next daemon that a join has written this file, which would otherwise count as edited by hand after later versions.
 pub fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result<()> {
-    let disk = Disk::new(state_directory, PathBuf::new(), false);
-    let storage = disk.0.try_lock()?;
+    let storage = Storage::before_start(state_directory);
     let mut saved = Some(storage.saved()?).filter(|it| it.is_shared).unwrap_or_default();
     saved.follower.allow_replacing(checksum(text));
     storage.save(&Saved { is_shared: true, ..saved })
@@ -249,6 +250,15 @@ mod tests {
     use failover::rollout::Author;
 
     use super::*;
+
+    #[test]
+    fn asking_for_the_name_leaves_a_damaged_history_in_place() {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = Storage::before_start(directory.path());
+        storage.write(HISTORY, b"{").unwrap();
+        assert_eq!(standalone_name(directory.path()), None);
+        assert!(storage.directory.join(HISTORY).exists());
+    }
 
     #[test]
     fn the_public_history_names_keys_without_values_and_survives_a_restart() {
