@@ -186,17 +186,29 @@ pub(super) fn check_interfaces(
     active: &Config,
     observed: &KernelState,
 ) -> Result<(), RequestError> {
-    let is_new = |vip: &&Vip| active.vips.iter().all(|known| known.interface != vip.interface);
-    let mut new = config.vips.iter().filter(|_| config.cluster.is_none()).filter(is_new);
-    let missing = new.find_map(|vip| missing_interface(vip, &observed.links));
-    missing.map_or(Ok(()), |why| Err(RequestError::NoInterface(why)))
+    if config.cluster.is_some() {
+        return Ok(());
+    }
+    let is_new = |vip: &Vip| active.vips.iter().all(|known| known.interface != vip.interface);
+    let first = missing_interfaces(config, observed).into_iter().find(|missing| is_new(missing.vip));
+    first.map_or(Ok(()), |missing| Err(RequestError::NoInterface(missing.message)))
 }
 
-pub(super) fn without_interface<'a>(config: &'a Config, observed: &KernelState) -> Vec<&'a Vip> {
+/// A VIP whose interface this director lacks.
+pub(super) struct MissingInterface<'a> {
+    pub(super) vip: &'a Vip,
+    pub(super) message: String,
+}
+
+pub(super) fn missing_interfaces<'a>(
+    config: &'a Config,
+    observed: &KernelState,
+) -> Vec<MissingInterface<'a>> {
     if config.is_witness {
         return Vec::new();
     }
-    config.vips.iter().filter(|vip| !observed.links.contains_key(&vip.interface)).collect()
+    let missing = |vip| Some(MissingInterface { vip, message: missing_interface(vip, &observed.links)? });
+    config.vips.iter().filter_map(missing).collect()
 }
 
 /// The addresses of VIPs that another program has probably added: this machine has others on the same interface.

@@ -16,11 +16,10 @@ use super::first_checks::ChangedServices;
 use super::loading::{Input, Job, Loaded, Step};
 use super::overrides::shared_overrides;
 use super::plan::{
-    Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, plan, without_interface,
+    Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, missing_interfaces, plan,
 };
 use super::{Director, RequestError};
 use crate::config::{Config, Diagnostic, Difference, Name};
-use crate::kernel::missing_interface;
 use crate::reconcile::ATTEMPTS;
 use crate::support::events::{Cause, Kind};
 
@@ -102,9 +101,9 @@ impl Director {
             changes_keys: keys != active_keys,
             ..self.describe(&plan)
         };
-        preview.notes.extend(self.obstacles(&config));
-        let unusable = without_interface(&config, self.reconciler.observed());
-        preview.without_interface = unusable.iter().map(|vip| vip.name.to_string()).collect();
+        preview.notes.extend(self.unusable_settings(&config));
+        let interfaces = missing_interfaces(&config, self.reconciler.observed());
+        preview.without_interface = interfaces.iter().map(|missing| missing.vip.name.to_string()).collect();
         if preview.changes.is_empty() && !preview.differences.is_empty() {
             ONLY_SETTINGS.clone_into(&mut preview.summary);
         }
@@ -124,12 +123,9 @@ impl Director {
     }
 
     /// Describes the settings that this machine accepts, but cannot use.
-    fn obstacles(&self, config: &Config) -> Vec<String> {
-        let kernel = self.reconciler.observed();
-        let vips = without_interface(config, kernel).into_iter();
-        let mut obstacles: Vec<_> = vips.filter_map(|vip| missing_interface(vip, &kernel.links)).collect();
-        obstacles.extend(self.page.try_address(config));
-        obstacles
+    fn unusable_settings(&self, config: &Config) -> Vec<String> {
+        let interfaces = missing_interfaces(config, self.reconciler.observed());
+        interfaces.into_iter().map(|missing| missing.message).chain(self.page.try_address(config)).collect()
     }
 
     /// What a reload with this configuration would change in the kernel now.
@@ -182,7 +178,7 @@ impl Director {
             self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
         }
         if is_reload {
-            message.extend(self.obstacles(&config));
+            message.extend(self.unusable_settings(&config));
         }
         message.push(summary.clone());
         self.events.record(Kind::Applied, path, summary, cause);
