@@ -105,8 +105,11 @@ async fn programs_read_by_any_name() {
 
 /// Writes a new certificate and its key, and returns a client that trusts only this certificate.
 pub(super) fn renew(files: &CertificateFiles) -> reqwest::Client {
-    let new =
-        rcgen::generate_simple_self_signed(["127.0.0.1", "status.example.com"].map(str::to_owned)).unwrap();
+    renew_for(files, "status.example.com")
+}
+
+fn renew_for(files: &CertificateFiles, name: &str) -> reqwest::Client {
+    let new = rcgen::generate_simple_self_signed(["127.0.0.1", name].map(str::to_owned)).unwrap();
     fs::write(&files.certificate, new.cert.pem()).unwrap();
     // The time of a change has a low resolution.
     let changed = || fs::metadata(&files.key).map(|file| (file.ctime(), file.ctime_nsec())).ok();
@@ -134,13 +137,16 @@ async fn a_renewed_certificate_is_used_at_once() {
     assert_eq!(first.get(&url).send().await.unwrap().text().await.unwrap(), "ready\n");
     assert!(client(|it| it).get(format!("http://{address}/readyz")).send().await.is_err(), "without TLS");
 
-    for (host, status) in [("status.example.com", 200), ("example.com", 421)] {
-        let request = first.get(format!("https://{address}/")).header("Host", host);
-        let answer = request.header("Accept-Language", "en").send().await.unwrap();
-        assert_eq!(answer.status(), status, "{host}");
-    }
+    let status_at = async |visitor: &reqwest::Client, host: &str| {
+        let request = visitor.get(format!("https://{address}/")).header("Host", host);
+        request.header("Accept-Language", "en").send().await.unwrap().status()
+    };
+    assert_eq!(status_at(&first, "status.example.com").await, 200);
+    assert_eq!(status_at(&first, "example.com").await, 421);
 
-    let second = renew(&files);
+    let second = renew_for(&files, "example.com");
+    assert_eq!(status_at(&second, "example.com").await, 200);
+    assert_eq!(status_at(&second, "status.example.com").await, 421);
     assert_eq!(second.get(&url).send().await.unwrap().status(), 200);
     assert!(first.get(&url).send().await.is_err(), "the certificate is another one");
 

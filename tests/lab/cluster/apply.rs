@@ -233,4 +233,9 @@ fn an_interface_that_no_director_has_is_refused() {
     cluster.nodes[2].run(["ip", "link", "add", "eht0", "up", "type", "dummy"]);
     cluster.directors[0].apply(&misspelt, "-m renamed");
     until("the director with that interface has the VIP", || cluster.nodes[2].has_address("eht0", VIP));
+
+    let planned = file("rr").replace("eth0", "bond0");
+    cluster.directors[0].fail_to_apply(&planned, &["use --force"]);
+    cluster.directors[0].apply(&planned, "--force");
+    assert!(cluster.directors.iter().all(|director| director.file() == planned));
 }

@@ -5,5 +5,5 @@ mod by_hand;
 mod founding;
 mod joining;
 mod life_cycle;
-mod mistakes;
+mod operator_errors;
 mod streams;

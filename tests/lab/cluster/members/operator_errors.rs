@@ -41,7 +41,8 @@ fn a_restart_with_the_file_from_before_a_join_changes_no_members() {
     let _former_witness = join(&network, 3, &first, " --witness");
     until_voters_are(&first, ["lb1", "lb2", "lb3"]);
     let old = first.lvsd.file();
-    let _witness = join(&network, 4, &first, " --witness");
+    let mut witness = join(&network, 4, &first, " --witness");
+    let old_of_witness = witness.lvsd.file();
     first.lvsd.expect_exit(0, "cluster remove lb3");
     let good = first.lvsd.file();
     let version = first.lvsd.history()["current"].clone();
@@ -54,6 +55,14 @@ fn a_restart_with_the_file_from_before_a_join_changes_no_members() {
         until("the status names the file", || has_refused_file(director));
         assert_eq!(director.lvsd.file(), old);
     }
+    // With the comment, no received file stands in for this one.
+    assert!(old_of_witness.contains("lb3"));
+    witness.lvsd.write(&format!("{old_of_witness}\n# restored\n"));
+    witness.lvsd.stop(Signal::SIGTERM);
+    witness.start();
+    until_voters_are(&witness, ["lb1", "lb2", "lb4"]);
+    assert!(witness.status().cluster.unwrap().nodes.iter().all(|node| node.name != "lb3"));
+    until_voters_are(&first, ["lb1", "lb2", "lb4"]);
     assert_eq!(first.lvsd.history()["current"], version);
 
     first.lvsd.apply(&good, "--overwrite");
@@ -129,6 +138,9 @@ fn a_command_for_another_node_changes_nothing() {
             400
         );
     }
+    let misspelt = format!("release --socket {}", first.node.directory().join("misspelt").display());
+    assert!(first.lvsd.expect_exit(1, &misspelt).contains("another lvsd is running"));
+    assert!(first.has_vip());
     assert!(first.lvsd.expect_exit(0, "history --node lb2").contains("warning: this node is lb1"));
     first.lvsd.expect_exit(0, "reload --node LB1");
     first.lvsd.expect_exit(0, "node standby lb2 --node lb2");
