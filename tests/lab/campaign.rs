@@ -119,6 +119,11 @@ fn run_seed(seed: u64) {
     );
 }
 
+/// Whether the daemons are those of a release, which lack the features since then.
+fn runs_release() -> bool {
+    variable("RELEASE").is_some()
+}
+
 fn variable(name: &str) -> Option<String> {
     env::var(format!("LVSD_CAMPAIGN_{name}")).ok().filter(|value| !value.is_empty())
 }

@@ -1,6 +1,5 @@
 //! The incidents of a service for the writers of a database, as `PagerDuty` would keep them.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
@@ -30,11 +29,8 @@ fn writer(realservers: &[String]) -> String {
 #[track_caller]
 fn until_open(receiver: &Webhook, expected: &[&str]) {
     until(&format!("the open incidents are {expected:?}"), || {
-        let messages = receiver.messages();
-        let latest: BTreeMap<_, _> =
-            messages.iter().map(|message| (message["dedup_key"].as_str(), message)).collect();
-        let mut open: Vec<_> =
-            latest.values().filter_map(|message| message["payload"]["class"].as_str()).collect();
+        let incidents = receiver.open_incidents();
+        let mut open: Vec<_> = incidents.iter().filter_map(|incident| incident["class"].as_str()).collect();
         open.sort_unstable();
         open == expected
     });

@@ -1,6 +1,7 @@
 //! Webhooks: their messages, and independence from webhooks that hang.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     net::{Ipv4Addr, TcpListener},
     sync::{Arc, Mutex},
@@ -64,6 +65,14 @@ impl Webhook {
             }
         }
         messages
+    }
+
+    /// The payloads of the incidents that `PagerDuty` would have open.
+    pub(crate) fn open_incidents(&self) -> Vec<Value> {
+        let messages = self.messages();
+        let latest: BTreeMap<_, _> =
+            messages.iter().map(|message| (message["dedup_key"].as_str(), message)).collect();
+        latest.values().filter_map(|message| message.get("payload")).cloned().collect()
     }
 }
 

@@ -18,6 +18,7 @@ pub(super) const DEADTIME: Duration = Duration::from_secs(2);
 /// The port of the program that the monitors of VIPs check.
 pub(super) const PROGRAM_PORT: u16 = 7000;
 pub(super) const WEBHOOK_PORT: u16 = 8080;
+pub(super) const PAGERDUTY_PORT: u16 = 8081;
 
 pub(super) fn file(model: &Model) -> String {
     let scenario = &model.scenario;
@@ -27,6 +28,8 @@ pub(super) fn file(model: &Model) -> String {
     lines.push(format!(
         "[[alert]]\non = ['down', 'up']\nwebhook = 'http://192.168.4.100:{WEBHOOK_PORT}/lvsd'"
     ));
+    lines.push(format!("[[alert]]\non = ['down']\nwebhook = 'http://192.168.4.100:{PAGERDUTY_PORT}/lvsd'"));
+    lines.push("format = 'pagerduty'\nrouting_key = 'campaign-key'".to_owned());
     lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
     lines.extend(model.services().flat_map(|index| service(scenario, index)));
     let file = lines.join("\n") + "\n";

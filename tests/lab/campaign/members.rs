@@ -52,6 +52,7 @@ pub(super) fn change(
         cluster.directors[witness].wait();
         join_again(cluster, at, witness, " --witness");
     }
+    model.former_members = edit::nodes(cluster.directors[at].file().as_bytes());
     if random.once_in(2) {
         spare.lvsd.stop(Signal::SIGKILL);
     }
@@ -73,6 +74,24 @@ pub(super) fn replace(cluster: &mut ThreeDirectors, model: &mut Model, node: usi
     model.members = edit::nodes(director.file().as_bytes());
     // The removal has dropped the node from `prefer`.
     run(director, &director.apply_command(&config::file(model), "--force"), &[0])
+}
+
+/// Starts a director with a file that has the former members, and then corrects that file.
+pub(super) fn start_with_old_file(
+    cluster: &mut ThreeDirectors,
+    model: &Model,
+    node: usize,
+) -> Result<(), String> {
+    let current = cluster.directors[node].file();
+    let former = Model { members: model.former_members.clone(), ..model.clone() };
+    cluster.directors[node].write(&config::file(&former));
+    cluster.start_again(node);
+    let members = cluster.status(node).cluster.unwrap().nodes.len();
+    if members != NAMES.len() {
+        return Err(format!("with {members} members after a start with an old file"));
+    }
+    cluster.directors[node].write(&current);
+    run(&cluster.directors[node], "reload", &[0])
 }
 
 fn join_again(cluster: &mut ThreeDirectors, at: usize, node: usize, role: &str) {

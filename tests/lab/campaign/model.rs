@@ -27,6 +27,8 @@ pub(super) struct Model {
     pub(super) is_standalone: bool,
     /// The nodes with their ids and keys, once `lvsd cluster` has changed the members.
     pub(super) members: Option<Vec<Node>>,
+    /// The nodes before the removal of the spare witness.
+    pub(super) former_members: Option<Vec<Node>>,
 }
 
 impl Model {
@@ -43,6 +45,7 @@ impl Model {
             early_failures: BTreeSet::new(),
             is_standalone: false,
             members: None,
+            former_members: None,
         }
     }
 

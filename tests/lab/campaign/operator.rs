@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use fixtures::random::Random;
 use harness::director::Director;
 use harness::three_directors::ThreeDirectors;
+use harness::tokens;
 use harness::wait::until;
 
-use super::action::{Action, Command, Fault, Override};
+use super::action::{Action, Command, Fault, Outage, Override};
 use super::model::Model;
-use super::{config, members};
+use super::{config, members, runs_release};
 
 pub(super) struct Operator {
     seed: u64,
@@ -18,6 +19,8 @@ pub(super) struct Operator {
     replacement: Option<usize>,
     /// The version of each file that a change has replaced.
     versions: BTreeMap<String, u64>,
+    /// The last file that a command has given to all directors.
+    shared_file: String,
 }
 
 /// How an operator changes the file.
@@ -50,7 +53,7 @@ impl Change {
 impl Operator {
     pub(super) fn start(seed: u64, replacement: Option<usize>, cluster: &ThreeDirectors) -> Self {
         cluster.allow_apply();
-        Self { seed, replacement, versions: BTreeMap::new() }
+        Self { seed, replacement, versions: BTreeMap::new(), shared_file: String::new() }
     }
 
     /// Carries out the action of a step that no fault hinders. Returns `None` if there is only the usual way.
@@ -68,11 +71,21 @@ impl Operator {
         };
         Some(match action {
             Action::Reload(_) => {
-                self.change(&cluster.directors[..model.scenario.directors], &config::file(model), &mut random)
+                self.shared_file = config::file(model);
+                self.change(cluster, model, &mut random)
             }
-            Action::ChangeMembers => members::change(cluster, model, &mut random),
+            Action::ChangeMembers => {
+                let result = members::change(cluster, model, &mut random);
+                self.shared_file = cluster.directors[0].file();
+                result
+            }
             Action::End(Fault::Node(node, _)) if self.replacement == Some(step) => {
                 members::replace(cluster, model, node)
+            }
+            Action::End(Fault::Node(node, Outage::Stopped | Outage::Restarted | Outage::Killed))
+                if self.can_use_old_file(cluster, model, node) =>
+            {
+                members::start_with_old_file(cluster, model, node)
             }
             // Sessions stay open, so the time can run out.
             Action::Command(node, Command::Override(it, Override::Drain)) => run(
@@ -89,28 +102,40 @@ impl Operator {
         })
     }
 
-    fn change(&mut self, directors: &[Director], file: &str, random: &mut Random) -> Result<(), String> {
+    /// A director replaces an old file by the cluster's version, so the model must agree with that version.
+    fn can_use_old_file(&self, cluster: &ThreeDirectors, model: &Model, node: usize) -> bool {
+        !runs_release()
+            && model.former_members.is_some()
+            && node < model.scenario.directors
+            && cluster.directors[node].file() == self.shared_file
+    }
+
+    fn change(&mut self, cluster: &ThreeDirectors, model: &Model, random: &mut Random) -> Result<(), String> {
+        let directors = &cluster.directors[..model.scenario.directors];
+        let file = config::file(model);
         let change = Change::choose(directors.len(), random);
         let director = &directors[change.director];
         let history = director.history();
         let is_kept = |version: &&u64| {
             history["versions"].as_array().unwrap().iter().any(|it| it["version"] == **version)
         };
-        let known = self.versions.get(file).filter(is_kept);
-        let command = known.map_or_else(|| director.apply_command(file, ""), |it| format!("rollback {it}"));
+        let known = self.versions.get(&file).filter(is_kept);
+        let command = known.map_or_else(|| director.apply_command(&file, ""), |it| format!("rollback {it}"));
         self.versions.extend(history["current"].as_u64().map(|it| (director.file(), it)));
         run(director, &command, &[0])?;
         if let Some(undo) = change.unconfirmed {
             // Clients cannot notice this change, so the model needs no state for it.
-            run(
-                director,
-                &director.apply_command(&format!("{file}\n# unconfirmed\n"), "--confirm 5s"),
-                &[0],
-            )?;
-            if undo == Undo::Rollback {
-                return run(director, "rollback", &[0]);
+            let without_page = file.replace(tokens::STATUS, "");
+            let has_page = || tokens::connect(&cluster.nodes[change.director]).is_ok();
+            run(director, &director.apply_command(&without_page, "--confirm 5s"), &[0])?;
+            until("the status page is closed", || runs_release() || !has_page());
+            match undo {
+                Undo::Rollback => run(director, "rollback", &[0])?,
+                Undo::Timeout => {
+                    until("the unconfirmed change is undone", || directors.iter().all(|it| it.file() == file))
+                }
             }
-            until("the unconfirmed change is undone", || directors.iter().all(|it| it.file() == file));
+            until("the status page is back", has_page);
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::action::{Action, Fault, Step};
 use super::clients::{self, Clients, Kind, Slot};
-use super::config::WEBHOOK_PORT;
+use super::config::{PAGERDUTY_PORT, WEBHOOK_PORT};
 use super::forwarders::ForwarderWatcher;
 use super::model::Model;
 use super::operator::Operator;
@@ -22,8 +22,8 @@ use super::oracle::gaps::Gaps;
 use super::oracle::reports::{self, Alerts};
 use super::oracle::{History, Phase, Rule, Violation, placement, requests};
 use super::scenario::address;
-use super::schedule;
 use super::testbed::Testbed;
+use super::{runs_release, schedule};
 use crate::alert::webhooks::Webhook;
 
 /// The watcher asks much more often after a new owner has announced the address.
@@ -45,6 +45,7 @@ pub(super) struct Run {
     forwarders: ForwarderWatcher,
     arp_watchers: Vec<(String, ArpWatcher)>,
     webhook: Webhook,
+    pagerduty: Webhook,
     alerts: Alerts,
     exemptions: Exemptions,
     gaps: Gaps,
@@ -72,6 +73,7 @@ impl Run {
             forwarders: ForwarderWatcher::start(&model, cluster),
             arp_watchers: owned.flat_map(|vip| scenario.vip_addresses(vip)).map(watch).collect(),
             webhook: Webhook::start(&cluster.client, WEBHOOK_PORT, None),
+            pagerduty: Webhook::start(&cluster.client, PAGERDUTY_PORT, None),
             alerts: Alerts::default(),
             exemptions: Exemptions::default(),
             gaps: Gaps::default(),
@@ -169,8 +171,10 @@ impl Run {
             let began = Instant::now();
             self.model.apply(action);
             let is_settled = history.phases.is_empty() && self.model.faults.is_empty();
-            let operator =
-                self.operator.as_mut().filter(|_| is_settled || matches!(action, Action::ChangeMembers));
+            let concerns_members = matches!(action, Action::ChangeMembers | Action::End(Fault::Node(..)));
+            let is_unhindered =
+                is_settled || concerns_members && schedule::allows(&self.model, Action::ChangeMembers);
+            let operator = if is_unhindered { self.operator.as_mut() } else { None };
             let result = operator
                 .and_then(|it| it.carry_out(number, &mut self.testbed.cluster, &mut self.model, action));
             if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&self.model, action)) {
@@ -223,6 +227,9 @@ impl Run {
             is_changing |= self.has_unready_director(&status);
         }
         found.extend(self.alerts.judge(history, &self.webhook.messages()));
+        if !runs_release() {
+            found.extend(reports::incidents(history, &self.pagerduty.open_incidents()));
+        }
 
         let (due, pending): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| age >= it.grace || self.known.contains(&it.what));

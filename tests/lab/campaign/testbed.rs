@@ -19,7 +19,8 @@ use serde_json::Value;
 use super::action::{Action, Command, Fault, Outage};
 use super::model::Model;
 use super::scenario::NODES;
-use super::{config, network};
+use super::{config, network, runs_release};
+use crate::forwarding::saved_rules;
 
 pub(super) struct Testbed {
     program: PathBuf,
@@ -133,10 +134,14 @@ impl Testbed {
             Outage::Stopped | Outage::Restarted | Outage::Killed => self.cluster.start_again(node),
             Outage::Frozen => self.cluster.directors[node].signal(Signal::SIGCONT),
             Outage::PoweredOff => {
+                let firewall = saved_rules::listing(&self.cluster.nodes[node]);
                 self.empty_runtime_directory(node);
                 self.cluster.replace_node(node);
                 self.cluster.directors[node] = self.install(model, node);
                 self.cluster.directors[node].use_new_boot_id();
+                if !runs_release() {
+                    saved_rules::load(&self.cluster.nodes[node], &format!("flush ruleset\n{firewall}"));
+                }
                 self.update_servers(model);
                 self.cluster.start_again(node);
             }

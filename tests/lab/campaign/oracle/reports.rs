@@ -1,6 +1,6 @@
 //! Rule 6: the status and the alerts say what clients see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use harness::three_directors::NAMES;
@@ -76,6 +76,30 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
         wrong.push(format!("all is well, but the status of {node} is {health} because of {objects:?}"));
     }
     wrong.into_iter().map(|what| Rule::Reports.violated_after(grace, what)).collect()
+}
+
+/// docs/reference/webhooks.md, "A service without a realserver". During a fault, directors can disagree, or be unable to resolve an incident.
+pub(crate) fn incidents(history: &History, open: &[Value]) -> Vec<Violation> {
+    let model = &history.now().model;
+    let outages = open.iter().filter(|incident| incident["class"] == "service_down");
+    let reported: BTreeSet<_> = outages.filter_map(|incident| incident["component"].as_str()).collect();
+    let is_down =
+        |service: &usize| model.connected().all(|director| model.serving(director, *service).is_empty());
+    let down: BTreeSet<_> = model
+        .services()
+        .filter(is_down)
+        .map(|service| model.scenario.services[service].name.as_str())
+        .collect();
+    let mut wrong = Vec::new();
+    for name in down.difference(&reported) {
+        wrong.push(format!("{name} has no realserver, but no incident service_down"));
+    }
+    if model.faults.is_empty() {
+        for name in reported.difference(&down) {
+            wrong.push(format!("the outage of {name} has ended, but its incident service_down is open"));
+        }
+    }
+    wrong.into_iter().map(|what| Rule::Reports.violated_after(history.grace() + ALERT, what)).collect()
 }
 
 fn has_same_content(one: &Value, other: &Value) -> bool {
