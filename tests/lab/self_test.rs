@@ -9,8 +9,11 @@ use std::{
 
 use harness::arp_watcher::{ArpWatcher, INTERVAL};
 use harness::client::{Activity, Client, Load, PAUSE};
+use harness::flood::{Crowd, Visit};
 use harness::network::{Lab, Namespace, Node};
+use harness::realserver::Forward;
 use harness::responder::Responder;
+use harness::three_directors::{ThreeDirectors, VIP};
 use harness::wait::until;
 use netlink_packet_route::link::InfoKind;
 
@@ -177,4 +180,42 @@ fn the_client_counts_closed_and_silent_connections_as_lost() {
     let silent = Load::connections(&client, SERVER, 4);
     server.eth(0).loss(100);
     assert_eq!(silent.stop().lost.len(), 4);
+}
+
+#[test]
+fn a_crowd_leaves_entries_in_each_state_and_gets_no_answers() {
+    for forward in [Forward::Dr, Forward::Nat] {
+        let network = ThreeDirectors::with_realservers(1);
+        let director = network.nodes[0].clone().address("eth0", &format!("{VIP}/24")).router();
+        let realserver = &network.realservers[0];
+        let service = format!("{VIP}:80");
+        forward.prepare(realserver, &[VIP]);
+        let _responder = Responder::start(realserver, [&service]);
+        let is_nat = matches!(forward, Forward::Nat);
+        director.run(["ipvsadm", "-A", "-t", &service]);
+        director.run([
+            "ipvsadm",
+            "-a",
+            "-t",
+            &service,
+            "-r",
+            "192.168.71.220",
+            if is_nat { "-m" } else { "-g" },
+        ]);
+        let crowd =
+            Crowd::new(&network.router, [realserver], &service).by_nat(is_nat.then_some("192.168.71.220:80"));
+
+        for (visit, state) in [
+            (Visit::HalfOpen, "SYN_RECV"),
+            (Visit::Idle, "ESTABLISHED"),
+            (Visit::Closed, if is_nat { "TIME_WAIT" } else { "FIN_WAIT" }),
+            (Visit::Reset, "CLOSE "),
+        ] {
+            crowd.fill(visit, 30, 1000);
+            until(state, || director.run(["ipvsadm", "-Lnc"]).matches(state).count() == 30);
+        }
+        // nstat omits counters that are zero.
+        let counters = realserver.run(["nstat", "-as", "IpOutRequests", "TcpInErrs", "TcpInSegs"]);
+        assert!(counters.contains("TcpInSegs") && counters.lines().count() == 2, "{counters}");
+    }
 }

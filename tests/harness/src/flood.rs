@@ -1,4 +1,7 @@
-//! Sends many datagrams, also with forged source addresses.
+//! Sends many datagrams or TCP connections, also with forged source addresses.
+
+mod crowd;
+mod segment;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -11,6 +14,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::background::BackgroundThread;
 use crate::network::Node;
+pub use crowd::{Crowd, Visit};
 
 /// The most datagrams in one call: `UDP_MAX_SEGMENTS` in `linux/udp.h`.
 const MAX_SEGMENTS: usize = 64;
@@ -56,7 +60,7 @@ impl Flood {
         }))
     }
 
-    /// Returns the number of sent datagrams.
+    /// Returns the number of sent datagrams, or of the connections of a [`Crowd`].
     pub fn stop(self) -> u64 {
         self.0.stop()
     }
