@@ -33,6 +33,7 @@ pub mod lease_filter;
 mod linux;
 mod local_routes;
 mod lost_routes;
+pub mod mirror;
 pub mod nat;
 pub mod neighbour;
 pub(crate) mod netlink;

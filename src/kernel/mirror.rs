@@ -1,0 +1,58 @@
+//! Lets the code that ends connections reach the mirror of the connection table, which the `sync` thread of a cluster owns.
+
+use ipvs::Endpoint;
+use tokio::sync::{mpsc, oneshot};
+
+use super::Destinations;
+
+/// An established TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Established {
+    pub client: Endpoint,
+    pub virtual_: Endpoint,
+    pub realserver: Endpoint,
+}
+
+#[derive(Debug, Default)]
+pub struct Found {
+    pub connections: Vec<Established>,
+    /// Whether the mirror is known to have all connections of these destinations.
+    pub is_complete: bool,
+}
+
+#[derive(Debug)]
+pub enum Request {
+    Find(Destinations, oneshot::Sender<Found>),
+    Forget(Destinations),
+}
+
+/// The default handle has no mirror, as on a director without a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct MirrorHandle(Option<mpsc::UnboundedSender<Request>>);
+
+impl MirrorHandle {
+    #[must_use]
+    pub fn channel() -> (Self, mpsc::UnboundedReceiver<Request>) {
+        let (sender, requests) = mpsc::unbounded_channel();
+        (Self(Some(sender)), requests)
+    }
+
+    /// Blocks until the mirror was searched. The result is empty and incomplete while connections are not synchronised.
+    #[must_use]
+    pub fn find(&self, destinations: Destinations) -> Found {
+        let (reply, found) = oneshot::channel();
+        self.send(Request::Find(destinations, reply));
+        found.blocking_recv().unwrap_or_default()
+    }
+
+    /// Tells the mirror that the kernel ends the connections of these destinations now.
+    pub fn forget(&self, destinations: Destinations) {
+        self.send(Request::Forget(destinations));
+    }
+
+    fn send(&self, request: Request) {
+        if let Some(requests) = &self.0 {
+            drop(requests.send(request));
+        }
+    }
+}
