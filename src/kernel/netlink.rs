@@ -15,7 +15,7 @@ use netlink_sys::{Socket, SocketAddr};
 use nix::libc;
 use socket2::SockRef;
 
-/// How long the kernel may take to answer: other programs can hold the RTNL lock for seconds.
+/// How long the kernel may take for each datagram of an answer: other programs can hold the RTNL lock for seconds.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of netlink requests that are sent at once. All answers must fit into the socket's buffer.
@@ -96,7 +96,7 @@ impl NetlinkClient {
         send(&socket, &message)?;
         let mut answer = Answer::new(kind, self.sequence);
         let mut complete = false;
-        receive(&socket, &mut self.buffer, |datagram| {
+        receive(&socket, &mut self.buffer, TIMEOUT, |datagram| {
             complete = answer.take(datagram)?;
             Ok(answer.bodies.drain(..).try_for_each(&mut *handle).is_break() || complete)
         })?;
@@ -123,7 +123,7 @@ impl NetlinkClient {
             }
             send(&socket, &messages)?;
             let mut answers = Answers::new(kind, first, batch.len());
-            receive(&socket, &mut self.buffer, |datagram| answers.take(datagram))?;
+            receive(&socket, &mut self.buffer, TIMEOUT, |datagram| answers.take(datagram))?;
             self.socket = Some(socket);
             outcomes.extend(answers.outcomes.into_iter().flatten());
         }
@@ -167,23 +167,26 @@ fn send(socket: &Socket, datagram: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Passes netlink datagrams to the callback `take` until it reports that the kernel's answer is complete.
+/// Passes netlink datagrams to the callback `take` until it reports that the kernel's answer is complete. `silence` limits the time
+/// between two datagrams, without the time in `take`: the dump of a large table can last much longer.
 fn receive(
     socket: &Socket,
     buffer: &mut Vec<u8>,
+    silence: Duration,
     mut take: impl FnMut(&[u8]) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
+    let mut deadline = Instant::now() + silence;
     while Instant::now() < deadline {
         match datagram(socket, buffer) {
             Ok(Some(datagram)) if take(datagram)? => return Ok(()),
-            Ok(_) => {}
+            Ok(Some(_)) => deadline = Instant::now() + silence,
+            Ok(None) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
             Err(error) => return Err(error),
         }
     }
-    let text = format!("the kernel did not answer within {TIMEOUT:?}");
+    let text = format!("the kernel did not answer within {silence:?}");
     Err(io::Error::new(io::ErrorKind::TimedOut, text))
 }
 

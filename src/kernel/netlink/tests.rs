@@ -1,8 +1,11 @@
 use std::io;
+use std::time::Duration;
 
+use netlink_packet_core::{NLM_F_ACK, NLMSG_NOOP};
+use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::{Answer, Answers};
+use super::{Answer, Answers, DATAGRAM, connect, receive, send};
 
 pub(in crate::kernel) const SEQUENCE: u32 = 7;
 const DUMP_INTERRUPTED: u16 = 16;
@@ -128,4 +131,22 @@ fn answers_are_matched_by_sequence_number() {
     for (name, datagrams, expected) in cases {
         assert_eq!(outcomes(&datagrams).map_err(|error| error.kind()), expected, "{name}");
     }
+}
+
+#[test]
+fn the_time_limit_begins_again_with_each_datagram() {
+    let silence = Duration::from_millis(500);
+    let socket = connect(NETLINK_ROUTE, false).unwrap();
+    for sequence in 0..2 {
+        send(&socket, &message(NLMSG_NOOP, NLM_F_ACK, sequence, &[])).unwrap();
+    }
+    let mut received = 0;
+    let take_slowly = |_: &[u8]| {
+        received += 1;
+        if received == 1 {
+            std::thread::sleep(silence);
+        }
+        Ok(received == 2)
+    };
+    receive(&socket, &mut Vec::with_capacity(DATAGRAM), silence, take_slowly).unwrap();
 }
