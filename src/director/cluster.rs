@@ -105,12 +105,12 @@ pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<Nex
     }
 }
 
-/// Waits until the set of peers whose connections are fully synchronised to this director changes, or this director rejoins the cluster.
+/// Waits until the copy of a peer's connections advances or changes its state, or this director rejoins the cluster.
 pub(super) fn recovery_change(member: Option<&ClusterMember>) -> impl Future<Output = ()> + use<> {
     let change = member.map(|member| {
         let Handle { report, sync, .. } = &member.handle;
-        let RecoveryTracker { synced, returned, .. } = &member.recovery;
-        recovery::change(report.clone(), sync.report.clone(), synced.clone(), *returned)
+        let RecoveryTracker { copies, returned, .. } = &member.recovery;
+        recovery::change(report.clone(), sync.report.clone(), copies.clone(), *returned)
     });
     async move {
         match change {
@@ -225,7 +225,8 @@ impl ClusterMember {
     /// Reports whether this director can take VIPs over, if that has changed.
     pub(super) fn report_readiness(&mut self, mut status: LocalStatus, checks: &Checks) {
         self.recovery.update(&self.handle, checks);
-        status.recovery.synced.clone_from(&self.recovery.synced);
+        status.recovery.synced.clone_from(&self.recovery.copies.synced);
+        status.recovery.advanced.clone_from(&self.recovery.copies.advanced);
         status.recovery.checked = Some(self.recovery.checked);
         if self.reported_status.as_ref() != Some(&status) {
             self.reported_status = Some(status.clone());

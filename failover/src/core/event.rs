@@ -139,6 +139,8 @@ pub struct Recovery {
     /// The directors whose IPVS connections are fully synchronised to this node, each with the
     /// [`connected_since`](super::NodeView::connected_since) for which this holds. `None` without connection synchronisation.
     pub synced: Option<BTreeMap<NodeId, BootTime>>,
+    /// The directors whose connections this node is still copying, each with the time at which the copy last caught up further.
+    pub advanced: BTreeMap<NodeId, BootTime>,
     /// All health checks have results newer than this time. `None` if nothing is checked.
     pub checked: Option<BootTime>,
     /// An interface has regained its carrier, but no host has answered on the interface since.

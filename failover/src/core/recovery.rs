@@ -10,10 +10,12 @@ use super::event::Recovery;
 use super::membership::Membership;
 use super::settings::Env;
 use crate::boot_time::BootTime;
+use crate::coverage::Deficit;
 use crate::guard::Guard;
-use crate::types::NodeSet;
+use crate::types::{NodeId, NodeSet};
 
-/// The longest wait for synchronised connections and fresh health check results, which may never arrive.
+/// The longest wait for synchronised connections and fresh health check results, which may never arrive. The wait for
+/// connections begins again whenever their copy advances.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What a rejoining node still lacks before it may take VIPs over: synchronised connections, fresh health checks or a tested interface.
@@ -43,9 +45,16 @@ impl Missing {
         let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
             since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
         };
+        let is_catching_up = |owner: NodeId| {
+            let is_advancing =
+                recovery.advanced.get(&owner).is_some_and(|advanced| env.now < *advanced + LIMIT);
+            is_advancing && !lacks_service(env, membership, owner)
+        };
         let connections = recovery.synced.iter().flat_map(|synced| {
             let owners = owners.iter();
-            owners.filter(|node| lacks(membership.connected_since(*node), synced.get(node).copied()))
+            owners.filter(|node| {
+                lacks(membership.connected_since(*node), synced.get(node).copied()) || is_catching_up(*node)
+            })
         });
         Self {
             connections: connections.collect(),
@@ -57,4 +66,15 @@ impl Missing {
     pub(super) fn is_any(self) -> bool {
         self != Self::default()
     }
+}
+
+/// Whether `owner` cannot serve a service that this node serves. The clients of that service must not wait for a long copy.
+fn lacks_service(env: &Env, membership: &Membership, owner: NodeId) -> bool {
+    let Some(heartbeat) = membership.last_heartbeat(owner) else { return false };
+    let mut vips = heartbeat
+        .status
+        .coverage
+        .iter()
+        .filter(|coverage| heartbeat.placements.owner(coverage.vip) == Some(owner));
+    vips.any(|coverage| coverage.deficit(env.settings.me) == Deficit::ConfirmedService)
 }

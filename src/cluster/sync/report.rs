@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::keys::KeyRing;
-use failover::{NodeId, VipId};
+use failover::{BootTime, NodeId, VipId};
 use tokio::sync::watch;
 
 use crate::cluster::peers::{Peer, Settings};
@@ -18,6 +18,8 @@ const CAUSE: &str = "sync";
 /// The expected gap between two connection count reports of a peer, which are sent every second. Any other gap means that a report was
 /// delayed.
 const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
+/// After this time without counts, what an interrupted copy had reached says nothing about the next copy.
+const OUTDATED: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -84,12 +86,21 @@ pub struct Direction {
     pub last_message: Option<Instant>,
     /// When the peer's connection count last arrived on time, that is, after a [`PUNCTUAL`] gap.
     last_punctual: Option<Instant>,
+    /// Lasts until a copy is complete, so that a stream that keeps failing does not seem to advance with each attempt.
+    minimum: Option<Minimum>,
     /// The number of connection updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
     /// How many connections the receiving director lacks although they were sent again. Only the sending director knows this.
     pub missing: u64,
     /// The VIPs that this director has handed over, and whose connections the peer has not compared with its own yet.
     pub(super) uncompared: BTreeSet<VipId>,
+}
+
+/// The fewest connections that the receiving director has lacked during a copy.
+#[derive(Clone, Copy, Debug)]
+struct Minimum {
+    lacking: u64,
+    at: BootTime,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +136,15 @@ impl PeerProgress {
     fn new(peer: &Peer) -> Self {
         Self { node: peer.clone(), sending: Direction::new(), receiving: Direction::new() }
     }
+
+    /// A peer with a running copy in both directions.
+    #[cfg(test)]
+    pub(crate) fn copying(id: NodeId, synced: u64, total: u64) -> Self {
+        let member = failover::MemberId::of_slot(id);
+        let node = Peer { id, member, key: None, name: String::new(), links: Vec::new() };
+        let direction = Direction { state: State::Copying, synced, total, ..Direction::new() };
+        Self { node, sending: direction.clone(), receiving: direction }
+    }
 }
 
 impl Direction {
@@ -138,6 +158,7 @@ impl Direction {
             total: 0,
             last_message: None,
             last_punctual: None,
+            minimum: None,
             lost: 0,
             missing: 0,
             uncompared: BTreeSet::new(),
@@ -155,6 +176,22 @@ impl Direction {
         self.state == State::Complete && latest.elapsed() < time
     }
 
+    /// When the number of connections that an unfinished copy lacks last reached a new minimum.
+    #[must_use]
+    pub fn advanced(&self) -> Option<BootTime> {
+        self.minimum.map(|minimum| minimum.at)
+    }
+
+    /// Describes a running copy that lacks connections, such as `300 of 1,204 connections copied`.
+    #[must_use]
+    pub fn progress(&self) -> Option<String> {
+        self.is_behind().then(|| format!("{} copied", connections(self.synced, self.total)))
+    }
+
+    fn is_behind(&self) -> bool {
+        self.state == State::Copying && self.synced < self.total
+    }
+
     fn is_complete_with(&self, keys: &KeyRing) -> bool {
         self.state == State::Complete && self.keys.as_ref().is_some_and(|used| keys.includes(used))
     }
@@ -165,6 +202,9 @@ impl Direction {
     }
 
     pub(super) fn set_state(&mut self, state: State) {
+        if state == State::Complete {
+            self.minimum = None;
+        }
         if self.state != state {
             (self.state, self.since) = (state, Instant::now());
         }
@@ -172,6 +212,13 @@ impl Direction {
 
     pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
         (self.synced, self.total) = (synced, total);
+        if self.last_message.is_some_and(|before| now - before > OUTDATED) {
+            self.minimum = None;
+        }
+        let lacking = total.saturating_sub(synced);
+        if self.is_behind() && self.minimum.is_none_or(|minimum| lacking < minimum.lacking) {
+            self.minimum = Some(Minimum { lacking, at: crate::cluster::now() });
+        }
         if self.last_message.replace(now).is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
             self.last_punctual = Some(now);
         }
@@ -321,6 +368,29 @@ mod tests {
         assert!(!direction.is_complete_with(&new), "copying");
         direction.set_state(State::Complete);
         assert!(direction.is_complete_with(&new));
+    }
+
+    #[test]
+    fn a_copy_advances_only_with_a_new_minimum() {
+        let start = Instant::now();
+        let count = |direction: &mut Direction, synced, total, seconds| {
+            direction.set_counts(synced, total, start + Duration::from_secs(seconds));
+            direction.minimum.map(|minimum| minimum.lacking)
+        };
+        let mut direction = Direction::new();
+        direction.set_state(State::Copying);
+        assert_eq!(count(&mut direction, 0, 0, 0), None, "the peer owns nothing yet");
+        assert_eq!(count(&mut direction, 10, 100, 1), Some(90));
+        assert_eq!(count(&mut direction, 40, 100, 2), Some(60));
+        let advanced = direction.advanced();
+        assert_eq!(count(&mut direction, 90, 150, 3), Some(60), "only new connections have arrived");
+        direction.set_state(State::Failed("it was silent".to_owned()));
+        direction.set_state(State::Copying);
+        assert_eq!(count(&mut direction, 90, 160, 9), Some(60), "another attempt");
+        assert_eq!(direction.advanced(), advanced);
+        assert_eq!(count(&mut direction, 0, 500, 100), Some(500), "after a long interruption");
+        direction.set_state(State::Complete);
+        assert_eq!(count(&mut direction, 499, 500, 101), None);
     }
 
     #[test]

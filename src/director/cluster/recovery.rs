@@ -2,7 +2,7 @@
 //!
 //! The failover core notes since when this node and each peer hear each other, and since when this node hears a majority. `RecoveryTracker`
 //! compares the time for each peer with the last message on its connection synchronisation stream, and has all health checks repeated.
-//! Until both are up to date, for a minute at most, heartbeats report this node as not ready.
+//! Until both are up to date, or a minute has passed without progress, heartbeats report this node as not ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,23 @@ use crate::realservers::checks::Checks;
 
 type Synced = Option<BTreeMap<NodeId, BootTime>>;
 
+/// How far this node has copied the connections of its peers. The fields are those of [`Recovery`](failover::core::Recovery).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Copies {
+    pub(super) synced: Synced,
+    pub(super) advanced: BTreeMap<NodeId, BootTime>,
+}
+
+impl Copies {
+    fn new(report: &Report, sync: &sync::Report) -> Self {
+        let advanced = sync.peers.iter().filter_map(|(id, peer)| Some((*id, peer.receiving.advanced()?)));
+        Self { synced: synced(report, sync), advanced: advanced.collect() }
+    }
+}
+
 #[derive(Default)]
 pub(in crate::director) struct RecoveryTracker {
-    /// The directors whose connections are fully synchronised to this node; see [`Recovery::synced`](failover::core::Recovery::synced).
-    pub(super) synced: Synced,
+    pub(super) copies: Copies,
     /// The last rejoin after which all health checks were repeated; see [`Recovery::checked`](failover::core::Recovery::checked).
     pub(super) checked: BootTime,
     /// When this director rejoined, and a task that finishes once all health checks have been repeated since then.
@@ -32,7 +45,7 @@ impl RecoveryTracker {
     /// Begins to wait for new results of all health checks if this director has just rejoined the cluster.
     pub(super) fn update(&mut self, handle: &Handle, checks: &Checks) {
         let report = handle.report.borrow();
-        self.synced = synced(&report, &handle.sync.report.borrow());
+        self.copies = Copies::new(&report, &handle.sync.report.borrow());
         self.returned = report.view.returned;
         let known = self.renewal.as_ref().map_or(self.checked, |(returned, _)| *returned);
         if let Some(returned) = self.returned.filter(|returned| *returned > known) {
@@ -60,14 +73,15 @@ impl RecoveryTracker {
     }
 }
 
-/// Waits until the set of fully synchronised peers changes, or the time at which this director rejoined the cluster.
+/// Waits until the copies of connections change, or the time at which this director rejoined the cluster.
 pub(super) async fn change(
     mut report: watch::Receiver<Arc<Report>>,
     mut sync: watch::Receiver<Arc<sync::Report>>,
-    known: Synced,
+    known: Copies,
     returned: Option<BootTime>,
 ) {
-    while synced(&report.borrow(), &sync.borrow()) == known && report.borrow().view.returned == returned {
+    while Copies::new(&report.borrow(), &sync.borrow()) == known && report.borrow().view.returned == returned
+    {
         let changed = tokio::select! {
             changed = report.changed() => changed,
             changed = sync.changed() => changed,

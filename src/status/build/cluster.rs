@@ -199,9 +199,13 @@ impl ClusterSnapshot<'_> {
     fn missing(&self) -> Option<String> {
         let Missing { connections, checks, packets } = self.report.view.missing;
         let names: Vec<_> = connections.iter().map(|node| self.names.node(node)).collect();
+        let copies: Vec<_> =
+            connections.iter().filter_map(|node| self.sync.peers.get(&node)?.receiving.progress()).collect();
+        let progress = if copies.is_empty() { String::new() } else { format!(" ({})", copies.join("; ")) };
         let missing = [
-            (!names.is_empty())
-                .then(|| format!("it does not have the connections of {} yet", names.join(" and "))),
+            (!names.is_empty()).then(|| {
+                format!("it does not have the connections of {} yet{progress}", names.join(" and "))
+            }),
             checks.then(|| "its checks have not been repeated since it returned".to_owned()),
             packets.then(|| "no host has answered since its interface has a carrier".to_owned()),
         ];

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::net::{Net, ms, node, placements_of, three};
 use super::{Connectivity, LONG, NoQuorumPolicy, NotReady, PlacementReason, Role, VIP, VipFault};
 use crate::core::Settings;
+use crate::coverage::{Coverage, Deficit};
 use crate::score::Score;
 
 /// The nodes know each other, and the first one owns the VIP.
@@ -64,6 +65,50 @@ fn connections_of_the_owner_are_awaited_for_a_minute() {
         }
         net.run(ms(10));
         assert_eq!(net.owners(), [0]);
+    }
+}
+
+/// Node 0 has returned 80 s ago, and its copy from the owner, node 1, last advanced 40 s ago.
+fn with_long_copy() -> Net {
+    let mut net = Net::new(&three());
+    (0..3).for_each(|id| net.change_status(id, |status| status.recovery.synced = Some(BTreeMap::new())));
+    net.run(LONG);
+    replace_owner(&mut net);
+    net.restore_links();
+    net.run(ms(41_000));
+    let advanced = net.view(0).nodes[1].connected_since.unwrap() + ms(40_000);
+    net.change_status(0, |status| status.recovery.advanced = [(node(1), advanced)].into());
+    net.run(ms(39_000));
+    assert_eq!(net.owners(), [1]);
+    net
+}
+
+#[test]
+fn a_return_waits_until_the_copy_has_stagnated_for_a_minute() {
+    let mut net = with_long_copy();
+    net.run(ms(19_000));
+    assert_eq!(net.owners(), [1]);
+    net.run(ms(3_000));
+    assert_eq!(net.owners(), [0]);
+}
+
+#[test]
+fn no_copy_delays_the_replacement_of_an_owner_that_does_not_serve() {
+    let faults: [fn(&mut Net); 3] = [
+        |net| net.kill(1),
+        |net| net.change_status(1, |status| status.connectivity = Connectivity::default()),
+        |net| {
+            let mut coverage = Coverage::without_deficits(net.view(1).vips[0].id, 1);
+            coverage.add(node(0), Deficit::ConfirmedService);
+            net.change_status(1, |status| status.coverage = vec![coverage]);
+        },
+    ];
+    for (index, fault) in faults.into_iter().enumerate() {
+        let mut net = with_long_copy();
+        net.change_status(2, |status| status.not_ready = Some(NotReady::Ipvs));
+        fault(&mut net);
+        net.run(ms(5_000));
+        assert_eq!(net.owners(), [0], "fault {index}");
     }
 }
 
