@@ -36,8 +36,18 @@ pub(super) enum Message {
     History,
     /// Takes a step towards a new key, if one is given. The answer has the numbers of the node's keys.
     Rotate(Option<(Rotation, RotationStep)>),
-    /// Waits until the node has copied the connections of its peers on streams with the new key.
+    /// Waits until the node has copied the connections of its peers on streams with the new key. The answer is an optional [`Unfinished`].
     AwaitCopies,
+}
+
+/// The lowest [format level](failover::wire) at which nodes answer with [`Unfinished`].
+pub(super) const UNFINISHED_LEVEL: u8 = 5;
+
+/// The work takes longer than one call may, so the caller has to ask again.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Unfinished {
+    Copying,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -8,8 +8,9 @@ use failover::keys::{Key, KeyRing, Rotation, RotationStep};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::message::Message;
+use super::message::{Message, UNFINISHED_LEVEL, Unfinished};
 use super::node::Node;
+use crate::cluster::{now, sync};
 use crate::director::Request;
 use crate::kernel::random;
 use crate::support::events::{Cause, Kind};
@@ -17,7 +18,7 @@ use crate::support::events::{Cause, Kind};
 /// How long the streams may take to use new keys, and how often that is checked.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAMS_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a director may take to copy the connections of its peers.
+/// How long one call waits for a director to copy the connections of its peers, and how long such a copy may stagnate.
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
@@ -50,22 +51,46 @@ pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
 /// Returns a warning for each director whose copy is not complete.
 async fn await_all_copies(node: &Node) -> Vec<String> {
     let calls = node.others().into_iter().filter(|it| it.is_director).map(|peer| async move {
-        node.call::<()>(&peer, &Message::AwaitCopies, &[]).await.map(drop).context(peer.name)
+        let call = || async {
+            let answer = node.call::<Option<Unfinished>>(&peer, &Message::AwaitCopies, &[]).await;
+            answer.map(|(unfinished, _)| unfinished)
+        };
+        until_finished(call).await.with_context(|| peer.name.clone())
     });
-    let (own, others) = tokio::join!(await_copies(node), join_all(calls));
+    let (own, others) = tokio::join!(until_finished(|| await_copies(node)), join_all(calls));
     let errors = others.into_iter().chain([own.context(node.name.clone())]).filter_map(Result::err);
     errors.map(|error| format!("{error:#}; see `lvsd status` before you stop a director")).collect()
 }
 
-pub(super) async fn await_copies(node: &Node) -> anyhow::Result<()> {
-    let Some(peers) = &node.peers else { return Ok(()) };
-    let Some(keys) = peers.calls.keys() else { return Ok(()) };
+async fn until_finished<F>(wait: impl Fn() -> F) -> anyhow::Result<()>
+where
+    F: Future<Output = anyhow::Result<Option<Unfinished>>>,
+{
+    while wait().await?.is_some() {}
+    Ok(())
+}
+
+pub(super) async fn await_copies(node: &Node) -> anyhow::Result<Option<Unfinished>> {
+    let Some(peers) = &node.peers else { return Ok(None) };
+    let Some(keys) = peers.calls.keys() else { return Ok(None) };
     let mut report = peers.sync.clone();
     let copied = report.wait_for(|it| it.error.is_some() || it.uncopied_with(&keys).is_empty());
-    drop(timeout(COPY_TIMEOUT, copied).await);
+    let is_late = timeout(COPY_TIMEOUT, copied).await.is_err();
+    let is_copying = report.borrow().peers.values().any(|peer| may_finish(&peer.receiving));
+    if is_late && is_copying && peers.report.borrow().view.format_level >= UNFINISHED_LEVEL {
+        return Ok(Some(Unfinished::Copying));
+    }
     let uncopied = report.borrow().uncopied_with(&keys).join(", ");
     ensure!(uncopied.is_empty(), "has not yet copied the connections of {uncopied}");
-    Ok(())
+    Ok(None)
+}
+
+/// Whether a copy is worth another wait. The counts show no progress if the director has the connections from the former stream. Such a
+/// copy gets a millisecond for each connection, unless its stream has failed lately, as a silent stream does.
+fn may_finish(copy: &sync::Direction) -> bool {
+    let is_advancing = copy.advanced().is_some_and(|advanced| now().since(advanced) < COPY_TIMEOUT);
+    let plausible_age = COPY_TIMEOUT / 2..Duration::from_millis(copy.total);
+    copy.state == sync::State::Copying && (is_advancing || plausible_age.contains(&copy.since.elapsed()))
 }
 
 /// All nodes, in an order that is the same on each director.
@@ -123,4 +148,26 @@ pub(super) async fn take_step(
         timeout(STREAMS_TIMEOUT, in_use).await.ok().context("its daemon does not use the new keys")?;
     }
     Ok(keys.keys().iter().map(Key::number).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn only_a_large_copy_on_a_lasting_stream_gets_more_than_a_minute() {
+        let mut copy = sync::PeerProgress::copying(NodeId::new(1).unwrap(), 1_000_000, 1_000_000).receiving;
+        assert!(!may_finish(&copy), "the stream has just begun again");
+        copy.since -= COPY_TIMEOUT;
+        assert!(may_finish(&copy));
+        copy.total = 1_000;
+        assert!(!may_finish(&copy));
+    }
+
+    #[test]
+    fn the_answer_for_complete_copies_is_that_of_earlier_releases() {
+        assert_eq!(serde_json::to_string(&None::<Unfinished>).unwrap(), serde_json::to_string(&()).unwrap());
+    }
 }
