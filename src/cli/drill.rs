@@ -26,7 +26,7 @@ use crate::status::cluster::{Node, SyncState};
 use crate::status::{Diagnosis, Service, Status, Vip, text};
 use crate::support::format::{printable, printable_json};
 
-/// The timeout for a command to the daemon, which answers a VIP move within about 15 s.
+/// The timeout for a command to the daemon, which answers a VIP move within about 28 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two requests for a current status.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);

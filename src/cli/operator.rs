@@ -1,8 +1,11 @@
 //! The commands that change something: `lvsd node`, `vip`, `alert`, `release` and `log-level`.
 
+use std::convert::Infallible;
+use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -17,7 +20,11 @@ use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, lease_filter};
 use crate::reconcile::Reconciler;
 use crate::reconcile::state::Store;
+use crate::status::Status;
 use crate::support::events::Events;
+use crate::support::format::printable;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(super) enum NodeCommand {
@@ -104,13 +111,13 @@ pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyho
         NodeCommand::Standby(name) => (name, true),
         NodeCommand::Online(name) => (name, false),
     };
-    post(socket, format, "/v1/node", &NodeQuery { node, standby, dry_run: false })
+    post_move(socket, format, "/v1/node", &NodeQuery { node, standby, dry_run: false })
 }
 
 pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {
         VipCommand::Move { vip, node } => {
-            post(socket, format, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false })
+            post_move(socket, format, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false })
         }
         VipCommand::Cleanup { vip, node } => {
             post(socket, format, "/v1/vip/cleanup", &CleanupQuery { vip, node })
@@ -138,6 +145,35 @@ pub(super) fn log_level(socket: &Path, level: Option<String>, format: Format) ->
 fn post(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
     let reply = converse(socket, async |daemon| daemon.post(path, query, Vec::new()).await)?;
     print_as(format, &reply)
+}
+
+/// Like [`post`], for a command that can wait for the next owner of a VIP. A terminal shows the progress.
+fn post_move(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
+    let reply: Reply = converse(socket, async |daemon| {
+        tokio::select! {
+            reply = daemon.post::<Reply>(path, query, Vec::new()) => reply,
+            never = show_progress(daemon), if io::stderr().is_terminal() => match never {},
+        }
+    })?;
+    print_as(format, &reply)
+}
+
+/// Prints what the nodes lack to take VIPs over, whenever that changes.
+async fn show_progress(daemon: &client::Daemon) -> Infallible {
+    let mut shown: Vec<String> = Vec::new();
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let Ok(status) = daemon.get::<Status>("/v1/status", &()).await else { continue };
+        let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let lines: Vec<String> = nodes
+            .filter(|node| node.state.is_heard())
+            .filter_map(|node| Some(format!("{} is not ready: {}", node.name, node.not_ready.as_ref()?)))
+            .collect();
+        for line in lines.iter().filter(|line| !shown.contains(*line)) {
+            eprintln!("{}", printable(line));
+        }
+        shown = lines;
+    }
 }
 
 fn print_as(format: Format, reply: &Reply) -> anyhow::Result<ExitCode> {

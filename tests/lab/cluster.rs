@@ -31,6 +31,7 @@ mod preference;
 mod readiness;
 mod returns;
 mod secrets;
+mod slow_copies;
 pub(crate) mod sync;
 mod tie_break;
 mod upgrade;

@@ -1,5 +1,6 @@
 //! Operator commands for nodes and VIPs. Each command edits the cluster document, and waits for the edit to take effect.
 
+mod connections;
 #[cfg(test)]
 mod tests;
 
@@ -10,7 +11,7 @@ use failover::cib::Cib;
 use failover::core::{LeaseState, ProposalError, View, VipView};
 use failover::{Deficit, NodeId, NodeState, NotReady, VipId};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
@@ -22,8 +23,6 @@ use crate::support::object::Object;
 
 /// How long an operator's node or VIP command waits to take effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a command waits, after a VIP has moved, for the number of transferred connections.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESET: &str = "its fail count is reset, and the node is trusted again";
 const SOLE_VOTER: &str = "it has the only vote, so the cluster loses its quorum if lvsd stops there (`lvsd cluster token` adds nodes)";
@@ -222,6 +221,7 @@ impl PendingCommand {
         effects.insert(0, format!("{}: {}", effect.object(names), effect.intent(names)));
         let moving = placement.iter().filter(|it| it.now != it.then);
         warnings.extend(moving.filter_map(|it| loss(view, names, VipId::of(&it.vip), it.now?, it.then?)));
+        warnings.extend(self.unfinished_copies());
         if let ExpectedEffect::Standby { node, standby: true } = *effect {
             let others = view.nodes().filter(|(id, it)| *id != node && it.state.is_heard());
             let elsewhere: Vec<_> = others.flat_map(|(id, _)| advertised(view, id)).collect();
@@ -246,15 +246,11 @@ impl PendingCommand {
     async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
+        let warnings = self.await_next_owners().await;
+        let total = self.connections_of(moving.iter().map(|(_, owner)| *owner));
         if let ExpectedEffect::Move { to: Some(node), ref vip } = self.effect
             && !moving.is_empty()
         {
-            // Clients lose less if the next owner has synchronised the connections. That may never finish, so limit the wait.
-            let is_ready = |report: &Arc<Report>| {
-                let node = report.view.node(node);
-                node.is_none_or(|node| node.status.not_ready != Some(NotReady::Checks))
-            };
-            drop(timeout(self.timeout, self.report.wait_for(is_ready)).await);
             // After a failover, the document still has the earlier move, and the VIP waits like any that returns.
             let is_repeated = self
                 .report
@@ -269,19 +265,20 @@ impl PendingCommand {
             }
         }
         self.proposer.edit(&self.change).await?;
-        let Self { effect, names, me, report, sync, checks, timeout: limit, .. } = &mut self;
+        let Self { effect, names, me, timeout: limit, .. } = &self;
+        let mut reports = self.report.clone();
         let reached = async {
-            let report = report.wait_for(|report| effect.is_reached(&report.view, *me)).await;
+            let report = reports.wait_for(|report| effect.is_reached(&report.view, *me)).await;
             report.map(|report| Arc::clone(&report))
         };
         if let Ok(Ok(report)) = timeout(*limit, reached).await {
             let mut result = effect.result(names, &report.view);
             let seconds = start.elapsed().as_secs_f64();
             let owner = |id| report.view.vip(id)?.owner;
-            let deadline = Instant::now() + SYNC_TIMEOUT;
+            let deadline = Instant::now() + connections::counting_time(total);
             for (vip, before) in moving {
                 if owner(vip) != Some(before)
-                    && let Some(connections) = moved_connections(sync, vip, start, deadline).await
+                    && let Some(connections) = self.survivors(vip, total, start..deadline).await
                 {
                     let vip = match effect {
                         ExpectedEffect::Move { vip: name, .. } if VipId::of(name) == vip => String::new(),
@@ -293,11 +290,15 @@ impl PendingCommand {
                     result = format!("{result}; warning: {loss}");
                 }
             }
+            let result = [vec![result], warnings, self.postponed_returns()].concat().join("; ");
             return Ok(format!("{}: {result}; it took {seconds:.2} s", effect.object(names)));
         }
-        let state =
-            ClusterState { report: Arc::clone(&report.borrow()), checks: checks.clone(), without: None };
+        let state = self.state();
         Err(RequestError::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
+    }
+
+    fn state(&self) -> ClusterState {
+        ClusterState { report: Arc::clone(&self.report.borrow()), checks: self.checks.clone(), without: None }
     }
 }
 
@@ -311,24 +312,6 @@ pub(super) fn loss(view: &View, names: &Names, vip: VipId, from: NodeId, to: Nod
     };
     let (vip, from, to) = (names.vip(vip), names.node(from), names.node(to));
     Some(format!("{to} does not {what} of {vip} that {from} {verb} (see `lvsd status` on {to})"))
-}
-
-/// Describes what happened to the connections of a moved VIP. `None` if this node gets no report, as on a witness or without connection
-/// synchronisation.
-async fn moved_connections(
-    sync: &mut watch::Receiver<Arc<sync::Report>>,
-    vip: VipId,
-    start: Instant,
-    deadline: Instant,
-) -> Option<String> {
-    let find = |report: &sync::Report| {
-        report.moved.get(&vip).filter(|moved| moved.at >= start.into_std()).map(sync::Moved::text)
-    };
-    if sync.borrow().peers.is_empty() {
-        return None;
-    }
-    let report = timeout_at(deadline, sync.wait_for(|report| find(report).is_some())).await.ok()?.ok()?;
-    find(&report)
 }
 
 impl ExpectedEffect {

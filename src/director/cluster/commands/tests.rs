@@ -231,3 +231,26 @@ async fn a_command_that_times_out_says_why() {
         assert_eq!(text, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_move_of_a_million_connections_reports_the_unfinished_copy_and_the_late_count() {
+    let mut copying = view(Some(0), None, held());
+    copying.nodes[1].status.not_ready = Some(NotReady::Checks);
+    let ((cluster, _commands), mut command) = command(move_web(Some(1)), copying, TIMEOUT);
+    let peers = [(id(1), sync::PeerProgress::copying(id(1), 400_000, 1_000_000))].into();
+    let streams = watch::Sender::new(Arc::new(sync::Report { peers, ..sync::Report::default() }));
+    command.sync = streams.subscribe();
+    let waiting = tokio::spawn(command.run());
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    // A thread answers the proposal, and the paused clock stands still only for a blocking task.
+    tokio::task::spawn_blocking(|| std::thread::sleep(Duration::from_millis(50))).await.unwrap();
+    cluster.send_modify(|report| Arc::make_mut(report).view = view(Some(1), Some(1), LeaseState::None));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let vip = VipId::of("web");
+    let moved =
+        sync::Moved { vip, to: id(1), at: Instant::now().into_std(), synced: 999_000, total: 1_000_000 };
+    streams.send_modify(|report| Arc::make_mut(report).moved = [(vip, moved)].into());
+    let text = waiting.await.unwrap().unwrap();
+    assert!(text.contains("; 999,000 of 1,000,000 connections survived; "), "{text}");
+    assert!(text.contains("b was not ready after 5 s (400,000 of 1,000,000 connections copied)"), "{text}");
+}
