@@ -41,6 +41,7 @@ mod null;
 mod overload;
 pub(crate) mod routing;
 pub mod rtnetlink;
+pub mod segments;
 mod sock_diag;
 mod state;
 pub mod sysctl;

@@ -23,12 +23,14 @@
 //! | addresses                           | 4 or 16, 3 times  | client, virtual, destination                               |
 //! | options                             | 2+n each          | kind, n, value                                             |
 
-use std::hash::Hash;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::num::NonZeroU32;
+mod fields;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::ConnectionEntry;
-use crate::{Endpoint, Family, Forward, Protocol, ServiceId};
+use crate::{Endpoint, Forward, Protocol};
+
+pub use fields::Fields;
 
 /// The longest message that a backup daemon receives on an interface with an MTU of 1500 bytes.
 pub const MAX_MESSAGE: usize = 1472;
@@ -44,9 +46,6 @@ const INACTIVE: u32 = 0x100;
 const NO_CLIENT_PORT: u32 = 0x800;
 const TEMPLATE: u32 = 0x1000;
 const ONE_PACKET: u32 = 0x2000;
-
-/// `IP_VS_TCP_S_SYN_RECV`
-const SYN_RECV: u16 = 3;
 
 const OPTION_ENGINE_DATA: u8 = 2;
 const OPTION_ENGINE_NAME: u8 = 3;
@@ -162,83 +161,7 @@ impl<'a> Record<'a> {
         self.address(1)
     }
 
-    /// The firewall mark of the connection's service, or 0.
-    #[must_use]
-    pub fn mark(self) -> u32 {
-        self.u32(16)
-    }
-
-    /// The service and the realserver of a UDP flow. `None` for other protocols.
-    #[must_use]
-    pub fn flow(self) -> Option<(ServiceId, Endpoint)> {
-        self.destination().filter(|_| self.is_udp())
-    }
-
-    /// The service and the realserver of a connection. `None` for the template of a service with a firewall mark.
-    #[must_use]
-    pub fn destination(self) -> Option<(ServiceId, Endpoint)> {
-        let protocol = Protocol::from_number(self.protocol().into())?;
-        let endpoint = Endpoint::new(self.virtual_address(), self.virtual_port()).ok()?;
-        let service = match NonZeroU32::new(self.mark()) {
-            Some(mark) => ServiceId::Mark { mark, family: endpoint.family() },
-            None => ServiceId::Address { protocol, endpoint },
-        };
-        Some((service, self.realserver()?))
-    }
-
-    #[must_use]
-    pub fn client(self) -> SocketAddr {
-        (self.address(0), self.u16(10)).into()
-    }
-
-    #[must_use]
-    pub fn realserver(self) -> Option<Endpoint> {
-        Endpoint::new(self.address(2), self.u16(14)).ok()
-    }
-
-    /// The remaining lifetime in seconds.
-    #[must_use]
-    pub fn timeout(self) -> u32 {
-        self.u32(20)
-    }
-
-    /// Whether the record is an established TCP connection or a UDP flow, and is forwarded by NAT.
-    #[must_use]
-    pub fn is_open_by_nat(self) -> bool {
-        (self.is_tcp() || self.is_udp())
-            && self.is_open()
-            && self.u32(4) & FORWARD_MASK == Forward::Masquerade.number()
-    }
-
-    /// The fields by which the kernel finds the connection or template. Its state and its realserver are not among them.
-    #[must_use]
-    pub fn key(self) -> impl Hash + use<'a> {
-        let engine = self.0.get(FIXED + 3 * self.address_size()..).filter(|_| self.u32(4) & TEMPLATE != 0);
-        (self.protocol(), self.address(0), self.u16(10), self.virtual_address(), self.virtual_port(), engine)
-    }
-
-    /// Whether the record is an active connection or a UDP flow.
-    #[must_use]
-    pub fn is_open(self) -> bool {
-        let flags = self.u32(4);
-        flags & TEMPLATE == 0 && (flags & INACTIVE == 0 || self.is_udp())
-    }
-
-    /// The client and the virtual address of a TCP connection in the state `SYN_RECV`.
-    #[must_use]
-    pub fn handshake(self) -> Option<(SocketAddr, SocketAddr)> {
-        (self.is_tcp() && self.u32(4) & TEMPLATE == 0 && self.u16(8) == SYN_RECV)
-            .then(|| (self.client(), (self.virtual_address(), self.virtual_port()).into()))
-    }
-
-    fn is_tcp(self) -> bool {
-        Protocol::from_number(self.protocol().into()) == Some(Protocol::Tcp)
-    }
-
-    fn is_udp(self) -> bool {
-        Protocol::from_number(self.protocol().into()) == Some(Protocol::Udp)
-    }
-
+    #[inline]
     fn address(self, index: usize) -> IpAddr {
         let at = FIXED + index * self.address_size();
         match self.0.get(at..).and_then(<[u8]>::first_chunk) {
@@ -253,28 +176,27 @@ impl<'a> Record<'a> {
         self.protocol() == ANY_PROTOCOL
     }
 
-    /// The port to which the client connected.
-    #[must_use]
-    pub fn virtual_port(self) -> u16 {
-        self.u16(12)
-    }
-
+    #[inline]
     fn protocol(self) -> u8 {
         self.0.get(1).copied().unwrap_or_default()
     }
 
+    #[inline]
     fn is_ipv6(self) -> bool {
         self.0.first() == Some(&1)
     }
 
+    #[inline]
     fn address_size(self) -> usize {
         if self.is_ipv6() { 16 } else { 4 }
     }
 
+    #[inline]
     fn u16(self, at: usize) -> u16 {
         self.0.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
     }
 
+    #[inline]
     fn u32(self, at: usize) -> u32 {
         self.0.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_be_bytes(*bytes))
     }
@@ -315,15 +237,6 @@ impl<'a> Iterator for Records<'a> {
 pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
     records.extend(record.bytes());
     records.resize(records.len().next_multiple_of(4), 0);
-}
-
-/// Appends a record as an active connection. Only such a record replaces an entry that has another realserver (`ip_vs_proc_conn`).
-pub fn append_active(records: &mut Vec<u8>, record: Record<'_>) {
-    let start = records.len();
-    append(records, record);
-    if let Some(flags) = records.get_mut(start + 4..start + 8) {
-        flags.copy_from_slice(&(record.u32(4) & !INACTIVE).to_be_bytes());
-    }
 }
 
 /// Packs IPVS sync records into as few messages to a backup daemon as possible.
@@ -374,33 +287,28 @@ impl ConnectionEntry<'_> {
         if endpoints.iter().any(|endpoint| endpoint.family() != family) {
             return false;
         }
-        let start = records.len();
-        records.extend([u8::from(family == Family::V6), protocol, 0, 0]);
-        records.extend((flags | forward).to_be_bytes());
-        records.extend(state.to_be_bytes());
-        records.extend(endpoints.iter().flat_map(|endpoint| endpoint.port().to_be_bytes()));
-        records.extend(mark.to_be_bytes());
-        records.extend(self.expires.max(1).to_be_bytes());
-        for endpoint in endpoints {
-            match endpoint.address() {
-                IpAddr::V4(address) => records.extend(address.octets()),
-                IpAddr::V6(address) => records.extend(address.octets()),
-            }
-        }
+        let mut options = Vec::new();
         if let Some((name, data)) = self.engine {
             for (kind, value) in [(OPTION_ENGINE_DATA, data), (OPTION_ENGINE_NAME, name.as_bytes())] {
-                records.extend([kind, u8::try_from(value.len()).unwrap_or_default()]);
-                records.extend(value);
+                options.extend([kind, u8::try_from(value.len()).unwrap_or_default()]);
+                options.extend(value);
             }
         }
-        let size = u16::try_from(records.len() - start).unwrap_or(u16::MAX);
-        if let Some(field) = records.get_mut(start + 2..start + 4) {
-            field.copy_from_slice(&size.to_be_bytes());
-        }
-        let is_valid = records.get(start..).is_some_and(|record| Record(record).validate().is_ok());
-        if is_valid {
-            records.resize(records.len().next_multiple_of(4), 0);
-        } else {
+        let fields = Fields {
+            protocol: Protocol::from_number(protocol.into()),
+            flags: flags | forward,
+            state,
+            client: self.source.into(),
+            virtual_: self.virtual_.into(),
+            realserver: self.destination.into(),
+            mark,
+            timeout: self.expires,
+            options: &options,
+        };
+        let start = records.len();
+        fields.append(records);
+        let is_valid = matches!(Records(records.split_at(start).1).next(), Some(Ok(_)));
+        if !is_valid {
             records.truncate(start);
         }
         is_valid

@@ -245,7 +245,8 @@ async fn move_vip(
     };
     let (moved, losses) = drill.measure(moved).await?;
     let (to, status) = moved?;
-    let counted = find(&status, vip)?.last_move.as_ref().filter(|it| it.to == to && it.at >= start);
+    let counted =
+        find(&status, vip)?.last_move.as_ref().filter(|it| it.verified && it.to == to && it.at >= start);
     let (all, all_lost) =
         counted.map(|it| (it.connections_total, it.connections_total.saturating_sub(it.connections))).unzip();
     Ok(Move { from: from.to_owned(), to, losses, all, all_lost })

@@ -2,32 +2,43 @@
 //! summaries of their status, and deliver alerts for each other.
 //!
 //! ```text
-//!  owner of a VIP                                     another director
+//!  owner of a VIP                                          another director
 //!
-//!  kernel: master daemon -->+                    +--> kernel: backup daemon
-//!                           |--> sender ==TCP==> receiver
-//!  kernel: connections ---->+
+//!  kernel: master daemon --+-----------+                   +--> kernel: backup daemon
+//!                          v           v                   |
+//!  kernel: listing -----> mirror --> sender ==TCP==> receiver --> mirror
 //! ```
 //!
-//! The kernel's daemons use a dummy interface. Each director requests the connections of its peers. It first gets a copy of the whole
-//! table, and from then on the messages of the master daemon. If any are lost, the table is copied again (see `shortfall`).
+//! The kernel's daemons use a dummy interface. Each director has a `mirror` of its kernel's connections, which `feed` and `delivery` fill.
+//! `census` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
+//!
+//! Each director requests the connections of its peers. It gets a copy of the mirror, and the messages of the master daemon. If any are
+//! lost, the mirror is copied again (see `shortfall`).
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
-//! records, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little later, and until
-//! then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
-//! So do any other connections that the new owner lacks (see `inventory`).
+//! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `departure`), and until then the new
+//! owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)). So do any other connections that
+//! the new owner lacks (see `inventory`). The new owner derives the entries of `conntrack` and the templates of `persistence`.
 //!
 //! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `Report`. The cluster
 //! thread passes changes of ownership and handovers through `Vips`.
 
+mod audit;
+mod census;
 mod connections;
 mod conntrack;
 mod daemons;
+mod delivery;
+mod departure;
+mod expiry;
+mod feed;
 mod handshakes;
 mod inventory;
+mod listing;
+mod mirror;
+mod persistence;
 mod receiver;
 mod report;
-mod scan;
 mod schedule;
 mod sender;
 mod shortfall;
@@ -36,21 +47,22 @@ mod unbound;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use failover::{NodeId, VipId};
-use tokio::sync::{Mutex as AsyncMutex, Notify, broadcast, mpsc, watch};
+use failover::{BootTime, NodeId, VipId};
+use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::peers::live::LiveSettings;
 use super::peers::message::Message;
 use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::config::Marks;
-use crate::kernel::lease_filter::Lease;
+use crate::kernel::lease_filter::{Lease, SynLog};
+use crate::kernel::mirror::{MirrorHandle, Request as MirrorRequest};
 use crate::kernel::nat::ServiceSource;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 use crate::kernel::{Destinations, KernelState};
@@ -61,8 +73,11 @@ pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, remove};
 pub use report::{Direction, Moved, PeerProgress, Report, State};
 pub use sender::COMPARE_LEVEL;
 
-use connections::{Listings, OwnConnections};
-use daemons::{BackupSocket, Daemons, MasterSocket};
+use census::CensusTaker;
+use connections::OwnConnections;
+use daemons::{BackupSocket, Daemons};
+use feed::Feed;
+use mirror::{GroupId, Tally, Target};
 use report::Reporter;
 
 /// How long to wait after a failure of the IPVS sync daemons, of their sockets or of the listing of connections.
@@ -72,8 +87,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The handover to a peer that has been silent for this long is skipped, since nobody serves a VIP during the transfer. A working peer
 /// answers every second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The capacity of the queue of connection updates. A peer that lags further behind gets a copy of the whole connection table instead.
+/// The capacity of the queue of connection updates. A peer that lags further behind gets a copy of the mirror instead.
 const MAX_UPDATES: usize = 1024;
+/// How often bulk work looks whether that queue has become short again.
+const QUEUE_CHECK: Duration = Duration::from_millis(10);
 
 /// A planned move of a VIP that this node no longer serves. Dropping the `Handover` lets the new owner acquire the VIP.
 pub struct Handover {
@@ -81,6 +98,7 @@ pub struct Handover {
     to: NodeId,
     /// The [format level](failover::wire) of the cluster.
     format_level: u8,
+    syn_log: Option<&'static SynLog>,
     done: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -105,8 +123,6 @@ pub struct Inputs {
     pub kernel: Arc<KernelState>,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: Arc<Destinations>,
-    /// Whether another director reaches a realserver that is down here.
-    pub misses_realservers: bool,
     /// The [format level](failover::wire) of the cluster.
     pub format_level: u8,
     /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
@@ -146,7 +162,13 @@ impl Vips {
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
     /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
     pub fn hand_over(&self, vip: VipId, to: NodeId, format_level: u8, done: impl FnOnce() + Send + 'static) {
-        drop(self.0.send(Request::HandOver(Handover { vip, to, format_level, done: Some(Box::new(done)) })));
+        drop(self.0.send(Request::HandOver(Handover {
+            vip,
+            to,
+            format_level,
+            syn_log: None,
+            done: Some(Box::new(done)),
+        })));
     }
 }
 
@@ -155,6 +177,7 @@ pub struct SyncThread {
     /// Sends new settings to the sync thread. `None` only during `drop`.
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
+    pub mirror: MirrorHandle,
     pub report: watch::Receiver<Arc<Report>>,
     pub summaries: Summaries,
     pub calls: Calls,
@@ -167,6 +190,7 @@ impl SyncThread {
     pub fn start(events: Events, calls: Calls) -> io::Result<Self> {
         let (settings, current_settings) = watch::channel(Mode::default());
         let (requests, inbox) = mpsc::unbounded_channel();
+        let (mirror, mirror_requests) = MirrorHandle::channel();
         let reporter = Reporter::new(events);
         let report = reporter.subscribe();
         let summaries = Summaries::default();
@@ -175,6 +199,8 @@ impl SyncThread {
         let worker = Worker {
             settings: current_settings,
             requests: inbox,
+            mirror_requests,
+            feed: None,
             owned: watch::Sender::default(),
             reporter: reporter.clone(),
             summaries: summaries.clone(),
@@ -186,6 +212,7 @@ impl SyncThread {
         Ok(Self {
             settings: Some(settings),
             vips: Vips(requests),
+            mirror,
             report,
             summaries,
             calls,
@@ -245,10 +272,19 @@ enum Mode {
     Enabled(LiveSettings),
 }
 
+#[derive(Clone, Copy)]
+struct Ownership {
+    lease: Lease,
+    since: BootTime,
+}
+
 struct Worker {
     settings: watch::Receiver<Mode>,
     requests: mpsc::UnboundedReceiver<Request>,
-    owned: watch::Sender<BTreeMap<VipId, Lease>>,
+    mirror_requests: mpsc::UnboundedReceiver<MirrorRequest>,
+    /// `None` while connections are not synchronised.
+    feed: Option<Arc<Feed>>,
+    owned: watch::Sender<BTreeMap<VipId, Ownership>>,
     inputs: watch::Receiver<Inputs>,
     reporter: Reporter,
     summaries: Summaries,
@@ -261,15 +297,20 @@ struct Worker {
 struct Context {
     /// The settings at the start of the synchronisation. Their nodes and keys can be outdated.
     settings: Arc<Settings>,
-    owned: watch::Receiver<BTreeMap<VipId, Lease>>,
+    owned: watch::Receiver<BTreeMap<VipId, Ownership>>,
     inputs: watch::Receiver<Inputs>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
-    listings: Listings,
-    /// Tells `conntrack` that connections were added after their VIP had arrived.
-    repaired: Notify,
+    /// The addresses of all VIPs.
+    addresses: BTreeSet<IpAddr>,
+    feed: Arc<Feed>,
+    census: CensusTaker,
+    /// The VIPs for whose connections this director asks its peers.
+    recalled: watch::Sender<BTreeSet<VipId>>,
+    /// The targets of the copies that have arrived without their realserver.
+    unbound: Mutex<BTreeSet<Target>>,
     /// The latest connection sync stream to each peer.
     streams: Mutex<BTreeMap<NodeId, Stream>>,
     reporter: Reporter,
@@ -279,14 +320,12 @@ struct Context {
 #[derive(Clone)]
 struct Stream {
     handovers: mpsc::Sender<Handover>,
-    /// Whether one pass over the whole IPVS connection table was sent to the peer.
-    is_complete: bool,
     last_message: Instant,
 }
 
 impl Stream {
     fn is_ready(&self) -> bool {
-        self.is_complete && self.last_message.elapsed() < ANSWER_TIMEOUT
+        self.last_message.elapsed() < ANSWER_TIMEOUT
     }
 }
 
@@ -295,6 +334,8 @@ impl Stream {
 enum Update {
     /// Connections of this director's VIPs that have changed.
     Records(Arc<[u8]>),
+    /// Connections that the master daemon has not reported. Their VIPs can have left this director.
+    Found(Arc<[u8]>),
     /// The kernel dropped this many messages of the master sync daemon.
     Lost(u64),
     Moved(Moved),
@@ -323,6 +364,7 @@ impl Worker {
             };
             self.connections.send_replace(None);
             if let Err(error) = result {
+                self.feed = None;
                 self.reporter.fail(format!("{error:#}"));
                 tokio::select! {
                     Ok(()) = self.process_requests(None) => {}
@@ -369,24 +411,43 @@ impl Worker {
     /// Synchronises connections until the settings change or the IPVS sync daemons fail.
     async fn synchronise(&mut self, live: LiveSettings) -> anyhow::Result<()> {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
+        let feed = match self.feed.take() {
+            Some(feed) if feed.interface == daemons.interface() => feed,
+            _ => Arc::new(Feed::open(daemons.interface())?),
+        };
+        self.feed = Some(Arc::clone(&feed));
+        let settings = live.get();
+        let addresses: BTreeSet<_> =
+            settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
+        feed.doubt(|address| !addresses.contains(address));
+        let census = CensusTaker::open(Arc::clone(&feed)).await?;
+        if census.latest().entries == 0 {
+            feed.confirm(&addresses);
+        }
         let context = Arc::new(Context {
             owned: self.owned.subscribe(),
             inputs: self.inputs.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),
-            listings: Listings::open().await?,
-            repaired: Notify::new(),
+            addresses,
+            feed,
+            census,
+            recalled: watch::Sender::default(),
+            unbound: Mutex::default(),
             streams: Mutex::default(),
             reporter: self.reporter.clone(),
-            settings: live.get(),
+            settings,
         });
-        let master = MasterSocket::open(daemons.interface())?;
         // Dropping the `JoinSet` aborts all tasks.
         let mut tasks = JoinSet::new();
-        tasks.spawn(relay(Arc::clone(&context), master));
+        tasks.spawn(feed::relay(Arc::clone(&context)));
+        tasks.spawn(feed::sweep(Arc::clone(&context)));
+        tasks.spawn(audit::run(Arc::clone(&context)));
+        tasks.spawn(unbound::run(Arc::clone(&context)));
+        tasks.spawn(persistence::run(Arc::clone(&context)));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
-        tasks.spawn(connections::keep_reading(Arc::clone(&context)));
+        tasks.spawn(census::repeat(Arc::clone(&context)));
         tasks.spawn(conntrack::run(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
@@ -396,7 +457,8 @@ impl Worker {
         }
     }
 
-    async fn remove_daemons(&self) -> anyhow::Result<()> {
+    async fn remove_daemons(&mut self) -> anyhow::Result<()> {
+        self.feed = None;
         let removed = tokio::task::spawn_blocking(remove).await?;
         removed.context("stop the kernel's synchronisation daemons")?;
         self.reporter.removed_daemons();
@@ -404,17 +466,23 @@ impl Worker {
     }
 
     /// Processes VIP ownership changes and handovers until the sync settings change.
-    async fn process_requests(&mut self, context: Option<&Context>) -> anyhow::Result<()> {
+    async fn process_requests(&mut self, context: Option<&Arc<Context>>) -> anyhow::Result<()> {
         loop {
             let request = tokio::select! {
                 _ = self.settings.changed() => return Ok(()),
                 Some(request) = self.requests.recv() => request,
+                Some(request) = self.mirror_requests.recv() => {
+                    if let Some(context) = context {
+                        tokio::spawn(expiry::answer(Arc::clone(context), request));
+                    }
+                    continue;
+                }
             };
             match request {
                 Request::SetOwned(vip, lease) => {
                     self.owned.send_modify(|owned| {
                         if let Some(lease) = lease {
-                            owned.insert(vip, lease);
+                            owned.insert(vip, Ownership { lease, since: BootTime::now() });
                         } else {
                             owned.remove(&vip);
                         }
@@ -432,12 +500,21 @@ impl Worker {
 
 impl Context {
     /// Passes a VIP handover to the task that sends connections to the next owner.
-    fn hand_over(&self, handover: Handover) {
+    fn hand_over(&self, mut handover: Handover) {
+        handover.syn_log =
+            self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
         let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
         let (vip, to) = (handover.vip, handover.to);
         if stream.is_none_or(|stream| stream.handovers.try_send(handover).is_err()) {
-            let connections = self.own_connections(&BTreeSet::from([vip])).count(&self.listings.latest());
-            self.report_moved(Moved { vip, to, at: Instant::now(), synced: 0, total: connections });
+            let total = self.total(&[vip].into()).all;
+            self.report_moved(Moved {
+                vip,
+                to,
+                at: Instant::now(),
+                synced: 0,
+                total,
+                is_verified: total == 0,
+            });
         }
     }
 
@@ -448,8 +525,9 @@ impl Context {
     /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns
     /// `false` if that takes too long.
     async fn flush(&self) -> io::Result<bool> {
-        let (services, mut flushed) = (self.listings.latest(), self.flushed.subscribe());
-        self.backup.lock().await.flush(&services, &mut flushed).await.map_err(io::Error::other)
+        let census = self.census.latest();
+        let mut flushed = self.flushed.subscribe();
+        self.backup.lock().await.flush(&census.listing, &mut flushed).await.map_err(io::Error::other)
     }
 
     /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.
@@ -473,8 +551,7 @@ impl Context {
 
     /// Adds conntrack entries of another director to the kernel.
     async fn add_service_flows(&self, mut flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
-        let vips = self.settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
-        if !flows.iter().all(|flow| flow.is_valid(&vips)) {
+        if !flows.iter().all(|flow| flow.is_valid(&self.addresses)) {
             return Err(PeerError::Malformed);
         }
         // After a handover that timed out, a new connection may already use the port of a closed flow, and must keep its entry.
@@ -496,36 +573,59 @@ impl Context {
         }
     }
 
-    /// Starts to read the connections of these VIPs from the kernel's table.
-    fn scan(&self, vips: &BTreeSet<VipId>, selection: scan::Selection) -> scan::Scan {
-        let checks = Arc::clone(&self.inputs.borrow().check_sources);
-        scan::start(self.own_connections(vips), checks, self.listings.latest(), selection)
+    /// Whether the mirror keeps the entries of a group. Other addresses never move.
+    fn is_mirrored(&self, group: &GroupId) -> bool {
+        group.protocol.is_none() || self.addresses.contains(&group.address)
+    }
+
+    /// The owned VIPs of which the mirror may lack connections.
+    fn doubtful(&self) -> BTreeSet<VipId> {
+        let mut vips = self.owned();
+        vips.retain(|vip| !self.feed.is_confirmed(&self.settings.addresses(&[*vip].into())));
+        vips
+    }
+
+    /// The connections that both the mirror and the kernel have.
+    fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
+        let own = self.own_connections(vips);
+        let mirrored = self.feed.mirror().tally(|group| own.contains(group));
+        mirrored.saturating_sub(self.census.latest().lacks(&own))
+    }
+
+    /// The connections that only the kernel counts.
+    fn surplus(&self, vips: &BTreeSet<VipId>) -> Tally {
+        self.own_connections(vips).tally(&self.census.latest().listing).saturating_sub(self.count(vips))
+    }
+
+    /// The open connections. With an incomplete mirror, half-open connections cannot be told from them.
+    fn total(&self, vips: &BTreeSet<VipId>) -> Tally {
+        if self.feed.is_confirmed(&self.settings.addresses(vips)) {
+            return self.count(vips);
+        }
+        [self.count(vips), self.surplus(vips)].into_iter().sum()
+    }
+
+    /// Passes records to the sender tasks of all peers.
+    fn broadcast(&self, records: Vec<u8>, update: fn(Arc<[u8]>) -> Update) {
+        for part in connections::split(records) {
+            // Sending fails only if no peer is connected, and then nobody needs the records.
+            drop(self.updates.send(update(part.into())));
+        }
+    }
+
+    /// Keeps bulk work from filling the queue of updates. The stream of a peer that accepts nothing ends within seconds.
+    async fn until_peers_keep_up(&self) {
+        while self.updates.len() > MAX_UPDATES / 32 {
+            tokio::time::sleep(QUEUE_CHECK).await;
+        }
+    }
+
+    fn unbound(&self) -> MutexGuard<'_, BTreeSet<Target>> {
+        threads::lock(&self.unbound)
     }
 
     fn owned(&self) -> BTreeSet<VipId> {
         self.owned.borrow().keys().copied().collect()
-    }
-}
-
-/// Sends the messages of the master sync daemon to the sender tasks of all peers.
-async fn relay(context: Arc<Context>, mut master: MasterSocket) -> anyhow::Result<()> {
-    loop {
-        let mut messages = Vec::new();
-        master.receive(|message| messages.push(message.to_vec())).await?;
-        // Look up the owned VIPs only now: this node may have acquired one while it waited for sync messages.
-        let own = context.own_connections(&context.owned());
-        let mut flushed = None;
-        for records in connections::split(own.select(&messages, |port| flushed = Some(port))) {
-            // Sending fails only if no peer is connected, and then nobody needs the records.
-            drop(context.updates.send(Update::Records(records.into())));
-        }
-        if let Some(port) = flushed {
-            context.flushed.send_replace(port);
-        }
-        let lost = master.lost()?;
-        if lost > 0 {
-            drop(context.updates.send(Update::Lost(lost)));
-        }
     }
 }
 

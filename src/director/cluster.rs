@@ -297,12 +297,18 @@ impl ClusterMember {
     /// node knows which others leave at the same time.
     pub(super) async fn leave(&mut self, shutdown: Shutdown, hear_others: bool, watchdog: &Watchdog) {
         let begin = Instant::now();
-        let limit = begin + self.deadtime + HANDOVER;
+        // The limit is for silence: the inventory of a large table takes seconds.
+        let progress = |handle: &Handle| {
+            handle.sync.report.borrow().last_inventory().map_or(begin, |at| begin.max(at.into()))
+        };
+        let patience = self.deadtime + HANDOVER;
         let earliest = if hear_others { begin + self.deadtime } else { begin };
         self.handle.send(Command::Leave(shutdown));
         let has_left =
             |handle: &Handle| handle.report.borrow().left && !handle.sync.report.borrow().is_handing_over();
-        while Instant::now() < earliest || (!has_left(&self.handle) && Instant::now() < limit) {
+        while Instant::now() < earliest
+            || (!has_left(&self.handle) && progress(&self.handle).elapsed() < patience)
+        {
             watchdog.report(Component::Director);
             tokio::time::sleep(HANDOVER_CHECK).await;
         }

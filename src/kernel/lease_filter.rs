@@ -11,6 +11,7 @@
 
 mod address_map;
 mod local_node;
+mod syn_log;
 mod tc;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use local_node::{NO_LEASE, NOBODY};
 use tc::{Hook, Tc};
 
 pub use local_node::{FOR_LOCAL_NODE, Served};
+pub use syn_log::{Syn, SynLog};
 
 /// The length of the BPF array of leases. Its first half has their expiry times, its second half the times until which TCP resets are
 /// dropped.
@@ -42,6 +44,7 @@ const SLOTS: u32 = 1024;
 const ADDRESSES: &str = "addresses";
 const LEASES: &str = "leases";
 const FORWARDERS: &str = "forwarders";
+const SYNS: &str = "syns";
 /// The directory for pinned maps in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not
 /// create it.
 const PINS: &str = "/sys/fs/bpf/lvsd";
@@ -71,6 +74,7 @@ pub struct Lease {
     end: &'static AtomicU64,
     /// The boot time until which this machine sends no TCP resets from the leased addresses.
     resets: &'static AtomicU64,
+    syn_log: Option<&'static SynLog>,
 }
 
 impl PartialEq for Lease {
@@ -93,6 +97,12 @@ impl Lease {
         self.resets.store(until, Ordering::Relaxed);
     }
 
+    /// The latest SYNs for the addresses of all leases. `None` if the kernel does not enforce leases.
+    #[must_use]
+    pub const fn syn_log(&self) -> Option<&'static SynLog> {
+        self.syn_log
+    }
+
     #[must_use]
     pub fn end(&self) -> BootTime {
         boot_time(self.end.load(Ordering::Relaxed))
@@ -108,19 +118,27 @@ fn boot_time(nanoseconds: u64) -> BootTime {
 
 /// All VIP leases of this process.
 #[derive(Clone, Copy, Debug)]
-pub struct Leases(&'static [AtomicU64]);
+pub struct Leases {
+    times: &'static [AtomicU64],
+    syn_log: Option<&'static SynLog>,
+}
 
 impl Leases {
     /// Leases that the kernel does not enforce. The memory is never freed.
     #[must_use]
     pub fn unenforced() -> Self {
-        Self((0..SLOTS).map(|_| AtomicU64::new(0)).collect::<Vec<_>>().leak())
+        Self { times: (0..SLOTS).map(|_| AtomicU64::new(0)).collect::<Vec<_>>().leak(), syn_log: None }
     }
 
     /// All VIP leases, in a fixed order.
     pub fn iter(&self) -> impl Iterator<Item = Lease> + Clone {
-        let (ends, resets) = self.0.split_at(self.0.len() / 2);
-        (0..).zip(ends.iter().zip(resets)).map(|(slot, (end, resets))| Lease { slot, end, resets })
+        let (ends, resets) = self.times.split_at(self.times.len() / 2);
+        (0..).zip(ends.iter().zip(resets)).map(|(slot, (end, resets))| Lease {
+            slot,
+            end,
+            resets,
+            syn_log: self.syn_log,
+        })
     }
 }
 
@@ -149,7 +167,7 @@ impl LeaseFilter {
     pub fn open() -> Result<Self, Error> {
         let mut object = object()?;
         let (addresses, leases) = open_pinned(&object).or_else(|_| create_pinned(&object))?;
-        let (forwarders, globals) = link(&mut object, &addresses, &leases)?;
+        let OwnMaps { forwarders, syns, globals } = link(&mut object, &addresses, &leases)?;
         let programs = load_programs(&object)?;
         let addresses = AddressMap::new(addresses, &globals)
             .map_err(Error::new("read the leases of the previous process"))?;
@@ -160,7 +178,10 @@ impl LeaseFilter {
         Ok(Self {
             tc: Tc::open().map_err(Error::new("open a netlink socket"))?,
             programs,
-            leases: Leases(bpf::share(&leases).map_err(Error::new("map the memory of a BPF map"))?),
+            leases: Leases {
+                times: bpf::share(&leases).map_err(Error::new("map the memory of a BPF map"))?,
+                syn_log: Some(SynLog::leak(syns).map_err(Error::new("create a BPF map"))?),
+            },
             addresses,
             forwarders: bpf::typed(forwarders).map_err(Error::new("create a BPF map"))?,
             served,
@@ -313,12 +334,27 @@ fn create_map(object: &Object, name: &str) -> Result<MapData, Error> {
     object.create_map(name).map_err(Error::new(operation))
 }
 
-/// Links the programs to their maps. Returns the two maps that each process creates for itself: the forwarders and the global variables.
-fn link(object: &mut Object, addresses: &MapData, leases: &MapData) -> Result<(MapData, MapData), Error> {
-    let (forwarders, globals) = (create_map(object, FORWARDERS)?, create_map(object, GLOBALS)?);
-    let maps = [(ADDRESSES, addresses), (LEASES, leases), (FORWARDERS, &forwarders), (GLOBALS, &globals)];
+/// The maps that each process creates for itself.
+struct OwnMaps {
+    forwarders: MapData,
+    syns: MapData,
+    globals: MapData,
+}
+
+/// Links the programs to their maps.
+fn link(object: &mut Object, addresses: &MapData, leases: &MapData) -> Result<OwnMaps, Error> {
+    let forwarders = create_map(object, FORWARDERS)?;
+    let syns = create_map(object, SYNS)?;
+    let globals = create_map(object, GLOBALS)?;
+    let maps = [
+        (ADDRESSES, addresses),
+        (LEASES, leases),
+        (FORWARDERS, &forwarders),
+        (SYNS, &syns),
+        (GLOBALS, &globals),
+    ];
     object.link(&maps).map_err(Error::new("link the BPF programs"))?;
-    Ok((forwarders, globals))
+    Ok(OwnMaps { forwarders, syns, globals })
 }
 
 /// Loads the ingress and egress programs, with their fast path if the kernel accepts it.

@@ -206,12 +206,6 @@ impl PeerHealth {
         self.directors.as_ref().map(|_| Arc::clone(&self.report))
     }
 
-    /// Whether another director reaches a realserver that is down here.
-    #[must_use]
-    pub fn misses_realservers(&self) -> bool {
-        self.failures.values().any(|it| !it.reached_by.is_empty())
-    }
-
     /// Whether all directors take the [failures](Self::failures_at_owner) of a service from the same director.
     #[must_use]
     pub fn has_one_owner(&self, config: &Config, service: &VirtualService) -> bool {

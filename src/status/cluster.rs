@@ -198,6 +198,13 @@ pub struct PlannedMove {
     pub connections: u64,
     /// The connections that were open.
     pub connections_total: u64,
+    /// Whether all connections were compared. Otherwise more than `connections` may have continued.
+    #[serde(default = "verified_by_earlier_releases")]
+    pub verified: bool,
+}
+
+const fn verified_by_earlier_releases() -> bool {
+    true
 }
 
 /// A version of the cluster document.

@@ -13,7 +13,7 @@
 //! | 5    | `HandOver`     | VIP (4)                                                       |
 //! | 6    | `HandedOver`   | VIP (4)                                                       |
 //! | 7    | `Received`     | VIP (4), connections (8)                                      |
-//! | 8    | `Moved`        | VIP (4), new owner (1), connections that continue (8), all (8) |
+//! | 8    | `Moved`        | VIP (4), new owner (1), connections that continue (8), all (8), whether that is only a lower bound (1, optional) |
 //! | 9    | `Remaining`    | records                                                       |
 //! | 10   | `Flows`        | flows of [`FLOW_BYTES`] each                                  |
 //! | 11   | `SubscribeSummaries` |                                                         |
@@ -30,6 +30,9 @@
 //! | 22   | `EncryptedCall` |                                                              |
 //! | 23   | `OfferPoly1305` |                                                              |
 //! | 24   | `UsePoly1305`  |                                                               |
+//! | 25   | `CopyIncomplete` |                                                             |
+//! | 26   | `Recall`       | VIPs (4 each)                                                 |
+//! | 27   | `Recalled`     | records                                                       |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -48,7 +51,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 25;
+const KINDS: u8 = 28;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -60,6 +63,12 @@ pub(in crate::cluster) enum Message {
     Records(Vec<u8>),
     /// Marks the end of a full copy of the IPVS connection table.
     CopyComplete,
+    /// The receiving director may lack connections until the next `CopyComplete`. Needs format level 5.
+    CopyIncomplete,
+    /// The receiving director owns these VIPs, and asks for the copies of their connections to fill its mirror. Needs format level 5.
+    Recall(Vec<VipId>),
+    /// A part of the answer to `Recall`.
+    Recalled(Vec<u8>),
     /// The VIPs that the sending director owns, and the number of their connections.
     Owned { total: u64, vips: Vec<VipId> },
     /// How many connections of the sending director's VIPs the receiving director has.
@@ -104,7 +113,7 @@ pub(in crate::cluster) enum Message {
     /// One fragment of a status summary, or of a remote call's request or answer.
     Part { is_last: bool, part: Vec<u8> },
     /// Tells all directors how many connections survived a VIP handover.
-    Moved { vip: VipId, to: NodeId, synced: u64, total: u64 },
+    Moved { vip: VipId, to: NodeId, synced: u64, total: u64, is_lower_bound: bool },
 }
 
 impl Message {
@@ -131,6 +140,9 @@ impl Message {
             Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
             Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
             Self::CopyComplete => vec![2],
+            Self::CopyIncomplete => vec![25],
+            Self::Recall(vips) => [vec![26], vips.iter().flat_map(vip).collect()].concat(),
+            Self::Recalled(records) => [&[27], &records[..]].concat(),
             Self::Owned { total, vips } => {
                 let vips: Vec<u8> = vips.iter().flat_map(vip).collect();
                 [&[3], &total.to_be_bytes()[..], &vips].concat()
@@ -142,9 +154,10 @@ impl Message {
             Self::Received { vip: id, connections } => {
                 [&[7], &vip(id)[..], &connections.to_be_bytes()].concat()
             }
-            Self::Moved { vip: id, to, synced, total } => {
+            Self::Moved { vip: id, to, synced, total, is_lower_bound } => {
                 let to = u8::try_from(to.index()).unwrap_or(u8::MAX);
-                [&[8], &vip(id)[..], &[to], &synced.to_be_bytes(), &total.to_be_bytes()].concat()
+                let flag: &[u8] = if *is_lower_bound { &[1] } else { &[] };
+                [&[8], &vip(id)[..], &[to], &synced.to_be_bytes(), &total.to_be_bytes(), flag].concat()
             }
         }
     }
@@ -164,6 +177,9 @@ impl Message {
             9 => return Some(Self::Remaining(body.split_off(1))),
             16 => return Some(Self::Inventory(body.split_off(1))),
             2 => Self::CopyComplete,
+            25 => Self::CopyIncomplete,
+            26 => Self::Recall(reader.vips()?),
+            27 => return Some(Self::Recalled(body.split_off(1))),
             3 => Self::Owned { total: reader.u64()?, vips: reader.vips()? },
             4 => Self::Synced(reader.u64()?),
             5 => Self::HandOver(reader.vip()?),
@@ -173,7 +189,13 @@ impl Message {
                 let vip = reader.vip()?;
                 let [to] = reader.array()?;
                 let to = NodeId::new(to.into())?;
-                Self::Moved { vip, to, synced: reader.u64()?, total: reader.u64()? }
+                Self::Moved {
+                    vip,
+                    to,
+                    synced: reader.u64()?,
+                    total: reader.u64()?,
+                    is_lower_bound: reader.array() == Some([1]),
+                }
             }
             10 => {
                 let count = reader.0.len() / FLOW_BYTES;
@@ -206,7 +228,7 @@ impl Message {
         };
         let is_list = matches!(
             message,
-            Self::Owned { .. } | Self::Flows(_) | Self::DetailedFlows(_) | Self::Compare(_)
+            Self::Owned { .. } | Self::Flows(_) | Self::DetailedFlows(_) | Self::Compare(_) | Self::Recall(_)
         );
         (reader.0.is_empty() || !is_list).then_some(message)
     }
@@ -339,6 +361,9 @@ mod tests {
             Message::Inventory(vec![1, 2, 3]),
             Message::Compare(vec![vip]),
             Message::CopyComplete,
+            Message::CopyIncomplete,
+            Message::Recall(vec![vip]),
+            Message::Recalled(vec![1, 2, 3]),
             Message::Owned { total: 1204, vips: vec![vip, VipId::of("mail")] },
             Message::Owned { total: 0, vips: Vec::new() },
             Message::Synced(u64::MAX),
@@ -346,7 +371,7 @@ mod tests {
             Message::HandOver(vip),
             Message::HandedOver(vip),
             Message::Received { vip, connections: 7 },
-            Message::Moved { vip, to, synced: 6, total: 7 },
+            Message::Moved { vip, to, synced: 6, total: 7, is_lower_bound: false },
             Message::DetailedFlows(vec![
                 ServiceFlow { is_closed: true, ..flows[0] },
                 ServiceFlow { ftp: Some(FtpFlow::Control([[1, 2, 3], [4, 5, u32::MAX]])), ..flows[0] },
@@ -375,6 +400,7 @@ mod tests {
                 Message::Records(_)
                     | Message::Remaining(_)
                     | Message::Inventory(_)
+                    | Message::Recalled(_)
                     | Message::Part { .. }
                     | Message::ReportPart { .. }
             );
@@ -385,6 +411,7 @@ mod tests {
                         | Message::Flows(_)
                         | Message::DetailedFlows(_)
                         | Message::Compare(_)
+                        | Message::Recall(_)
                 );
                 assert_eq!(
                     Message::decode([&body[..], &[0]].concat()),
@@ -401,6 +428,23 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_lower_bound_is_a_field_at_the_end() {
+        let moved = |is_lower_bound| Message::Moved {
+            vip: VipId::of("web"),
+            to: NodeId::new(2).unwrap(),
+            synced: 6,
+            total: 7,
+            is_lower_bound,
+        };
+        assert!(moved(true).encode().starts_with(&moved(false).encode()));
+        assert_eq!(Message::decode(moved(true).encode()), Some(moved(true)));
+    }
+
+    #[test]
+    fn empty_and_unknown_messages_are_not_decoded() {
         assert_eq!(Message::decode(Vec::new()), None);
         assert_eq!(Message::decode(vec![KINDS]), None);
         assert!(Message::is_unknown(&[KINDS]));

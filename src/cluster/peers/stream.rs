@@ -28,6 +28,9 @@ const MAX_SEGMENT: u32 = 1300;
 const BULK: u32 = 0x20;
 /// The pacing rate in bytes per second, so that a copy of the connection table leaves room for other traffic on a link of 1 Gbit/s.
 const MAX_RATE: u32 = 25_000_000;
+/// The bytes that wait in the sockets of a stream of connections. With a round trip of 10 ms, 300,000 records pass in a second.
+const MAX_UNSENT: u32 = 32 << 10;
+const MAX_UNREAD: usize = 128 << 10;
 /// The longest JSON text between directors, in bytes. A status summary of 10,000 realservers with connections has about 400 kB.
 pub(in crate::cluster) const MAX_TEXT: usize = 8 << 20;
 
@@ -111,6 +114,13 @@ impl Reader {
 }
 
 impl Writer {
+    /// Keeps the queues of both directions short, so that an urgent message does not wait behind megabytes of a copy.
+    pub(in crate::cluster) fn limit_queues(&self) -> io::Result<()> {
+        let socket = SockRef::from(self.stream.as_ref());
+        socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
+        socket.set_recv_buffer_size(MAX_UNREAD)
+    }
+
     /// Switches to a cheaper MAC, which the other director must have offered.
     pub(in crate::cluster) async fn use_poly1305(&mut self) -> Result<(), PeerError> {
         self.send(&Message::UsePoly1305).await?;

@@ -2,78 +2,19 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::sync::Arc;
 
 use failover::stream::MAX_BODY;
-use healthcheck::ProbeMark;
-use ipvs::sync::{Record, append, message_records, records};
-use ipvs::{
-    Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing, Weight,
-};
-use tokio::sync::watch;
+use ipvs::sync::{append, records};
+use ipvs::{ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing, Weight};
 
-use super::daemons::FLUSH_ADDRESSES;
-use super::{Context, schedule};
+use super::mirror::{GroupId, Tally};
 use crate::config::{Marks, PortGroup};
 use crate::kernel::connection_table::template_mark;
 use crate::kernel::is_path_check;
-use crate::support::threads;
 
 /// The size in bytes at which a batch of sync records is sent. A message still has room for the record that crosses this limit.
-pub(super) const MAX_RECORDS: usize = MAX_BODY / 2;
-
-/// The IPVS table is listed every second, but less often if listing would take more than 1/100 of the time.
-const INTERVAL_DIVISOR: u32 = 100;
-
-/// The kernel's IPVS services with the numbers of their connections.
-#[derive(Clone)]
-pub(super) struct Listings {
-    connection: Arc<Mutex<Connection>>,
-    latest: watch::Sender<Arc<Listing>>,
-}
-
-impl Listings {
-    pub(super) async fn open() -> anyhow::Result<Self> {
-        let connection = Arc::new(Mutex::new(Connection::open()?));
-        let listings = Self { connection, latest: watch::Sender::default() };
-        listings.read().await?;
-        Ok(listings)
-    }
-
-    /// Reads the IPVS services and their connection counts from the kernel, bypassing the cache.
-    pub(super) async fn read(&self) -> anyhow::Result<Arc<Listing>> {
-        let connection = Arc::clone(&self.connection);
-        let read = move || threads::lock(&connection).list();
-        let listing = Arc::new(tokio::task::spawn_blocking(read).await??);
-        self.latest.send_replace(Arc::clone(&listing));
-        Ok(listing)
-    }
-
-    /// The cached listing of IPVS services from the last `read`.
-    pub(super) fn latest(&self) -> Arc<Listing> {
-        self.latest.borrow().clone()
-    }
-}
-
-/// Periodically refreshes the cached listing of IPVS services.
-pub(super) async fn keep_reading(context: Arc<Context>) -> anyhow::Result<()> {
-    loop {
-        let start = Instant::now();
-        context.listings.read().await?;
-        let earliest = start + start.elapsed() * INTERVAL_DIVISOR;
-        tokio::time::sleep_until(schedule::next_read().max(earliest.into())).await;
-    }
-}
-
-/// A number of connections.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Tally {
-    /// The active connections and the UDP flows. For a fwmark service, the kernel's counters also include closed connections.
-    pub(super) all: u64,
-    /// The open connections of TCP and SCTP.
-    pub(super) active: u64,
-}
+const MAX_RECORDS: usize = MAX_BODY / 2;
 
 /// A filter that matches the IPVS connections of a set of VIPs.
 #[derive(Clone, Debug)]
@@ -85,35 +26,16 @@ pub(super) struct OwnConnections {
 impl OwnConnections {
     /// Whether a connection or persistence template belongs to the VIPs. The template of an operator's mark names no VIP, so it counts
     /// for all.
-    pub(super) fn contains(&self, address: IpAddr, is_mark_template: bool) -> bool {
-        if !is_mark_template {
+    pub(super) fn contains(&self, id: &GroupId) -> bool {
+        let address = id.address;
+        if id.protocol.is_some() {
             return self.addresses.contains(&address);
         }
         let group = template_mark(address).and_then(|id| self.marks.get(&id));
         group.map_or(!self.addresses.is_empty(), |it| self.addresses.contains(&it.address))
     }
 
-    /// Extracts the sync records of the selected VIPs from messages of the master daemon. Calls `on_flush` with the port of each dummy
-    /// connection that [`BackupSocket::flush`](super::daemons::BackupSocket::flush) has made.
-    pub(super) fn select(&self, messages: &[Vec<u8>], mut on_flush: impl FnMut(u16)) -> Vec<u8> {
-        let mut selected = Vec::with_capacity(messages.iter().map(Vec::len).sum());
-        let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
-        // Skip the connections of health checks: another director uses the same mark and port for a different realserver.
-        for record in records.flatten().filter(|record| !ProbeMark::MARKS.contains(&record.mark())) {
-            if self.contains(record.virtual_address(), record.is_mark_template()) {
-                append(&mut selected, record);
-            } else if FLUSH_ADDRESSES.contains(&record.virtual_address()) {
-                on_flush(record.virtual_port());
-            }
-        }
-        selected
-    }
-
-    /// The number of connections that can continue after their VIP moves.
-    pub(super) fn count(&self, listing: &Listing) -> u64 {
-        self.tally(listing).all
-    }
-
+    /// The kernel's counters. They include half-open connections, and closed connections of a fwmark service that can have UDP.
     pub(super) fn tally(&self, listing: &Listing) -> Tally {
         let mut tally = Tally::default();
         for service in &listing.services {
@@ -130,6 +52,7 @@ impl OwnConnections {
                 },
             };
             for it in &service.destinations {
+                tally.templates += u64::from(it.persistent);
                 tally.active += u64::from(it.active);
                 tally.all += u64::from(it.active) + if counts_inactive { it.inactive.into() } else { 0 };
             }
@@ -169,22 +92,6 @@ impl Services {
             }
         }
         services
-    }
-
-    /// Whether the table has the realserver of a connection. `None` if no service matches, as for the data connections of `ip_vs_ftp`.
-    pub(super) fn has_realserver(&self, record: Record<'_>) -> Option<bool> {
-        let (service, realserver) = self.destination_of(record)?;
-        Some(self.forward(service, realserver).is_some())
-    }
-
-    /// The service and the realserver of a connection.
-    pub(super) fn destination_of(&self, record: Record<'_>) -> Option<(ServiceId, Endpoint)> {
-        let (service, realserver) = record.destination()?;
-        let service = match service {
-            ServiceId::Address { protocol, endpoint } => self.by_address(protocol, endpoint)?,
-            mark @ ServiceId::Mark { .. } => mark,
-        };
-        Some((service, realserver))
     }
 
     fn forward(&self, service: ServiceId, realserver: Endpoint) -> Option<Forward> {
@@ -252,12 +159,12 @@ pub(super) fn split(all: Vec<u8>) -> Vec<Vec<u8>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::num::NonZeroU32;
 
-    use ipvs::sync::messages;
     use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, Statistics};
 
+    use super::super::mirror::tests::listed;
     use super::*;
 
     fn endpoint(text: &str) -> Endpoint {
@@ -282,7 +189,7 @@ mod tests {
         }
     }
 
-    fn listing() -> Listing {
+    pub(in crate::cluster::sync) fn listing() -> Listing {
         let id = |protocol, address| ServiceId::Address { protocol, endpoint: endpoint(address) };
         let mark = ServiceId::Mark { mark: NonZeroU32::new(7).unwrap(), family: Family::V4 };
         let services = vec![
@@ -294,7 +201,7 @@ mod tests {
         Listing { services, unknown: Vec::new() }
     }
 
-    fn own(addresses: &[&str]) -> OwnConnections {
+    pub(in crate::cluster::sync) fn own(addresses: &[&str]) -> OwnConnections {
         OwnConnections {
             addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
             marks: Arc::default(),
@@ -303,9 +210,9 @@ mod tests {
 
     #[test]
     fn only_connections_that_can_continue_are_counted() {
-        assert_eq!(own(&["192.0.2.2"]).count(&listing()), 5 + 8, "TCP and the firewall mark");
-        assert_eq!(own(&["192.0.2.1"]).count(&listing()), 5 + 8 + 8, "also UDP");
-        assert_eq!(own(&[]).count(&listing()), 0);
+        assert_eq!(own(&["192.0.2.2"]).tally(&listing()).all, 5 + 8, "TCP and the firewall mark");
+        assert_eq!(own(&["192.0.2.1"]).tally(&listing()).all, 5 + 8 + 8, "also UDP");
+        assert_eq!(own(&[]).tally(&listing()).all, 0);
     }
 
     /// Connections to port 80 of 192.0.2.1 and .2, and the template of a firewall mark.
@@ -317,19 +224,9 @@ mod tests {
 
     #[test]
     fn the_connections_of_the_own_vips_are_selected() {
-        let mut all = Vec::new();
-        for entry in ENTRIES {
-            assert!(ConnectionEntry::parse(entry).unwrap().append_record(Forward::Route, 0, &mut all));
-        }
-        let messages = messages(1, records(&all).map(Result::unwrap));
-        let selected = |addresses: &[&str]| -> Vec<(IpAddr, bool)> {
-            let selected = own(addresses).select(&messages, |_| panic!("no connection is local"));
-            let records = records(&selected).map(Result::unwrap);
-            records.map(|record| (record.virtual_address(), record.is_mark_template())).collect()
-        };
-        let mark = ("0.0.0.7".parse().unwrap(), true);
-        assert_eq!(selected(&["192.0.2.2"]), [("192.0.2.2".parse().unwrap(), false), mark]);
-        assert_eq!(selected(&[]), []);
+        let selected = |addresses| ENTRIES.map(|line| own(addresses).contains(&GroupId::of(&listed(line))));
+        assert_eq!(selected(&["192.0.2.2"]), [false, true, true]);
+        assert_eq!(selected(&[]), [false; 3]);
     }
 
     #[test]
@@ -361,8 +258,10 @@ mod tests {
         let services = [7, 8].map(|mark| service(id(mark), "192.0.2.10:0", Forward::Route)).to_vec();
         let listing = Listing { services, unknown: Vec::new() };
         let own = OwnConnections { marks: Arc::new(marks.into()), ..own(&["192.0.2.2"]) };
-        assert_eq!(own.count(&listing), 5);
-        assert_eq!(["0.0.0.7", "0.0.0.8"].map(|it| own.contains(it.parse().unwrap(), true)), [false, true]);
+        assert_eq!(own.tally(&listing).all, 5);
+        let templates =
+            |mark| GroupId { is_connection: false, protocol: None, address: [0, 0, 0, mark].into() };
+        assert_eq!([7, 8].map(|mark| own.contains(&templates(mark))), [false, true]);
         let services = Services::new(&listing, &own.marks);
         assert_eq!(
             ENTRIES.map(|it| services.forward_and_mark(&ConnectionEntry::parse(it).unwrap()).1),

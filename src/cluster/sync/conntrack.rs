@@ -4,98 +4,202 @@
 //! entry, but a client that downloads sends nothing while it receives nothing. Unlike with source NAT, the entry follows from the IPVS
 //! connection. The former owner therefore need not send anything, and may be dead. The VIP is served meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use failover::VipId;
-use ipvs::sync::{Record, records};
-use ipvs::{Forward, Listing, ServiceId};
+use ipvs::sync::Fields;
+use ipvs::{Protocol, ServiceId};
 
 use super::Context;
-use super::connections::Services;
-use super::scan::{Scanned, Selection};
+use super::connections::OwnConnections;
+use super::mirror::{Cursor, Entry, Target};
 use crate::config::IpProtocol;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
+use crate::kernel::{KernelState, tables};
 
-/// The lifetime in seconds of a UDP entry that gets no packet, as the default of `nf_conntrack_udp_timeout`.
-const UDP_TIMEOUT: u32 = 30;
-/// IPVS keeps a finished UDP flow for minutes. The flows of a busy DNS service would fill conntrack's table, which has at least 65,536
-/// entries on a machine with more than 1 GB.
-const MAX_UDP_FLOWS: usize = 16_384;
+/// The lifetime in seconds of a UDP entry that gets no packet, as the default of `nf_conntrack_udp_timeout_stream`.
+const UDP_TIMEOUT: u32 = 120;
 
-/// Adds the conntrack entries of each VIP that this director acquires.
+/// Adds the conntrack entries of each VIP that this director acquires, and again when its mirror has become complete.
 pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     let mut owned = context.owned.clone();
+    let mut confirmed = context.feed.subscribe();
     // The owned VIPs whose connections have their entries.
     let mut done = BTreeSet::new();
+    // Those VIPs of `done` whose mirror was incomplete.
+    let mut partial = BTreeSet::new();
     loop {
         let vips: BTreeSet<VipId> = owned.borrow_and_update().keys().copied().collect();
-        done.retain(|vip| vips.contains(vip));
+        let doubtful = context.doubtful();
+        done.retain(|vip| vips.contains(vip) && (doubtful.contains(vip) || !partial.contains(vip)));
         let pending = &vips - &done;
-        // A change cancels the scan, so that VIPs which arrive together share the next scan.
+        // A change begins the work again, so that a VIP which has left gets no more entries.
         tokio::select! {
             changed = owned.changed() => changed?,
-            () = context.repaired.notified() => done.clear(),
+            changed = confirmed.changed(), if pending.is_empty() => changed?,
             result = add_entries(&context, &pending), if !pending.is_empty() => {
                 if let Err(error) = result {
-                    tracing::warn!(%error, "cannot add the conntrack entries of inherited connections");
+                    context.reporter.untracked(&error);
                 }
                 done = vips;
+                partial = doubtful;
             }
         }
     }
 }
 
-/// Ends with the first batch that has an error, which usually means that conntrack's table is full.
+/// Adds the entries of connections that have arrived after their VIP.
+pub(super) async fn add_late(context: &Context, connections: &[Fields<'_>]) {
+    let tracked = Tracked::new(context);
+    let flows = connections.iter().filter_map(|fields| tracked.flow(fields)).collect();
+    if let Err(error) = add(flows).await {
+        tracing::warn!(%error, "cannot add the conntrack entries of inherited connections");
+    }
+}
+
+/// Ends with the first step that has an error, which usually means that conntrack's table is full.
 async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()> {
-    let sources = Arc::clone(&context.inputs.borrow().tracked_services);
-    let untranslated = sources.iter().filter(|service| !service.is_translated());
-    let tracked: BTreeSet<ServiceId> = untranslated.map(|service| service.id).collect();
-    let listing = context.listings.latest();
-    if !has_nat(&listing, &tracked) {
+    let tracked = Tracked::new(context);
+    if tracked.services.is_empty() {
         return Ok(());
     }
-    let services = Services::new(&listing, &context.inputs.borrow().marks);
-    let is_tracked = |record: &Record<'_>| {
-        services.destination_of(*record).is_some_and(|(service, _)| tracked.contains(&service))
-    };
-    let mut scan = context.scan(vips, Selection::Synchronised);
-    let mut udp_flows = 0;
-    while let Some(scanned) = scan.recv().await {
-        let Scanned::Records(batch) = scanned else { continue };
-        let mut flows = Vec::new();
-        for entry in records(&batch).flatten().filter(is_tracked).filter_map(flow) {
-            let is_udp = entry.protocol == IpProtocol::Udp.number();
-            udp_flows += usize::from(is_udp);
-            if !is_udp || udp_flows <= MAX_UDP_FLOWS {
-                flows.push(entry);
-            }
-        }
-        tokio::task::spawn_blocking(move || transfer::add_missing(&flows)).await??;
+    let own = context.own_connections(vips);
+    let mut room = room();
+    let mut omitted = 0;
+    for protocol in [Protocol::Tcp, Protocol::Udp] {
+        omitted += add_latest(context, &tracked, &own, protocol, &mut room).await?;
+    }
+    if omitted > 0 {
+        return Err(io::Error::other(format!("{omitted} do not fit; raise net.netfilter.nf_conntrack_max")));
     }
     Ok(())
 }
 
-fn has_nat(listing: &Listing, tracked: &BTreeSet<ServiceId>) -> bool {
-    let services = listing.services.iter().filter(|service| tracked.contains(&service.id));
-    let mut realservers = services.flat_map(|service| &service.destinations);
-    realservers.any(|realserver| realserver.destination.forward == Forward::Masquerade)
+/// Adds the entries of the connections with the latest packets. Returns the number of the other connections.
+///
+/// IPVS keeps a finished UDP flow for minutes, and the flows of a busy DNS service would leave no room for new clients.
+async fn add_latest(
+    context: &Context,
+    tracked: &Tracked,
+    own: &OwnConnections,
+    protocol: Protocol,
+    room: &mut u64,
+) -> io::Result<u64> {
+    let cursor = || -> Cursor {
+        context
+            .feed
+            .mirror()
+            .cursor(|group| group.is_connection && group.protocol == Some(protocol) && own.contains(group))
+    };
+    let mut shortest = 0;
+    if context.feed.mirror().tally(|group| own.contains(group)).all > *room {
+        let mut lifetimes = BTreeMap::new();
+        let mut count = |entry: Entry<'_>| {
+            let fields = entry.fields();
+            *lifetimes.entry(fields.timeout).or_default() += u64::from(tracked.flow(&fields).is_some());
+        };
+        let mut cursor = cursor();
+        while context.feed.visit(&mut cursor, &mut count).await {}
+        shortest = shortest_lifetime(&lifetimes, *room);
+    }
+    let start = Instant::now();
+    let mut cursor = cursor();
+    let mut omitted = 0;
+    loop {
+        let mut flows = Vec::new();
+        // The lifetimes have shrunk since they were counted.
+        let shortest = u64::from(shortest).saturating_sub(start.elapsed().as_secs() + 1);
+        let step = context.feed.visit(&mut cursor, |entry| {
+            let fields = entry.fields();
+            let Some(flow) = tracked.flow(&fields) else { return };
+            if u64::from(fields.timeout) >= shortest && *room > 0 {
+                flows.push(flow);
+                *room -= 1;
+            } else {
+                omitted += 1;
+            }
+        });
+        if !step.await {
+            return Ok(omitted);
+        }
+        add(flows).await?;
+    }
 }
 
-fn flow(record: Record<'_>) -> Option<ServiceFlow> {
-    if !record.is_open_by_nat() {
-        return None;
+/// The entries that a takeover can add: three quarters of conntrack's table. Entries that are not used give way to new connections.
+fn room() -> u64 {
+    let limit = tables::conntrack().map_or(0, |usage| usage.limit);
+    if limit == 0 { u64::MAX } else { u64::from(limit / 4 * 3) }
+}
+
+/// The remaining lifetime from which on the connections fill `room`, given their number for each lifetime.
+fn shortest_lifetime(lifetimes: &BTreeMap<u32, u64>, room: u64) -> u32 {
+    let mut sum = 0;
+    for (lifetime, count) in lifetimes.iter().rev() {
+        sum += count;
+        if sum >= room {
+            return *lifetime;
+        }
     }
-    let protocol = if record.flow().is_some() { IpProtocol::Udp } else { IpProtocol::Tcp };
-    Some(ServiceFlow {
-        protocol: protocol.number(),
-        client: record.client(),
-        service: (record.virtual_address(), record.virtual_port()).into(),
-        realserver: record.realserver()?.into(),
-        source: record.client(),
-        timeout: if protocol == IpProtocol::Udp { UDP_TIMEOUT } else { record.timeout() },
-        is_closed: false,
-        ftp: None,
-    })
+    0
+}
+
+async fn add(flows: Vec<ServiceFlow>) -> io::Result<()> {
+    if flows.is_empty() {
+        return Ok(());
+    }
+    tokio::task::spawn_blocking(move || transfer::add_missing(&flows)).await?
+}
+
+/// The services that conntrack tracks without source NAT.
+struct Tracked {
+    services: BTreeSet<ServiceId>,
+    kernel: Arc<KernelState>,
+}
+
+impl Tracked {
+    fn new(context: &Context) -> Self {
+        let inputs = context.inputs.borrow();
+        let untranslated = inputs.tracked_services.iter().filter(|service| !service.is_translated());
+        Self {
+            services: untranslated.map(|service| service.id).collect(),
+            kernel: Arc::clone(&inputs.kernel),
+        }
+    }
+
+    fn flow(&self, fields: &Fields<'_>) -> Option<ServiceFlow> {
+        if !fields.is_open() || !fields.is_nat() {
+            return None;
+        }
+        let (service, _) = Target::of(fields).destination(&self.kernel)?;
+        let (protocol, timeout) = match fields.protocol? {
+            Protocol::Tcp => (IpProtocol::Tcp, fields.timeout),
+            Protocol::Udp => (IpProtocol::Udp, fields.timeout.min(UDP_TIMEOUT)),
+            Protocol::Sctp => return None,
+        };
+        self.services.contains(&service).then(|| ServiceFlow {
+            protocol: protocol.number(),
+            client: fields.client,
+            service: fields.virtual_,
+            realserver: fields.realserver,
+            source: fields.client,
+            timeout,
+            is_closed: false,
+            ftp: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shortest_lifetime;
+
+    #[test]
+    fn the_flows_with_the_latest_packets_get_the_room() {
+        let lifetimes = [(10, 500), (200, 50), (300, 50)].into();
+        assert_eq!([20, 100, 101, 601].map(|room| shortest_lifetime(&lifetimes, room)), [300, 200, 10, 0]);
+    }
 }

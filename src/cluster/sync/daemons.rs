@@ -39,9 +39,11 @@ const SYNC_ID: u8 = 1;
 /// The master daemon sends a message when it is full, or after two seconds. Messages of this length have four IPv4 connections, so
 /// fewer than four are lost if it cannot send the last one.
 const MASTER_LENGTH: u16 = 8 + 4 * 36;
+/// Without a flush, the master daemon sends its last records within this time.
+pub(super) const MASTER_DELAY: Duration = Duration::from_secs(3);
 
 /// The size of the socket receive buffers in bytes. Sync messages wait there while the sync thread is busy.
-const RECEIVE_BUFFER: usize = 8 << 20;
+const RECEIVE_BUFFER: usize = 32 << 20;
 /// The number of dummy connections that flush the master sync daemon's buffer. The daemon sends at once when eight messages are
 /// queued, and otherwise after 20 ms. The kernel queues a full message only when the next record arrives.
 const FLUSH_RECORDS: u16 = 8 * 4 + 1;

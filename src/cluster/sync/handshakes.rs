@@ -1,18 +1,97 @@
-//! Keeps IPVS and conntrack on the next owner in agreement about the realserver of a TCP handshake with source NAT.
+//! Finds the TCP connections that were half-open when this director stopped serving their VIP.
 //!
-//! Conntrack entries move with the VIP, but half-open IPVS connections follow after a scan. If the client repeats its SYN in between, the
-//! next owner can choose web2 while conntrack expects the answer from web1, and the client would wait until it gives up.
-//! The kernel can delete the conntrack entry together with the overruled connection. The client's next SYN then creates a new entry.
+//! The master daemon omits such connections, and IPVS has no lookup of a single entry. The lease filter logs recent SYNs, but before IPVS
+//! chooses their realserver. This director therefore passes an ACK through its own IPVS for each SYN that the mirror cannot explain. IPVS
+//! takes the connection for established, and the master daemon reports it with its realserver, for every way of forwarding.
 
 use std::collections::HashSet;
+use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use ipvs::sync::{append, append_active, records};
+use failover::BootTime;
+use ipvs::Protocol;
+use ipvs::sync::Fields;
 
+use super::connections::OwnConnections;
+use super::daemons::MASTER_DELAY;
+use super::mirror::{Mirror, STEP};
+use super::{Context, Update, delivery};
 use crate::config::IpProtocol;
+use crate::kernel::lease_filter::{Syn, SynLog};
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
+use crate::kernel::segments;
+
+/// A client that has no answer repeats its SYN, and needs no entry. A client that has the answer sends its ACK at once, and repeats it.
+/// The mirror has a connection that was reset for the same time.
+const MAX_AGE: Duration = Duration::from_secs(10);
+
+/// Passes the half-open connections to the mirror and to the next owner, the latest first. The mirror must have all other connections.
+pub(super) async fn find(context: &Context, log: &SynLog, own: &OwnConnections) -> io::Result<()> {
+    let now = BootTime::now();
+    let mut syns = log.read(|at| now.since(at) < MAX_AGE)?;
+    syns.retain(|syn| own.addresses.contains(&syn.service.ip()));
+    syns.sort_unstable_by_key(|syn| std::cmp::Reverse(syn.at));
+    for step in syns.chunks(STEP) {
+        let unexplained = step.iter().filter(|syn| is_unexplained(&context.feed.mirror(), syn, now));
+        let unexplained: Vec<_> = unexplained.collect();
+        if !unexplained.is_empty() {
+            look_up(context, &unexplained).await?;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+async fn look_up(context: &Context, syns: &[&Syn]) -> io::Result<()> {
+    segments::advance_handshakes(syns.iter().map(|syn| (syn.client, syn.service)))?;
+    if !context.flush().await? {
+        tokio::time::sleep(MASTER_DELAY).await;
+    }
+    let now = BootTime::now();
+    let mut records = Vec::new();
+    for syn in syns {
+        let mirror = context.feed.mirror();
+        let Some(entry) = mirror.get(&key(syn), now) else { continue };
+        let fields = entry.fields();
+        // An inherited record comes from the next owner, where the client has repeated its SYN.
+        if fields.is_open() && !fields.is_inherited() {
+            fields.into_half_open().append(&mut records);
+        }
+    }
+    // The entries of this kernel return to their true state too. The SYNs of a flood would otherwise stay for 15 minutes.
+    let half_open = delivery::parse(&records).map_err(io::Error::other)?;
+    delivery::deliver(context, &half_open, now).await?;
+    context.broadcast(records, Update::Found);
+    Ok(())
+}
+
+/// Whether the mirror has nothing about a SYN, or only an earlier connection from the same port.
+fn is_unexplained(mirror: &Mirror, syn: &Syn, now: BootTime) -> bool {
+    let Some(entry) = mirror.get(&key(syn), now) else { return true };
+    !entry.fields().is_open() && entry.observed() <= syn.at
+}
+
+/// A record by which the mirror finds the connection of a SYN.
+const fn key(syn: &Syn) -> Fields<'static> {
+    Fields {
+        protocol: Some(Protocol::Tcp),
+        flags: 0,
+        state: 0,
+        client: syn.client,
+        virtual_: syn.service,
+        realserver: syn.service,
+        mark: 0,
+        timeout: 0,
+        options: &[],
+    }
+}
 
 /// The client and the service of each TCP flow with source NAT that the next owner has got.
+///
+/// Conntrack entries move with the VIP, but half-open IPVS connections follow. If the client repeats its SYN in between, the next owner can
+/// choose web2 while conntrack expects the answer from web1, and the client would wait until it gives up. The kernel can delete the
+/// conntrack entry together with the overruled connection. The client's next SYN then creates a new entry.
 #[derive(Default)]
 pub(super) struct TransferredFlows(HashSet<(SocketAddr, SocketAddr)>);
 
@@ -22,17 +101,13 @@ impl TransferredFlows {
         self.0.extend(tcp.filter(|it| it.source != it.client).map(|it| (it.client, it.service)));
     }
 
-    /// Returns the scanned records, changed so that the handshakes of transferred flows overrule the next owner's choice. Other handshakes
-    /// can have completed with that choice.
-    pub(super) fn pin_handshakes(&self, scanned: &[u8]) -> Vec<u8> {
-        let mut pinned = Vec::with_capacity(scanned.len());
-        for record in records(scanned).flatten() {
-            if record.handshake().is_some_and(|it| self.0.contains(&it)) {
-                append_active(&mut pinned, record);
-            } else {
-                append(&mut pinned, record);
-            }
+    /// Makes the handshake of a transferred flow overrule the next owner's choice. Other handshakes can have completed with that choice.
+    pub(super) fn pin<'a>(&self, fields: Fields<'a>) -> Fields<'a> {
+        let is_handshake = fields.is_tcp() && fields.is_half_open();
+        if is_handshake && self.0.contains(&(fields.client, fields.virtual_)) {
+            fields.into_active()
+        } else {
+            fields
         }
-        pinned
     }
 }

@@ -1,66 +1,92 @@
-//! Compares the connections of a VIP's former owner with the table of this director, which has just taken the VIP over.
+//! Compares the connections of a VIP's former owner with the mirror of this director, which has just taken the VIP over.
 //!
-//! The VIP is served meanwhile, so only connections that the kernel lacks are added. For the others, the former owner's state is outdated.
-//! Until then this director sends no resets, so that TCP clients without a copy retransmit.
+//! The VIP is served meanwhile, so a connection that has changed here since the handover keeps its state. While connections are added,
+//! this director sends no resets, so that TCP clients without a copy retransmit.
 
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, RandomState};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::{BootTime, VipId};
-use ipvs::sync::{Record, append, records};
+use ipvs::sync::Fields;
 use tokio::task::JoinSet;
 
-use super::Context;
-use super::connections::Services;
+use super::mirror::Target;
 use super::report::Moved;
-use super::scan::{Scan, Scanned, Selection};
+use super::{Context, conntrack, delivery};
+use crate::cluster::peers::PeerError;
 
 /// How long resets wait for a comparison at most. Clients of closed ports and of dead realservers need them.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 /// How often the time without resets is extended, each time to three intervals.
 const RENEWAL: Duration = Duration::from_secs(1);
-/// The passes over the table before a connection counts as missing. One pass can skip a connection, whose state would be overwritten.
-/// A scan that has used up its time makes no second pass.
-const PASSES: usize = 2;
 
-/// The connections of a former owner, as far as they have arrived.
+/// The time at which each address came from the peer. What the peer knows of its connections is not newer than that.
+#[derive(Default)]
+pub(super) struct Arrivals(BTreeMap<IpAddr, BootTime>);
+
+impl Arrivals {
+    pub(super) fn insert(&mut self, context: &Context, vip: VipId) {
+        // After a handover that timed out, the VIP is here before the message.
+        let at = context.owned.borrow().get(&vip).map_or_else(BootTime::now, |ownership| ownership.since);
+        self.0.extend(context.settings.addresses(&[vip].into()).into_iter().map(|address| (address, at)));
+    }
+
+    fn of(&self, fields: &Fields<'_>) -> BootTime {
+        self.0.get(&fields.virtual_.ip()).copied().unwrap_or_default()
+    }
+
+    /// Delivers what the mirror does not know better.
+    pub(super) async fn deliver_news(
+        &self,
+        context: &Context,
+        mut all: Vec<Fields<'_>>,
+    ) -> Result<(), PeerError> {
+        let now = BootTime::now();
+        all.retain(|fields| context.feed.mirror().is_news(fields, self.of(fields), now));
+        let Some(observed) = all.iter().map(|fields| self.of(fields)).min() else { return Ok(()) };
+        delivery::deliver(context, &all, observed).await.map_err(PeerError::Backup)?;
+        conntrack::add_late(context, &all).await;
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Survivors {
+    synced: u64,
+    total: u64,
+}
+
+/// The comparison with a former owner's connections, as far as they have arrived.
 #[derive(Default)]
 pub(super) struct Inventory {
-    pub(super) records: Vec<u8>,
     /// The VIPs that were handed over, each with the time until which its resets are dropped at most.
     deadlines: BTreeMap<VipId, Instant>,
+    survivors: BTreeMap<IpAddr, Survivors>,
+    /// How many of the mirror's entries the kernel lacked at the handover. Later, a lack is no sign of a lost copy.
+    lacking: BTreeMap<Target, u32>,
     /// The tasks that extend the time without resets. They end with the inventory.
     renewals: JoinSet<()>,
-}
-
-pub(super) struct Comparison {
-    /// The sync records of the connections that this director lacks.
-    pub(super) missing: Vec<u8>,
-    pub(super) moved: Vec<Moved>,
-}
-
-/// What this director's table has of a former owner's connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Presence {
-    Missing,
-    Present,
-    /// A connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
-    Rescheduled,
 }
 
 impl Inventory {
     /// Drops the resets of a VIP that was just handed over, until its connections are compared.
     pub(super) fn begin(&mut self, context: &Context, vip: VipId) {
-        let (owned, deadline) = (context.owned.clone(), Instant::now() + MAX_DELAY);
+        // The former owner begins again, with all VIPs that are not compared yet.
+        self.survivors.clear();
+        let own = context.own_connections(&[vip].into());
+        let kernel = Arc::clone(&context.inputs.borrow().kernel);
+        let is_lost = |target: &Target| own.contains(&target.group) && target.destination(&kernel).is_some();
+        self.lacking.extend(context.census.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
+        let owned = context.owned.clone();
+        let deadline = Instant::now() + MAX_DELAY;
         self.deadlines.insert(vip, deadline);
         self.renewals.spawn(async move {
             while Instant::now() + RENEWAL * 2 < deadline {
                 tokio::time::sleep(RENEWAL).await;
-                if let Some(lease) = owned.borrow().get(&vip) {
-                    lease.drop_resets(BootTime::now() + RENEWAL * 3);
+                if let Some(ownership) = owned.borrow().get(&vip) {
+                    ownership.lease.drop_resets(BootTime::now() + RENEWAL * 3);
                 }
             }
         });
@@ -68,6 +94,26 @@ impl Inventory {
 
     pub(super) fn vips(&self) -> impl Iterator<Item = VipId> {
         self.deadlines.keys().copied()
+    }
+
+    /// Counts a part of the inventory, before its missing connections are added.
+    pub(super) fn count(&mut self, context: &Context, arrivals: &Arrivals, part: &[Fields<'_>]) {
+        let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < Instant::now());
+        let late = context.settings.addresses(&late.map(|(vip, _)| *vip).collect());
+        let inputs = context.inputs.borrow();
+        let mirror = context.feed.mirror();
+        let now = BootTime::now();
+        for fields in part.iter().filter(|fields| fields.is_open()) {
+            let survives = match mirror.get(fields, now) {
+                Some(entry) if entry.target().realserver == fields.realserver => true,
+                // The connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
+                Some(entry) if entry.observed() > arrivals.of(fields) => false,
+                _ => !late.contains(&fields.virtual_.ip()),
+            };
+            let survivors = self.survivors.entry(fields.virtual_.ip()).or_default();
+            survivors.synced += u64::from(survives && !Target::of(fields).lacks_realserver(&inputs.kernel));
+            survivors.total += 1;
+        }
     }
 
     /// Returns the complete inventory of these VIPs, and leaves an empty one.
@@ -78,84 +124,46 @@ impl Inventory {
         std::mem::take(self)
     }
 
-    /// Blocks until the connection table is read.
-    pub(super) fn compare(&self, context: &Context) -> Comparison {
-        let found = look_up(&self.records, context.scan(&self.vips().collect(), Selection::All));
-        let marks = Arc::clone(&context.inputs.borrow().marks);
-        let (services, at) = (Services::new(&context.listings.latest(), &marks), Instant::now());
-        let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < at);
-        let late = context.settings.addresses(&late.map(|(vip, _)| *vip).collect());
-        let (mut missing, mut counts) = (Vec::new(), HashMap::<IpAddr, (u64, u64)>::new());
-        for (record, presence) in found {
-            let survives = if presence == Presence::Missing {
-                append(&mut missing, record);
-                !late.contains(&record.virtual_address())
-            } else {
-                presence == Presence::Present
-            };
-            if record.is_open() {
-                let (synced, total) = counts.entry(record.virtual_address()).or_default();
-                *synced += u64::from(survives && services.has_realserver(record) != Some(false));
-                *total += 1;
-            }
+    /// Restores the copies that the mirror has and the kernel has lost. Returns the result for each VIP.
+    pub(super) async fn finish(mut self, context: &Context) -> anyhow::Result<Vec<Moved>> {
+        delivery::drain(context).await?;
+        self.update_lacking(context).await?;
+        if !self.lacking.is_empty() {
+            let targets = self.lacking.keys().copied().collect();
+            let acquired = self.vips().filter_map(|vip| Some(context.owned.borrow().get(&vip)?.since)).max();
+            delivery::restore(context, &targets, acquired.unwrap_or_else(BootTime::now)).await?;
+        }
+        self.update_lacking(context).await?;
+        for (target, count) in &self.lacking {
+            let survivors = self.survivors.entry(target.group.address).or_default();
+            survivors.synced = survivors.synced.saturating_sub(target.group.tally((*count).into()).all);
         }
         let moved = |vip| {
             let addresses = context.settings.addresses(&[vip].into());
-            let counts = addresses.iter().filter_map(|address| counts.get(address));
-            let (synced, total) = counts.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
-            Moved { vip, to: context.settings.me, at, synced, total }
-        };
-        Comparison { missing, moved: self.vips().map(moved).collect() }
-    }
-}
-
-/// Returns the latest record of each connection in `inventory`, and what a scan of this director's table has found of it.
-fn look_up(inventory: &[u8], mut scan: Scan) -> impl Iterator<Item = (Record<'_>, Presence)> {
-    let hasher = RandomState::new();
-    let mut all: HashMap<_, _> =
-        records(inventory).flatten().map(|it| (hasher.hash_one(it.key()), (it, Presence::Missing))).collect();
-    for _ in 0..PASSES {
-        if all.values().all(|(_, presence)| *presence != Presence::Missing) {
-            break;
-        }
-        while let Some(Scanned::Records(batch)) = scan.blocking_recv() {
-            for own in records(&batch).flatten() {
-                if let Some((former, presence)) = all.get_mut(&hasher.hash_one(own.key())) {
-                    let is_same = own.destination().map(|it| it.1) == former.destination().map(|it| it.1);
-                    *presence = if is_same { Presence::Present } else { Presence::Rescheduled };
-                }
+            let all = || addresses.iter().filter_map(|address| self.survivors.get(address));
+            Moved {
+                vip,
+                to: context.settings.me,
+                at: Instant::now(),
+                synced: all().map(|survivors| survivors.synced).sum(),
+                total: all().map(|survivors| survivors.total).sum(),
+                is_verified: true,
             }
-        }
-    }
-    all.into_values()
-}
-
-#[cfg(test)]
-mod tests {
-    use ipvs::{ConnectionEntry, Forward};
-
-    use super::super::connections::Tally;
-    use super::*;
-
-    #[test]
-    fn a_skipped_flow_is_not_missing_and_one_with_another_realserver_is_not_present() {
-        let flow = |port: u16, realserver: u8| {
-            let line = format!("UDP C6336401 03E8 C0000201 {port:04X} C00002{realserver} 0035 UDP 60");
-            let mut bytes = Vec::new();
-            ConnectionEntry::parse(&line).unwrap().append_record(Forward::Route, 0, &mut bytes);
-            bytes
         };
-        let (sender, scan) = tokio::sync::mpsc::channel(4);
-        for pass in [flow(1, 11), flow(2, 10)] {
-            sender.try_send(Scanned::Records(pass)).unwrap();
-            sender.try_send(Scanned::Pass(Tally::default())).unwrap();
+        Ok(self.vips().map(moved).collect())
+    }
+
+    /// Reduces the lack to what the kernel's counters still show.
+    async fn update_lacking(&mut self, context: &Context) -> anyhow::Result<()> {
+        if self.lacking.is_empty() {
+            return Ok(());
         }
-        let inventory = [1, 2, 3].map(|port| flow(port, 10)).concat();
-        let found: BTreeMap<_, _> =
-            look_up(&inventory, scan).map(|(it, presence)| (it.virtual_port(), presence)).collect();
-        assert_eq!(
-            found,
-            [(1, Presence::Rescheduled), (2, Presence::Present), (3, Presence::Missing)].into()
-        );
+        context.flush().await?;
+        let census = context.census.take().await?;
+        self.lacking.retain(|target, count| {
+            *count = census.lacking.get(target).copied().unwrap_or_default().min(*count);
+            *count > 0
+        });
+        Ok(())
     }
 }

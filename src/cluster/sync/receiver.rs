@@ -2,26 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failover::VipId;
-use ipvs::sync::{Record, records};
+use failover::{BootTime, NodeId, VipId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::Context;
-use super::connections::Tally;
-use super::inventory::{Comparison, Inventory};
+use super::inventory::{Arrivals, Inventory};
+use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
-use super::sender::COMPARE_LEVEL;
-use super::unbound::{self, Unbound};
+use super::sender::{COMPARE_LEVEL, MIRROR_LEVEL};
+use super::{Context, Update, delivery};
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
 use crate::cluster::peers::{Peer, PeerError};
-use crate::kernel::Destinations;
 
 /// The time between two attempts to connect to another director.
 const RETRY: Duration = Duration::from_millis(500);
@@ -57,10 +53,8 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
             continue;
         };
-        if inventory.vips().next().is_some() {
-            inventory.vips().for_each(|vip| context.reporter.uncompared(&context.settings, vip, &peer.name));
-            // A part of the inventory still saves connections, but its numbers would be wrong.
-            tokio::spawn(add_missing(Arc::clone(&context), inventory));
+        for vip in inventory.vips() {
+            context.reporter.uncompared(&context.settings, vip, &peer.name);
         }
         if let PeerError::Backup(_) = error {
             return Err(error.into());
@@ -91,7 +85,7 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
-/// Receives until the stream fails, until its key is `revoked`, or until a new copy is needed because a realserver has returned.
+/// Receives until the stream fails, or until its key is `revoked`.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
@@ -101,25 +95,30 @@ async fn receive(
     revoked: impl Future<Output = ()>,
 ) -> Result<(), PeerError> {
     tokio::pin!(revoked);
+    writer.limit_queues()?;
     writer.send(&Message::Subscribe).await?;
-    let mut unbound = Unbound::default();
-    let (mut is_accepted, mut has_offered) = (false, false);
-    let mut is_copying = true;
-    let (mut handed_over, mut is_moving) = (None, false);
     let (results, mut compared) = mpsc::unbounded_channel();
+    let mut receiver = Receiver {
+        context,
+        peer: peer.id,
+        writer,
+        inventory,
+        results,
+        arrivals: Arrivals::default(),
+        vips: BTreeSet::new(),
+        recalled: BTreeSet::new(),
+        handed_over: None,
+        is_moving: false,
+        has_offered: false,
+    };
+    let mut is_accepted = false;
     loop {
-        if !has_offered && context.inputs.borrow().format_level >= COMPARE_LEVEL {
-            writer.send(&Message::OfferPoly1305).await?;
-            has_offered = true;
-        }
-        // The stream must last until the former owner has reported the result of a handover.
-        let can_copy_again = !unbound.is_empty() && !is_moving;
+        receiver.send_requests().await?;
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
-            () = unbound.until_any_returns(&context.inputs), if can_copy_again => return Ok(()),
-            () = &mut revoked, if !is_moving => return Ok(()),
+            () = &mut revoked, if !receiver.is_moving => return Ok(()),
             Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
-                writer.send(&Message::Moved { vip, to, synced, total }).await?;
+                receiver.writer.send(&Message::Moved { vip, to, synced, total, is_lower_bound: false }).await?;
                 continue;
             }
         };
@@ -128,81 +127,153 @@ async fn receive(
             context.reporter.receiving(peer.id, |direction| direction.begin_stream(reader.keys.clone()));
             is_accepted = true;
         }
+        receiver.on_message(message).await?;
+    }
+}
+
+struct Receiver<'a> {
+    context: &'a Arc<Context>,
+    peer: NodeId,
+    writer: Writer,
+    inventory: &'a mut Inventory,
+    /// Takes the results of finished inventories.
+    results: mpsc::UnboundedSender<Moved>,
+    arrivals: Arrivals,
+    /// The VIPs that the peer owns.
+    vips: BTreeSet<VipId>,
+    /// The VIPs whose connections this director has recalled on this stream.
+    recalled: BTreeSet<VipId>,
+    /// The VIP of the last `HandOver`, until its inventory begins.
+    handed_over: Option<VipId>,
+    /// Whether the stream must last, because the former owner has not reported the result of a handover yet.
+    is_moving: bool,
+    has_offered: bool,
+}
+
+impl Receiver<'_> {
+    /// Sends the requests that the cluster's format level allows by now.
+    async fn send_requests(&mut self) -> Result<(), PeerError> {
+        let level = self.context.inputs.borrow().format_level;
+        if !self.has_offered && level >= COMPARE_LEVEL {
+            self.writer.send(&Message::OfferPoly1305).await?;
+            self.has_offered = true;
+        }
+        let wanted = self.context.recalled.borrow().clone();
+        if !wanted.is_subset(&self.recalled) && level >= MIRROR_LEVEL {
+            self.writer.send(&Message::Recall(wanted.iter().copied().collect())).await?;
+            self.recalled = wanted;
+        }
+        Ok(())
+    }
+
+    async fn on_message(&mut self, message: Message) -> Result<(), PeerError> {
+        let context = self.context;
         match message {
             Message::Records(records) => {
-                // The connections of a realserver that fails for all directors are not worth a copy.
-                if is_copying || context.inputs.borrow().misses_realservers {
-                    let kernel = Arc::clone(&context.inputs.borrow().kernel);
-                    unbound.note(&records, &kernel);
-                }
+                // This director knows the connections of its own VIPs better.
                 let own = context.settings.addresses(&context.owned());
-                deliver(context, &records, &own).await?;
+                let mut connections = delivery::parse(&records)?;
+                connections.retain(|fields| !own.contains(&fields.virtual_.ip()));
+                delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
+            Message::Recalled(records) => self.on_recalled(&records).await?,
             Message::Flows(flows) | Message::DetailedFlows(flows) => context.add_service_flows(flows).await?,
-            Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
+            Message::Remaining(records) => {
+                self.arrivals.deliver_news(context, delivery::parse(&records)?).await?
+            }
             Message::Inventory(records) => {
-                if let Some(vip) = handed_over.take() {
-                    inventory.begin(context, vip);
+                if let Some(vip) = self.handed_over.take() {
+                    self.inventory.begin(context, vip);
                 }
-                inventory.records.extend(records);
+                let part = delivery::parse(&records)?;
+                self.inventory.count(context, &self.arrivals, &part);
+                self.arrivals.deliver_news(context, part).await?;
+                tokio::task::yield_now().await;
             }
             Message::Compare(vips) => {
-                tokio::spawn(finish_handover(Arc::clone(context), inventory.take(&vips), results.clone()));
+                tokio::spawn(finish_handover(
+                    Arc::clone(context),
+                    self.inventory.take(&vips),
+                    self.results.clone(),
+                ));
             }
             Message::CopyComplete => {
-                is_copying = false;
-                drain(context).await?;
-                context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));
+                delivery::drain(context).await.map_err(PeerError::Backup)?;
+                context.feed.confirm(&context.settings.addresses(&(&self.vips - &context.owned())));
+                context.reporter.receiving(self.peer, |direction| direction.set_state(State::Complete));
             }
-
+            Message::CopyIncomplete => {
+                context.reporter.receiving(self.peer, |direction| direction.set_state(State::Copying));
+            }
             Message::Owned { total, vips } => {
-                let vips = vips.into_iter().collect();
-                let Tally { all: synced, active } =
-                    context.own_connections(&vips).tally(&context.listings.latest());
-                context
-                    .reporter
-                    .receiving(peer.id, |direction| direction.set_counts(synced, total, Instant::now()));
-                if active != synced && context.inputs.borrow().format_level >= COMPARE_LEVEL {
-                    writer.send(&Message::Active(active)).await?;
-                }
-                writer.send(&Message::Synced(synced)).await?;
+                self.vips = vips.into_iter().collect();
+                self.report(total).await?;
             }
-            Message::HandOver(vip) => {
-                (handed_over, is_moving) = (Some(vip), true);
-
-                drain(context).await?;
-                writer.send(&Message::HandedOver(vip)).await?;
-                writer.send(&Message::Received { vip, connections: count(context, vip).await }).await?;
-            }
-            Message::Moved { vip, to, synced, total } => {
-                is_moving = inventory.vips().next().is_some();
-                let moved = Moved { vip, to, at: Instant::now(), synced, total };
+            Message::HandOver(vip) => self.on_handover(vip).await?,
+            Message::Moved { vip, to, synced, total, is_lower_bound } => {
+                self.is_moving = self.inventory.vips().next().is_some();
+                let moved =
+                    Moved { vip, to, at: Instant::now(), synced, total, is_verified: !is_lower_bound };
                 context.reporter.moved(&context.settings, moved);
             }
             // Ignore other message kinds: only a later lvsd release sends them to the receiving director.
             _ => {}
         }
+        Ok(())
     }
-}
 
-/// Adds the connections of an inventory that the kernel lacks, and returns the result for each VIP.
-async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Result<Vec<Moved>> {
-    let shared = Arc::clone(&context);
-    let (Comparison { missing, moved }, inventory) =
-        tokio::task::spawn_blocking(move || (inventory.compare(&shared), inventory)).await?;
-    deliver(&context, &missing, &BTreeSet::new()).await?;
-    drain(&context).await?;
-    if records(&missing).flatten().any(Record::is_open_by_nat) {
-        context.repaired.notify_one();
+    /// Adds the peer's copies to the mirror. They are older than anything else in the mirror, and the kernel has the originals.
+    async fn on_recalled(&self, records: &[u8]) -> Result<(), PeerError> {
+        tokio::task::yield_now().await;
+        let own = self.context.own_connections(&(&self.recalled & &self.context.owned()));
+        let now = BootTime::now();
+        let mut mirror = self.context.feed.mirror();
+        let mut news = Vec::new();
+        for fields in delivery::parse(records)? {
+            if own.contains(&GroupId::of(&fields)) && mirror.get(&fields, now).is_none() {
+                mirror.insert(&fields, BootTime::default(), now);
+                fields.append(&mut news);
+            }
+        }
+        self.context.broadcast(news, Update::Found);
+        Ok(())
     }
-    // Resets are dropped as long as the inventory exists.
-    drop(inventory);
-    Ok(moved)
+
+    /// Earlier releases compare the result with their kernel's counters, which can include closed connections.
+    fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
+        if self.context.inputs.borrow().format_level < MIRROR_LEVEL {
+            return self.context.own_connections(vips).tally(&self.context.census.latest().listing);
+        }
+        self.context.count(vips)
+    }
+
+    async fn report(&mut self, total: u64) -> Result<(), PeerError> {
+        let Tally { all: synced, active, .. } = self.count(&self.vips);
+        self.context
+            .reporter
+            .receiving(self.peer, |direction| direction.set_counts(synced, total, Instant::now()));
+        if active != synced && self.context.inputs.borrow().format_level >= COMPARE_LEVEL {
+            self.writer.send(&Message::Active(active)).await?;
+        }
+        self.writer.send(&Message::Synced(synced)).await
+    }
+
+    async fn on_handover(&mut self, vip: VipId) -> Result<(), PeerError> {
+        self.handed_over = Some(vip);
+        self.is_moving = true;
+        delivery::drain(self.context).await.map_err(PeerError::Backup)?;
+        self.arrivals.insert(self.context, vip);
+        self.writer.send(&Message::HandedOver(vip)).await?;
+        // If the counters cannot be read, the previous census serves.
+        drop(self.context.census.take().await);
+        let connections = self.count(&[vip].into()).all;
+        self.writer.send(&Message::Received { vip, connections }).await
+    }
 }
 
 /// Completes a handover and passes its results to the stream. Outlives the stream, because a former owner that stops waits only briefly.
 async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: mpsc::UnboundedSender<Moved>) {
-    match add_missing(Arc::clone(&context), inventory).await {
+    match inventory.finish(&context).await {
         Ok(all) => {
             for unsent in all.into_iter().filter_map(|moved| results.send(moved).err()) {
                 context.report_moved(unsent.0);
@@ -210,28 +281,4 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
         }
         Err(error) => tracing::warn!(%error, "cannot add the connections of a VIP's former owner"),
     }
-}
-
-/// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
-async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
-    let mut all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
-    let removed = Arc::clone(&context.inputs.borrow().removed);
-    all.retain(|record| !own.contains(&record.virtual_address()) && !is_dead_flow(*record, &removed));
-    context.backup.lock().await.deliver(all.into_iter()).await.map_err(PeerError::Backup)
-}
-
-/// The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves (`ip_vs_proc_conn`). After a
-/// takeover, the entry would lead to the dead realserver for ever.
-fn is_dead_flow(record: Record<'_>, removed: &Destinations) -> bool {
-    record.flow().is_some()
-        && unbound::destinations(record).iter().flatten().any(|destination| removed.contains(destination))
-}
-
-async fn drain(context: &Context) -> Result<(), PeerError> {
-    context.backup.lock().await.drain().await.map_err(PeerError::Backup)
-}
-
-async fn count(context: &Context, vip: VipId) -> u64 {
-    let listing = context.listings.read().await.unwrap_or_else(|_| context.listings.latest());
-    context.own_connections(&BTreeSet::from([vip])).count(&listing)
 }

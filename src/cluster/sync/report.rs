@@ -47,6 +47,12 @@ impl Report {
         self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
     }
 
+    /// When a handover last made progress.
+    #[must_use]
+    pub fn last_inventory(&self) -> Option<Instant> {
+        self.peers.values().filter_map(|peer| peer.sending.last_inventory).max()
+    }
+
     /// The names of the peers whose connections this director has not copied on a stream that uses only these keys.
     #[must_use]
     pub fn uncopied_with(&self, keys: &KeyRing) -> Vec<&str> {
@@ -94,6 +100,8 @@ pub struct Direction {
     pub missing: u64,
     /// The VIPs that this director has handed over, and whose connections the peer has not compared with its own yet.
     pub(super) uncompared: BTreeSet<VipId>,
+    /// When this director last sent a part of their inventory.
+    pub(super) last_inventory: Option<Instant>,
 }
 
 /// The fewest connections that the receiving director has lacked during a copy.
@@ -122,13 +130,20 @@ pub struct Moved {
     /// How many connections continue at the VIP's new owner.
     pub synced: u64,
     pub total: u64,
+    /// If `false`, more than `synced` connections may have survived.
+    pub is_verified: bool,
 }
 
 impl Moved {
     /// Describes the result of a VIP move, such as `1,204 of 1,204 connections survived`.
     #[must_use]
     pub fn text(&self) -> String {
-        format!("{} survived", connections(self.synced, self.total))
+        let connections = connections(self.synced, self.total);
+        if self.is_verified {
+            format!("{connections} survived")
+        } else {
+            format!("{connections} are known to have survived")
+        }
     }
 }
 
@@ -162,6 +177,7 @@ impl Direction {
             lost: 0,
             missing: 0,
             uncompared: BTreeSet::new(),
+            last_inventory: None,
         }
     }
 
@@ -337,6 +353,14 @@ impl Reporter {
             let what = format!("its connections were not compared with those of {from}, so some can break");
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }
+    }
+
+    /// Records that inherited connections have no conntrack entries.
+    pub(super) fn untracked(&self, error: &std::io::Error) {
+        let what = format!(
+            "some lack their conntrack entry, and a firewall can stall them until the client sends: {error}"
+        );
+        self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
     }
 
     pub(super) fn moved(&self, settings: &Settings, moved: Moved) {

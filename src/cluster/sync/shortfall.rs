@@ -1,8 +1,7 @@
 //! Decides when the connections are copied again for a peer that lacks some, and how many it lacks in spite of that.
 //!
-//! The kernels' counters are cheap to compare, but differ on busy directors even if nothing is lost: they are read at different moments,
-//! and include half-open connections. So any steady difference causes a repair, at a bounded cost. Only a difference that outlasts a
-//! repair, and that such effects do not explain, is reported.
+//! The counts differ a little on busy directors even if nothing is lost, because entries expire at different moments. A larger steady
+//! difference causes a repair, at a bounded cost. Only a difference that outlasts a repair, and exceeds the turnover, is reported.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +15,8 @@ const PAUSE_FACTOR: u32 = 100;
 const URGENT_PAUSE: Duration = Duration::from_secs(30);
 /// A difference is large above this many connections, or 1 % if that is more.
 const LARGE: u64 = 64;
+/// A difference of up to a tenth of the turnover between two comparisons is no reason for a repair.
+const NOISE_DIVISOR: u64 = 10;
 
 /// The counters of both directors at about the same moment.
 #[derive(Clone, Copy, Default)]
@@ -32,8 +33,6 @@ pub(super) struct Counts {
 pub(super) struct Copied {
     pub(super) start: Instant,
     pub(super) end: Instant,
-    /// The open connections that were not about to expire.
-    pub(super) long_lived: u64,
     pub(super) is_repair: bool,
 }
 
@@ -43,17 +42,13 @@ pub(super) struct Shortfall {
     last: Counts,
     /// The number of comparisons since the last copy.
     comparisons: u32,
-    /// How many counted connections the last copy did not find to be open and long-lived.
-    transient: u64,
     /// The smallest unexplained difference since the last copy.
     smallest: u64,
-    /// How many comparisons in a row have shown any difference.
+    /// How many comparisons in a row have shown a difference.
     unequal: u32,
     /// How many comparisons in a row have shown a large difference.
     large: u32,
     lasting: u64,
-    /// The difference just after the last copy.
-    initial: u64,
     /// How many repairs in a row have left a lasting or a large difference.
     futile: u32,
 }
@@ -72,17 +67,13 @@ impl Shortfall {
         let last = std::mem::replace(&mut self.last, counts);
         let Some(copied) = self.copied else { return 0 };
         let missing = counts.total.saturating_sub(counts.synced);
-        if self.comparisons == 0 {
-            self.initial = missing;
-            self.transient = counts.total.saturating_sub(copied.long_lived);
-        }
+        let turnover = counts.scheduled.saturating_sub(last.scheduled) + counts.total.abs_diff(last.total);
         self.comparisons = self.comparisons.saturating_add(1);
-        let is_large = missing > self.transient.min(self.initial) + LARGE.max(counts.total / 100);
-        self.unequal = if missing > 0 { self.unequal + 1 } else { 0 };
+        let is_large = missing > LARGE.max(counts.total / 100);
+        self.unequal = if missing > turnover / NOISE_DIVISOR { self.unequal + 1 } else { 0 };
         self.large = if is_large { self.large + 1 } else { 0 };
 
-        let turnover = counts.scheduled.saturating_sub(last.scheduled) + counts.total.abs_diff(last.total);
-        self.smallest = self.smallest.min(missing.saturating_sub(self.transient + turnover));
+        self.smallest = self.smallest.min(missing.saturating_sub(turnover));
         let is_decided = copied.is_repair && self.comparisons >= WINDOW;
         self.lasting = if is_decided { self.smallest } else { self.lasting.min(self.smallest) };
         self.lasting
@@ -102,20 +93,20 @@ mod tests {
 
     #[test]
     fn each_steady_difference_is_repaired_and_an_unexplained_one_is_reported() {
-        // Of 1000 connections: those at the peer, the long-lived ones, and new ones in each second. The repair has taken a second.
+        // Of 1000 connections: those at the peer, and new ones in each second. The repair has taken a second.
         let table = [
-            ("equal", 1000, 1000, 0, (0, None)),
-            ("one is missing", 999, 1000, 0, (1, Some(30))),
-            ("half-open connections", 500, 500, 0, (0, Some(100))),
-            ("connections on their way", 990, 1000, 50, (0, Some(100))),
-            ("many are missing on a busy director", 500, 980, 50, (430, Some(30))),
+            ("equal", 1000, 0, (0, None)),
+            ("one is missing", 999, 0, (1, Some(30))),
+            ("entries that expire a moment earlier", 997, 50, (0, None)),
+            ("connections on their way", 990, 50, (0, Some(100))),
+            ("many are missing on a busy director", 500, 50, (450, Some(30))),
         ];
-        for (name, synced, long_lived, rate, expected) in table {
+        for (name, synced, rate, expected) in table {
             let (mut shortfall, start) = (Shortfall::default(), Instant::now());
             let end = start + Duration::from_secs(1);
             let counts = |second| Counts { synced, total: 1000, scheduled: rate * second };
             let mut lasting = shortfall.compare(counts(0));
-            shortfall.on_copied(Copied { start, end, long_lived, is_repair: true });
+            shortfall.on_copied(Copied { start, end, is_repair: true });
             let repair = (1..200).find(|second| {
                 lasting = shortfall.compare(counts(*second));
                 shortfall.needs_repair(end + Duration::from_secs(*second))

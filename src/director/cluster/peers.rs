@@ -99,7 +99,6 @@ impl ClusterMember {
         sync.inputs.send_replace(Inputs {
             kernel: Arc::clone(reconciler.observed()),
             removed: Arc::new(reconciler.removed().collect()),
-            misses_realservers: peers.misses_realservers(),
             format_level,
             check_sources: reconciler.check_sources(),
             marks: Arc::clone(&reconciler.state().marks),

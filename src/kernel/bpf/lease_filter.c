@@ -10,6 +10,8 @@
 // All other packets pass, and so do those for addresses that are not in the maps. For an address of which this machine is a realserver,
 // the second row has exceptions: see ../lease_filter/local_node.rs.
 //
+// The ingress filter also logs the SYNs that it passes to leased addresses: see ../lease_filter/syn_log.rs.
+//
 // Without CAP_PERFMON, the verifier refuses to overwrite a part of a 64-bit stack slot in which a register was stored. So each variable on
 // the stack has whole slots, and the buffers of bpf_skb_load_bytes are not initialised. That helper clears them if it fails.
 
@@ -33,6 +35,7 @@ char licence[] SEC("license") = "Dual MIT/GPL";
 #define ANYONE 0
 #define FOR_LOCAL_NODE 0x6c767364
 #define NO_ADDRESS 0
+#define RING_LENGTH 128
 // `ProbeMark::HOP_LIMIT`, with which directors send health checks.
 #define CHECK_HOP_LIMIT 255
 
@@ -57,6 +60,7 @@ char licence[] SEC("license") = "Dual MIT/GPL";
 #define ND_ADVERTISEMENT 136
 // RFC 9293, section 3.1
 #define TCP_FLAGS 13
+#define TCP_SYN 0x02
 #define TCP_RST 0x04
 
 #define OWN_STACK_SLOT __attribute__((aligned(8)))
@@ -77,6 +81,20 @@ struct forwarder {
     __u64 interface;
 };
 
+struct syn {
+    __u64 time;
+    struct address client, service;
+    // The start of the TCP header.
+    __u64 ports;
+};
+
+// Before Linux 5.12, a program cannot increment and read a position atomically. With many rings, processors rarely meet at one.
+#define RINGS 64
+struct ring {
+    __u64 position;
+    struct syn entries[RING_LENGTH];
+};
+
 // This form of map definitions needs no BTF, so the object does not depend on paths, comments or unused parts of headers.
 struct map {
     __u32 type, key_size, value_size, max_entries, flags;
@@ -88,6 +106,7 @@ struct map addresses SEC("maps") = {BPF_MAP_TYPE_HASH, sizeof(struct address), s
 struct map leases SEC("maps") = {BPF_MAP_TYPE_ARRAY, sizeof(__u32), sizeof(__u64), SLOTS, BPF_F_MMAPABLE};
 // Has an entry for each address of the local node.
 struct map forwarders SEC("maps") = {BPF_MAP_TYPE_HASH, sizeof(struct address), sizeof(struct forwarder), 16 * SLOTS, BPF_F_NO_PREALLOC};
+struct map syns SEC("maps") = {BPF_MAP_TYPE_ARRAY, sizeof(__u32), sizeof(struct ring), RINGS, 0};
 
 // A summary of `addresses` by their last two bytes: NO_ADDRESS, or their slot plus 1. If they have different slots, the value lies
 // beyond `leases`. This must be the only global variable, since ../lease_filter/address_map.rs expects it at the start of their memory.
@@ -159,11 +178,27 @@ static __always_inline bool is_forwarded(struct __sk_buff *skb) {
     return skb->ingress_ifindex != 0;
 }
 
-// The kernel's own resets have neither IP options nor extension headers.
-static __always_inline bool is_reset(struct __sk_buff *skb) {
+// The kernel's own resets, and almost all SYNs, have neither IP options nor extension headers.
+static __always_inline bool has_tcp_flag(struct __sk_buff *skb, __u8 flag) {
     if (has_protocol(skb, ETH_P_IP))
-        return byte_at(skb, IPV4(protocol)) == IPPROTO_TCP && (byte_at(skb, IPV4_PAYLOAD + TCP_FLAGS) & TCP_RST);
-    return byte_at(skb, IPV6(nexthdr)) == IPPROTO_TCP && (byte_at(skb, IPV6_PAYLOAD + TCP_FLAGS) & TCP_RST);
+        return byte_at(skb, IPV4(protocol)) == IPPROTO_TCP && (byte_at(skb, IPV4_PAYLOAD + TCP_FLAGS) & flag);
+    return byte_at(skb, IPV6(nexthdr)) == IPPROTO_TCP && (byte_at(skb, IPV6_PAYLOAD + TCP_FLAGS) & flag);
+}
+
+static __always_inline void log_syn(struct __sk_buff *skb, const struct address *service) {
+    bool is_ipv4 = has_protocol(skb, ETH_P_IP);
+    struct address client;
+    if (is_ipv4)
+        read_ipv4(skb, IPV4(saddr), &client);
+    else
+        read_ipv6(skb, IPV6(saddr), &client);
+    __u64 ports;
+    bpf_skb_load_bytes(skb, is_ipv4 ? IPV4_PAYLOAD : IPV6_PAYLOAD, &ports, sizeof ports);
+    // Multiplicative hashing: the upper bits depend on the address, the ports and the sequence number.
+    __u64 index = (client.low ^ ports) * 0x9e3779b97f4a7c15 / (~0ULL / RINGS + 1);
+    struct ring *ring = bpf_map_lookup_elem(&syns, &index);
+    if (ring)
+        ring->entries[ring->position++ % RING_LENGTH] = (struct syn){bpf_ktime_get_boot_ns(), client, *service, ports};
 }
 
 // Passes health checks, and packets that the VIP's owner forwards, to the local node. Learns the owner's MAC address from announcements.
@@ -190,9 +225,13 @@ static __noinline int ingress_verdict(struct __sk_buff *skb) {
     struct address address;
     enum kind kind = parse(skb, INGRESS, &address);
     __u32 *slot = kind == OTHER ? NULL : bpf_map_lookup_elem(&addresses, &address);
-    if (!slot || is_running(*slot))
+    if (!slot)
         return PASS;
-    return local_node_verdict(skb, kind, &address);
+    if (!is_running(*slot))
+        return local_node_verdict(skb, kind, &address);
+    if (kind == IP && has_tcp_flag(skb, TCP_SYN))
+        log_syn(skb, &address);
+    return PASS;
 }
 
 static __noinline int egress_verdict(struct __sk_buff *skb) {
@@ -205,13 +244,22 @@ static __noinline int egress_verdict(struct __sk_buff *skb) {
     if (!is_running(slot))
         return kind == IP && bpf_map_lookup_elem(&forwarders, &address) ? PASS : DROP;
     // A new owner must not reset the connections that IPVS does not know yet.
-    return kind == IP && !is_forwarded(skb) && is_reset(skb) && is_running(slot + RESETS) ? DROP : PASS;
+    return kind == IP && !is_forwarded(skb) && has_tcp_flag(skb, TCP_RST) && is_running(slot + RESETS) ? DROP : PASS;
 }
 
-// Whether an IP packet passes whichever address with this suffix it has.
-static __always_inline bool suffix_passes(struct __sk_buff *skb, enum hook hook, const __u16 *suffix) {
+// The flags can lie beyond the linear part of the packet, which ends at `end`.
+static __always_inline bool may_be_syn(const __u8 *protocol, const __u8 *payload, const __u8 *end) {
+    return *protocol == IPPROTO_TCP && (payload + TCP_FLAGS + 1 > end || (payload[TCP_FLAGS] & TCP_SYN));
+}
+
+// Whether an IP packet passes without further work, whichever address with this suffix it has.
+static __always_inline bool suffix_passes(struct __sk_buff *skb, enum hook hook, const __u16 *suffix, const __u8 *protocol,
+                                          const __u8 *payload, const __u8 *end) {
     __u64 entry = suffixes[*suffix];
-    return entry == NO_ADDRESS || ((hook == INGRESS || is_forwarded(skb)) && is_running(entry - 1));
+    if (entry == NO_ADDRESS)
+        return true;
+    bool is_ordinary = hook == INGRESS ? !may_be_syn(protocol, payload, end) : is_forwarded(skb);
+    return is_ordinary && is_running(entry - 1);
 }
 
 // The fast path: recognises most packets that pass, without copying or hashing their address. It never drops a packet.
@@ -220,12 +268,12 @@ static __always_inline bool surely_passes(struct __sk_buff *skb, enum hook hook)
     if (__builtin_expect(has_protocol(skb, ETH_P_IP), true)) {
         struct iphdr *ip = frame + ETH_HLEN;
         __u16 *address = (__u16 *)(hook == INGRESS ? &ip->daddr : &ip->saddr);
-        return frame + IPV4_PAYLOAD <= end && suffix_passes(skb, hook, &address[1]);
+        return frame + IPV4_PAYLOAD <= end && suffix_passes(skb, hook, &address[1], &ip->protocol, frame + IPV4_PAYLOAD, end);
     }
     struct ipv6hdr *ip = frame + ETH_HLEN;
     __u16 *address = (__u16 *)(hook == INGRESS ? &ip->daddr : &ip->saddr);
     return has_protocol(skb, ETH_P_IPV6) && frame + IPV6_PAYLOAD <= end && ip->nexthdr != IPPROTO_ICMPV6 &&
-           suffix_passes(skb, hook, &address[7]);
+           suffix_passes(skb, hook, &address[7], &ip->nexthdr, frame + IPV6_PAYLOAD, end);
 }
 
 SEC("classifier") int fast_ingress(struct __sk_buff *skb) {

@@ -157,6 +157,7 @@ impl ClusterSnapshot<'_> {
             to: self.names.node(moved.to),
             connections: moved.synced,
             connections_total: moved.total,
+            verified: moved.is_verified,
         })
     }
 

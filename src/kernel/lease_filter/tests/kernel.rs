@@ -40,14 +40,15 @@ fn addresses_with_one_suffix() -> [IpAddr; 3] {
 fn addresses_with_the_same_suffix_follow_their_own_leases() {
     let mut object = object().unwrap();
     let (map, leases) = create_maps(&object).unwrap();
-    let (_forwarders, globals) = link(&mut object, &map, &leases).unwrap();
+    let own = link(&mut object, &map, &leases).unwrap();
     let load = |kind| {
         [Hook::Ingress, Hook::Egress].map(|hook| (hook, object.load(&format!("{kind}_{hook}")).unwrap()))
     };
     let programs: Vec<_> = ["fast", "plain"].into_iter().flat_map(load).collect();
-    let mut map = AddressMap::new(map, &globals).unwrap();
+    let mut map = AddressMap::new(map, &own.globals).unwrap();
     let (expired, valid) = (0, 1);
-    Leases(bpf::share(&leases).unwrap()).iter().nth(valid as usize).unwrap().set_end(BootTime::MAX);
+    let leases = Leases { times: bpf::share(&leases).unwrap(), syn_log: None };
+    leases.iter().nth(valid as usize).unwrap().set_end(BootTime::MAX);
 
     let mut addresses = addresses_with_one_suffix();
     for _ in 0..addresses.len() {

@@ -1,0 +1,157 @@
+//! A sync record as a value that can be stored and changed.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::{FIXED, FORWARD_MASK, INACTIVE, Record, TEMPLATE};
+use crate::{Forward, Protocol};
+
+/// `IP_VS_CONN_F_SYNC`
+const SYNC: u32 = 0x20;
+/// `IP_VS_TCP_S_SYN_RECV`, and its timeout in seconds.
+const SYN_RECV: u16 = 3;
+const SYN_RECV_TIMEOUT: u32 = 60;
+/// `IP_VS_CTPL_S_ASSURED`
+const ASSURED: u16 = 1;
+
+/// The content of a sync record. Its three addresses have the same family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fields<'a> {
+    /// `None` for the template of a service with a firewall mark.
+    pub protocol: Option<Protocol>,
+    pub flags: u32,
+    pub state: u16,
+    pub client: SocketAddr,
+    /// For the template of a service with a firewall mark, the address begins with the mark.
+    pub virtual_: SocketAddr,
+    pub realserver: SocketAddr,
+    /// The firewall mark of the connection's first packet, or 0.
+    pub mark: u32,
+    /// The remaining lifetime in seconds.
+    pub timeout: u32,
+    pub options: &'a [u8],
+}
+
+impl<'a> Record<'a> {
+    #[inline]
+    #[must_use]
+    pub fn fields(self) -> Fields<'a> {
+        Fields {
+            protocol: Protocol::from_number(self.protocol().into()),
+            flags: self.u32(4),
+            state: self.u16(8),
+            client: SocketAddr::new(self.address(0), self.u16(10)),
+            virtual_: SocketAddr::new(self.address(1), self.u16(12)),
+            realserver: SocketAddr::new(self.address(2), self.u16(14)),
+            mark: self.u32(16),
+            timeout: self.u32(20),
+            options: self.0.get(FIXED + 3 * self.address_size()..).unwrap_or_default(),
+        }
+    }
+}
+
+impl Fields<'_> {
+    /// Appends the record to a buffer of records, padded to 4 bytes.
+    pub fn append(&self, records: &mut Vec<u8>) {
+        let is_ipv6 = self.client.is_ipv6();
+        let address_size = if is_ipv6 { 16 } else { 4 };
+        let size = FIXED + 3 * address_size + self.options.len();
+        let [_, protocol] = self.protocol.map_or(0, Protocol::number).to_be_bytes();
+        let endpoints = [self.client, self.virtual_, self.realserver];
+        records.extend([u8::from(is_ipv6), protocol]);
+        records.extend(u16::try_from(size).unwrap_or(u16::MAX).to_be_bytes());
+        records.extend(self.flags.to_be_bytes());
+        records.extend(self.state.to_be_bytes());
+        for endpoint in endpoints {
+            records.extend(endpoint.port().to_be_bytes());
+        }
+        records.extend(self.mark.to_be_bytes());
+        // With 0, the kernel would use the whole timeout of the state.
+        records.extend(self.timeout.max(1).to_be_bytes());
+        for endpoint in endpoints {
+            match endpoint.ip() {
+                IpAddr::V4(address) => records.extend(address.octets()),
+                IpAddr::V6(address) => records.extend(address.octets()),
+            }
+        }
+        records.extend(self.options);
+        records.resize(records.len().next_multiple_of(4), 0);
+    }
+
+    #[must_use]
+    pub const fn is_template(&self) -> bool {
+        self.flags & TEMPLATE != 0
+    }
+
+    /// Whether the record is an established connection or a UDP flow.
+    #[inline]
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        let is_established = self.flags & INACTIVE == 0 && !self.is_half_open();
+        !self.is_template() && (is_established || self.is_udp())
+    }
+
+    /// Whether the record is a connection whose handshake has not finished. The numbers are those of `STATES`.
+    #[must_use]
+    pub const fn is_half_open(&self) -> bool {
+        match self.protocol {
+            _ if self.is_template() => false,
+            Some(Protocol::Tcp) => matches!(self.state, 2 | 3 | 10),
+            Some(Protocol::Sctp) => matches!(self.state, 1..=7),
+            Some(Protocol::Udp) | None => false,
+        }
+    }
+
+    #[must_use]
+    pub const fn is_tcp(&self) -> bool {
+        matches!(self.protocol, Some(Protocol::Tcp))
+    }
+
+    #[must_use]
+    pub const fn is_udp(&self) -> bool {
+        matches!(self.protocol, Some(Protocol::Udp))
+    }
+
+    #[must_use]
+    pub fn is_nat(&self) -> bool {
+        self.flags & FORWARD_MASK == Forward::Masquerade.number()
+    }
+
+    /// Whether the kernel's entry comes from a sync record instead of a packet.
+    #[must_use]
+    pub const fn is_inherited(&self) -> bool {
+        self.flags & SYNC != 0
+    }
+
+    #[must_use]
+    pub const fn into_inherited(self) -> Self {
+        Self { flags: self.flags | SYNC, ..self }
+    }
+
+    /// Only an active record replaces an entry that has another realserver (`ip_vs_proc_conn`).
+    #[must_use]
+    pub const fn into_active(self) -> Self {
+        Self { flags: self.flags & !INACTIVE, ..self }
+    }
+
+    /// The TCP connection as it was after its SYN.
+    #[must_use]
+    pub const fn into_half_open(self) -> Self {
+        Self { flags: self.flags | INACTIVE, state: SYN_RECV, timeout: SYN_RECV_TIMEOUT, ..self }
+    }
+
+    /// A persistence template that leads the clients in `network` to the realserver of this connection.
+    #[must_use]
+    pub const fn template(&self, network: IpAddr) -> Fields<'static> {
+        Fields {
+            protocol: self.protocol,
+            flags: self.flags & FORWARD_MASK | TEMPLATE,
+            state: ASSURED,
+            client: SocketAddr::new(network, 0),
+            virtual_: self.virtual_,
+            realserver: self.realserver,
+            mark: self.mark,
+            timeout: self.timeout,
+            options: &[],
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What the former owner of VIPs does while their next owner already serves them: it finds the connections that the master daemon has not
+//! reported, and counts what should have survived.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::{NodeId, VipId};
+use tokio::time::{sleep, timeout};
+
+use super::daemons::MASTER_DELAY;
+use super::listing::{Purpose, SMALL_TABLE};
+use super::report::Moved;
+use super::{Context, audit, delivery, handshakes};
+use crate::kernel::lease_filter::SynLog;
+
+/// The cluster thread releases a VIP within two seconds, unless the move is cancelled.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// With more entries, a listing would find the connections that the mirror lacks too late for their clients.
+const MAX_LISTED: u64 = 100_000;
+/// The inventory of a large table waits this long, since it would slow down the takeover on a director with few processors.
+const TAKEOVER_TIME: Duration = Duration::from_millis(250);
+
+pub(super) struct Departure {
+    pub(super) vips: BTreeSet<VipId>,
+    /// Whether the mirror had the last records of the master daemon at the handover.
+    pub(super) is_flushed: bool,
+    pub(super) syn_log: Option<&'static SynLog>,
+}
+
+/// The open connections of a VIP when it left.
+#[derive(Clone, Copy)]
+pub(super) struct Expected {
+    /// The connections of the mirror that the kernel confirms.
+    known: u64,
+    /// With an incomplete mirror, also the further connections that the kernel counts.
+    total: u64,
+    is_verified: bool,
+    /// The mirror's counter at the handover.
+    rescheduled_flows: u64,
+}
+
+impl Departure {
+    pub(super) async fn run(self, context: Arc<Context>) -> anyhow::Result<BTreeMap<VipId, Expected>> {
+        let rescheduled: Vec<_> =
+            self.vips.iter().map(|vip| (*vip, rescheduled_flows(&context, *vip))).collect();
+        // Until the release, all peers would get the half-open connections as established.
+        let mut owned = context.owned.clone();
+        let released = owned.wait_for(|owned| self.vips.iter().all(|vip| !owned.contains_key(vip)));
+        let is_released = timeout(RELEASE_TIMEOUT, released).await.is_ok();
+        let is_flushed = self.is_flushed || context.flush().await?;
+        if let Some(log) = self.syn_log
+            && is_released
+            && is_flushed
+            && let Err(error) = handshakes::find(&context, log, &context.own_connections(&self.vips)).await
+        {
+            tracing::warn!(%error, "cannot hand over the half-open connections");
+        }
+        delivery::drain(&context).await?;
+
+        let entries = context.census.take().await?.entries;
+        let is_small = entries <= SMALL_TABLE;
+        let has_surplus = context.surplus(&self.vips).all > 0;
+        if is_small && (has_surplus || !is_flushed) {
+            audit::list(&context, &self.vips, Purpose::HandOver).await?;
+        } else if has_surplus && entries <= MAX_LISTED {
+            tokio::spawn(list_later(Arc::clone(&context), self.vips));
+        }
+        if !is_small && !is_flushed {
+            sleep(MASTER_DELAY).await;
+        }
+        let expected = rescheduled.into_iter().map(|(vip, rescheduled_flows)| {
+            let vips = BTreeSet::from([vip]);
+            let known = context.count(&vips).all;
+            let total = context.total(&vips).all;
+            // Further active connections are half-open. Further flows can be streams in which only the realserver sends.
+            let surplus = context.surplus(&vips);
+            let is_verified = known == total && (is_small || surplus.all <= surplus.active);
+            (vip, Expected { known, total, is_verified, rescheduled_flows })
+        });
+        let expected = expected.collect();
+        if !is_small {
+            sleep(TAKEOVER_TIME).await;
+        }
+        Ok(expected)
+    }
+}
+
+async fn list_later(context: Arc<Context>, vips: BTreeSet<VipId>) {
+    sleep(TAKEOVER_TIME).await;
+    if let Err(error) = audit::list(&context, &vips, Purpose::HandOver).await {
+        tracing::warn!(%error, "cannot list the connections of a VIP that has moved");
+    }
+}
+
+impl Expected {
+    /// The result of a move in which the next owner could not continue `lost` connections.
+    pub(super) fn result(self, context: &Context, vip: VipId, to: NodeId, lost: u64) -> Moved {
+        // The next owner's record of a rescheduled flow can arrive before the inventory is sent, which then hides the difference.
+        let lost = lost.max(rescheduled_flows(context, vip) - self.rescheduled_flows);
+        Moved {
+            vip,
+            to,
+            at: Instant::now(),
+            synced: self.known.saturating_sub(lost),
+            total: self.total,
+            is_verified: self.is_verified,
+        }
+    }
+}
+
+fn rescheduled_flows(context: &Context, vip: VipId) -> u64 {
+    let own = context.own_connections(&[vip].into());
+    context.feed.mirror().rescheduled_flows(|group| own.contains(group))
+}

@@ -1,0 +1,95 @@
+//! Names the clients of dead realservers, and removes their connections from the mirror when the kernel ends them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use failover::BootTime;
+use ipvs::sync::Fields;
+use ipvs::{Endpoint, Protocol, ServiceId};
+
+use super::Context;
+use super::mirror::{Entry, Target};
+use crate::kernel::mirror::{Established, Found, Request};
+use crate::kernel::{Destinations, KernelState};
+
+pub(super) async fn answer(context: Arc<Context>, request: Request) {
+    // The master daemon keeps its last records for two seconds. If the flush fails, `watch_daemons` or a stream reports the cause.
+    let is_flushed = context.owned().is_empty() || context.flush().await.unwrap_or_default();
+    match request {
+        Request::Find(destinations, reply) => {
+            let connections = find(&context, &destinations).await;
+            let is_complete =
+                is_flushed && destinations.iter().all(|(service, _)| is_confirmed(&context, *service));
+            drop(reply.send(Found { connections, is_complete }));
+        }
+        Request::Forget(destinations) => forget(&context, &destinations).await,
+    }
+}
+
+fn is_confirmed(context: &Context, service: ServiceId) -> bool {
+    let address = match service {
+        ServiceId::Address { endpoint, .. } => Some(endpoint.address()),
+        ServiceId::Mark { .. } => context.inputs.borrow().marks.get(&service).map(|group| group.address),
+    };
+    address.is_some_and(|address| context.feed.is_confirmed(&[address].into()))
+}
+
+/// A service for all ports or with a mark can have the same realserver as the service of the target.
+fn belongs_to(target: &Target, destinations: &Destinations, kernel: &KernelState) -> bool {
+    let own = target
+        .destinations()
+        .find(|candidate| destinations.contains(candidate) || kernel.has_destination(*candidate));
+    own.is_some_and(|destination| destinations.contains(&destination))
+}
+
+fn targets(context: &Context, destinations: &Destinations) -> BTreeSet<Target> {
+    let kernel = Arc::clone(&context.inputs.borrow().kernel);
+    let all = context.feed.mirror().targets().into_keys();
+    all.filter(|target| belongs_to(target, destinations, &kernel)).collect()
+}
+
+async fn find(context: &Context, destinations: &Destinations) -> Vec<Established> {
+    let targets = targets(context, destinations);
+    let groups: BTreeSet<_> = targets.iter().map(|target| target.group).collect();
+    let mut cursor =
+        context.feed.mirror().cursor(|group| group.protocol == Some(Protocol::Tcp) && groups.contains(group));
+    let mut found = Vec::new();
+    let mut collect = |entry: Entry<'_>| {
+        if targets.contains(entry.target()) {
+            found.extend(established(&entry.fields()));
+        }
+    };
+    while context.feed.visit(&mut cursor, &mut collect).await {}
+    found
+}
+
+fn established(fields: &Fields<'_>) -> Option<Established> {
+    if !fields.is_open() {
+        return None;
+    }
+    let endpoint = |address: SocketAddr| Endpoint::new(address.ip(), address.port()).ok();
+    Some(Established {
+        client: endpoint(fields.client)?,
+        virtual_: endpoint(fields.virtual_)?,
+        realserver: endpoint(fields.realserver)?,
+    })
+}
+
+async fn forget(context: &Context, destinations: &Destinations) {
+    let kernel = Arc::clone(&context.inputs.borrow().kernel);
+    let realservers: BTreeSet<_> = destinations.iter().map(|(_, realserver)| realserver.address()).collect();
+    let ended = BootTime::now();
+    // A realserver that returns at once has new connections before the cursor is at its end.
+    let keeps = |entry: Entry<'_>| {
+        let target = entry.target();
+        entry.observed() > ended
+            || !realservers.contains(&target.realserver.ip())
+            || !belongs_to(target, destinations, &kernel)
+    };
+    let mut cursor = context.feed.mirror().cursor(|_| true);
+    while !cursor.is_at_end() {
+        context.feed.mirror().retain(&mut cursor, ended, keeps);
+        tokio::task::yield_now().await;
+    }
+}

@@ -1,0 +1,156 @@
+//! A copy in memory of the kernel's connections and persistence templates. This module does no I/O.
+//!
+//! Before Linux 6.14, listing the kernel's table takes time in the square of its size, and every kernel skips entries while others expire.
+//! The mirror instead follows the sync records that leave and enter the kernel. No record announces a deletion, which is why entries age
+//! like the kernel's copies.
+//!
+//! The entries are in B-trees: no insertion pauses to grow a table, clients cannot choose colliding keys, and a [`Cursor`] continues at a
+//! key, whatever has changed meanwhile.
+
+mod group;
+mod target;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use failover::BootTime;
+use ipvs::sync::Fields;
+
+use group::{Group, Key};
+
+pub(super) use group::Entry;
+pub(super) use target::{GroupId, Tally, Target};
+
+/// The limit of the mirror, at which it takes 250 to 350 MB. The kernel needs 1.3 GB for as many entries.
+const MAX_ENTRIES: usize = 4_000_000;
+/// The entries of one step of a cursor. Handovers wait for at most one step of each reader.
+pub(super) const STEP: usize = 512;
+/// A report of a lifetime that is longer by these seconds is news. The master daemon reports a longer lifetime every 10 s.
+pub(super) const LIFETIME_TOLERANCE: u32 = 15;
+
+pub(super) struct Mirror {
+    groups: BTreeMap<GroupId, Group>,
+    len: usize,
+    limit: usize,
+    has_overflowed: bool,
+}
+
+/// The position of a reader. An entry that exists from the creation of the cursor to its end is visited exactly once.
+#[derive(Default)]
+pub(super) struct Cursor {
+    groups: VecDeque<GroupId>,
+    /// The last visited key of the first group.
+    after: Option<Key>,
+}
+
+impl Cursor {
+    pub(super) fn is_at_end(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    fn advance(&mut self, after: Option<Key>) {
+        self.after = after;
+        if after.is_none() {
+            self.groups.pop_front();
+        }
+    }
+}
+
+impl Default for Mirror {
+    fn default() -> Self {
+        Self { groups: BTreeMap::new(), len: 0, limit: MAX_ENTRIES, has_overflowed: false }
+    }
+}
+
+impl Mirror {
+    /// The number of entries, including expired entries that [`retain`](Self::retain) has not reached yet.
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether an entry was refused since the last call.
+    pub(super) fn take_overflow(&mut self) -> bool {
+        std::mem::take(&mut self.has_overflowed)
+    }
+
+    /// Stores the state that a connection had at `observed`. Returns whether the connection had another realserver before.
+    pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> bool {
+        let id = GroupId::of(fields);
+        let group = self.groups.entry(id).or_insert_with(|| Group::new(id));
+        if self.len >= self.limit && group.get(fields, now).is_none() {
+            self.has_overflowed = true;
+            return false;
+        }
+        self.len -= group.len();
+        let is_rescheduled = group.insert(fields, observed, now);
+        self.len += group.len();
+        is_rescheduled
+    }
+
+    /// The unexpired entry that the kernel would find for this record.
+    pub(super) fn get(&self, fields: &Fields<'_>, now: BootTime) -> Option<Entry<'_>> {
+        self.groups.get(&GroupId::of(fields))?.get(fields, now).filter(|entry| !entry.is_expired())
+    }
+
+    /// Whether a state from the time `observed` differs from the mirror's state, and is not older.
+    ///
+    /// For example, a listing finds a connection open, and the master daemon reports its end before that part of the listing is processed.
+    pub(super) fn is_news(&self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> bool {
+        let Some(entry) = self.get(fields, now) else { return true };
+        if entry.observed() > observed {
+            return false;
+        }
+        let known = entry.fields();
+        known.realserver != fields.realserver
+            || known.state != fields.state
+            || known.timeout.saturating_add(LIFETIME_TOLERANCE) < fields.timeout
+    }
+
+    /// A cursor for some groups. Templates come first.
+    pub(super) fn cursor(&self, is_selected: impl Fn(&GroupId) -> bool) -> Cursor {
+        Cursor { groups: self.groups.keys().copied().filter(is_selected).collect(), after: None }
+    }
+
+    /// Visits the unexpired entries of the cursor's next step.
+    pub(super) fn visit(&self, cursor: &mut Cursor, now: BootTime, mut visit: impl FnMut(Entry<'_>)) {
+        let group = cursor.groups.front().and_then(|id| self.groups.get(id));
+        let visit_unexpired = |entry: Entry<'_>| {
+            if !entry.is_expired() {
+                visit(entry);
+            }
+        };
+        let last = group.and_then(|group| group.visit(cursor.after, now, visit_unexpired));
+        cursor.advance(last);
+    }
+
+    /// Removes the entries of the cursor's next step that have expired or that `keeps` rejects.
+    pub(super) fn retain(&mut self, cursor: &mut Cursor, now: BootTime, keeps: impl Fn(Entry<'_>) -> bool) {
+        let mut last = None;
+        if let Some(group) = cursor.groups.front().and_then(|id| self.groups.get_mut(id)) {
+            self.len -= group.len();
+            last = group.retain(cursor.after, now, |entry| !entry.is_expired() && keeps(entry));
+            self.len += group.len();
+        }
+        cursor.advance(last);
+    }
+
+    pub(super) fn tally(&self, is_selected: impl Fn(&GroupId) -> bool) -> Tally {
+        self.selected(is_selected).map(Group::tally).sum()
+    }
+
+    /// How many UDP flows have ever got another realserver while they were open.
+    pub(super) fn rescheduled_flows(&self, is_selected: impl Fn(&GroupId) -> bool) -> u64 {
+        self.selected(is_selected).map(Group::rescheduled_flows).sum()
+    }
+
+    /// The number of open connections or of templates, for each target that has any.
+    pub(super) fn targets(&self) -> BTreeMap<Target, u32> {
+        self.groups.values().flat_map(Group::targets).collect()
+    }
+
+    fn selected(&self, is_selected: impl Fn(&GroupId) -> bool) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(move |(id, _)| is_selected(id)).map(|(_, group)| group)
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

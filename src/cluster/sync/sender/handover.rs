@@ -1,0 +1,189 @@
+//! Hands the connections of VIPs over to the peer that owns them next.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
+use std::sync::Arc;
+use std::time::Instant;
+
+use failover::VipId;
+use ipvs::sync::records;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::{COMPARE_LEVEL, Sender};
+use crate::cluster::peers::PeerError;
+use crate::cluster::peers::message::{MAX_FLOWS, Message};
+use crate::cluster::sync::Handover;
+use crate::cluster::sync::departure::{Departure, Expected};
+use crate::cluster::sync::handshakes::TransferredFlows;
+use crate::cluster::sync::mirror::{Cursor, GroupId};
+use crate::cluster::sync::report::Moved;
+use crate::kernel::nat::conntrack::transfer::ServiceFlow;
+
+/// The moves of VIPs to one peer.
+#[derive(Default)]
+pub(super) struct Moves {
+    /// The handovers that the peer has not acknowledged yet.
+    pub(super) pending: BTreeMap<VipId, Handover>,
+    pub(super) departures: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
+    /// The position in the inventory of `unsent`, which follows the departures.
+    pub(super) inventory: Option<Cursor>,
+    /// The VIPs that were handed over, and whose inventory has not ended.
+    unsent: BTreeSet<VipId>,
+    /// All VIPs that were handed over on this stream.
+    handed_over: BTreeSet<VipId>,
+    expected: BTreeMap<VipId, Expected>,
+    /// The conntrack entries that were sent for the running departures.
+    transferred: TransferredFlows,
+    /// Whether the peer compares the connections of moved VIPs with its own.
+    can_compare: bool,
+}
+
+impl Sender<'_> {
+    async fn send_flows(&mut self, flows: &[ServiceFlow], vips: &BTreeSet<VipId>) -> Result<(), PeerError> {
+        let (detailed, mut plain): (Vec<ServiceFlow>, Vec<_>) =
+            flows.iter().partition(|it| it.is_closed || it.ftp.is_some());
+        if self.moves.can_compare {
+            for flows in detailed.chunks(MAX_FLOWS) {
+                self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
+            }
+        } else {
+            // Earlier releases get the flows without details. A firewall may have assigned the helper for FTP.
+            let addresses = self.context.settings.addresses(vips);
+            plain.extend(
+                detailed
+                    .into_iter()
+                    .map(|it| ServiceFlow { ftp: None, ..it })
+                    .filter(|it| it.is_valid(&addresses)),
+            );
+        }
+        for flows in plain.chunks(MAX_FLOWS) {
+            self.writer.send(&Message::Flows(flows.to_vec())).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the connections of VIPs that this node does not serve any more.
+    pub(super) async fn hand_over(
+        &mut self,
+        first: Handover,
+        requests: &mut mpsc::Receiver<Handover>,
+    ) -> Result<(), PeerError> {
+        self.moves.can_compare = first.format_level >= COMPARE_LEVEL;
+        let syn_log = first.syn_log;
+        let mut handovers = Vec::new();
+        let (mut closed, mut is_flushed, mut next) = (Vec::new(), true, Some(first));
+        // Closed flows outnumber the others, and only reserve ports. They go last, so that open connections survive a handover that times
+        // out. They also wait for the open flows of VIPs that have begun to move meanwhile.
+        while let Some(handover) = next {
+            let batch: Vec<_> =
+                iter::once(handover).chain(iter::from_fn(|| requests.try_recv().ok())).collect();
+            let new = batch.iter().map(|it| it.vip).collect();
+            handovers.extend(batch);
+            let (flushed, mut flows) = tokio::join!(self.context.flush(), self.context.service_flows(&new));
+            is_flushed &= flushed.map_err(PeerError::Backup)?;
+            closed.extend(flows.extract_if(.., |it| it.is_closed));
+            self.send_flows(&flows, &new).await?;
+            self.moves.transferred.add(&flows);
+            next = if closed.is_empty() { None } else { requests.try_recv().ok() };
+        }
+        self.send_updates().await?;
+        let vips = handovers.iter().map(|it| it.vip).collect();
+        self.send_flows(&closed, &vips).await?;
+        for handover in handovers {
+            self.writer.send(&Message::HandOver(handover.vip)).await?;
+            self.moves.pending.insert(handover.vip, handover);
+            if self.moves.can_compare {
+                // An empty part announces the inventory, so that the peer drops resets until it has the rest.
+                self.writer.send(&Message::Inventory(Vec::new())).await?;
+            }
+        }
+        self.moves.unsent.extend(&vips);
+        self.moves.handed_over.extend(&vips);
+        self.moves.inventory = None;
+        self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
+        self.moves.departures.spawn(Departure { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
+        Ok(())
+    }
+
+    /// Sends connections that the master daemon has not reported. The next owner of their VIP would ignore them as `Records`.
+    pub(super) async fn on_found(&mut self, found: &[u8]) -> Result<(), PeerError> {
+        let owned = self.context.own_connections(&self.context.owned());
+        let handed_over = self.context.own_connections(&self.moves.handed_over);
+        let mut current = Vec::new();
+        let mut remaining = Vec::new();
+        for record in records(found).flatten() {
+            let fields = record.fields();
+            if owned.contains(&GroupId::of(&fields)) {
+                fields.append(&mut current);
+            } else if handed_over.contains(&GroupId::of(&fields)) {
+                self.moves.transferred.pin(fields).append(&mut remaining);
+            }
+        }
+        self.send_records(current, Message::Records).await?;
+        self.send_records(remaining, Message::Remaining).await
+    }
+
+    pub(super) async fn on_departed(
+        &mut self,
+        result: anyhow::Result<BTreeMap<VipId, Expected>>,
+    ) -> Result<(), PeerError> {
+        match result {
+            Ok(expected) => self.moves.expected.extend(expected),
+            Err(error) => tracing::warn!(%error, "cannot find the last connections of a VIP that has moved"),
+        }
+        self.send_updates().await?;
+        if !self.moves.departures.is_empty() {
+            return Ok(());
+        }
+        self.moves.transferred = TransferredFlows::default();
+        if self.moves.can_compare {
+            self.moves.inventory = Some(self.cursor(&self.moves.unsent));
+        } else {
+            self.moves.unsent.clear();
+            self.context.reporter.sending(self.peer, |direction| direction.uncompared.clear());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn continue_inventory(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
+        let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
+        let records = self.read(&mut cursor, |target| !target.lacks_realserver(&kernel));
+        self.send_records(records, Message::Inventory).await?;
+        self.context.reporter.sending(self.peer, |direction| direction.last_inventory = Some(Instant::now()));
+        if cursor.is_at_end() {
+            let vips = std::mem::take(&mut self.moves.unsent).into_iter().collect();
+            return self.writer.send(&Message::Compare(vips)).await;
+        }
+        self.moves.inventory = Some(cursor);
+        Ok(())
+    }
+
+    /// Reports a move after the peer has continued `synced` of the `total` open connections in the inventory.
+    pub(super) fn on_compared(&mut self, vip: VipId, synced: u64, total: u64) {
+        let moved = match self.moves.expected.remove(&vip) {
+            Some(expected) => expected.result(self.context, vip, self.peer, total.saturating_sub(synced)),
+            None => Moved { vip, to: self.peer, at: Instant::now(), synced, total, is_verified: false },
+        };
+        self.context.report_moved(moved);
+        self.context
+            .reporter
+            .sending(self.peer, |direction| direction.uncompared.retain(|other| *other != vip));
+    }
+
+    /// Reports a move to a peer that only counts its connections.
+    pub(super) fn on_received(&self, vip: VipId, connections: u64) {
+        if !self.moves.can_compare {
+            let total = self.context.total(&[vip].into()).all;
+            let synced = connections.min(total);
+            self.context.report_moved(Moved {
+                vip,
+                to: self.peer,
+                at: Instant::now(),
+                synced,
+                total,
+                is_verified: true,
+            });
+        }
+    }
+}

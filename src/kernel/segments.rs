@@ -1,0 +1,51 @@
+//! TCP segments that lvsd sends for connections of which it is not an end.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use etherparse::{PacketBuilder, TcpHeader};
+use nix::libc;
+use socket2::{Domain, Socket, Type};
+
+const HOP_LIMIT: u8 = 64;
+/// The position of the data offset in a TCP header (RFC 9293, section 3.1).
+const DATA_OFFSET: usize = 12;
+
+/// Passes an ACK from each client to its service through this machine's IPVS, which then takes a half-open connection for established.
+///
+/// IPVS reads only the ports and the flags. The data offset and the checksum are invalid, so that conntrack ignores the segment and the
+/// realserver discards it. Without an entry in IPVS, the segment ends on the loopback interface.
+pub fn advance_handshakes(connections: impl Iterator<Item = (SocketAddr, SocketAddr)>) -> io::Result<()> {
+    let mut sockets = BTreeMap::new();
+    for (client, service) in connections {
+        let loopback: IpAddr =
+            if client.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+        let route = SocketAddr::new(loopback, 0);
+        let socket = match sockets.entry(route) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let protocol = Some(libc::IPPROTO_RAW.into());
+                entry.insert(Socket::new(Domain::for_address(route), Type::RAW.nonblocking(), protocol)?)
+            }
+        };
+        if let Some(packet) = invalid_acknowledgement(client, service) {
+            // A firewall can drop the segment with an error, but only after IPVS has seen it.
+            drop(socket.send_to(&packet, &route.into()));
+        }
+    }
+    Ok(())
+}
+
+fn invalid_acknowledgement(from: SocketAddr, to: SocketAddr) -> Option<Vec<u8>> {
+    let ip = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT),
+        (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), HOP_LIMIT),
+        _ => return None,
+    };
+    let mut packet = Vec::new();
+    ip.tcp(from.port(), to.port(), 0, 0).ack(0).write(&mut packet, &[]).ok()?;
+    packet.last_chunk_mut::<{ TcpHeader::MIN_LEN }>()?[DATA_OFFSET] = 0;
+    Some(packet)
+}
