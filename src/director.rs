@@ -166,6 +166,7 @@ impl Director {
         };
         if let Some(member) = &mut director.cluster {
             member.read_overrides();
+            director.reconciler.set_mirror(member.handle.sync.mirror.clone());
         }
         let warnings = config.warnings();
         Box::pin(director.replace_config(config, warnings, Vec::new(), false, Cause::Start)).await?;

@@ -61,7 +61,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ipvs::{Endpoint, ServiceId};
+use ipvs::{Endpoint, ServiceId, Timeouts};
 use tokio::sync::{mpsc, watch};
 
 use crate::config::Interface;
@@ -69,10 +69,12 @@ use crate::support::threads;
 use crate::support::watchdog::{Component, Watchdog};
 use neighbour::watch::{Claim, Transmit};
 
+pub(crate) use connection_sample::sample_connections;
 pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
+pub use connection_table::connections;
 pub use counters::{Counters, DestinationCounters, DestinationLoad, ServiceCounters};
 pub use error::{KernelError, error_text};
-pub use expiry::connections;
+pub(crate) use expiry::clients::Clients;
 pub use host::Host;
 pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
@@ -114,9 +116,18 @@ pub trait Kernel: Send + 'static {
     /// Applies changes to the kernel in order until one fails, and reads back what they may have affected.
     fn apply(&mut self, changes: &[KernelChange]) -> Applied;
 
-    /// Ends the connections of all destinations that are not in the IPVS table, and waits for that. The clients of `destinations` get a
-    /// reset even if they send nothing.
-    fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError>;
+    /// Starts the flush that ends the connections of all destinations that are not in the IPVS table.
+    fn expire_connections(&mut self) -> Result<(), KernelError>;
+
+    /// Estimates how long a flush takes that ends this number of entries.
+    fn flush_time(&mut self, _deleted: u32) -> Result<Duration, KernelError> {
+        Ok(Duration::ZERO)
+    }
+
+    /// Whether [`connection_table`] shows the connections of this kernel.
+    fn has_connection_table(&self) -> bool {
+        false
+    }
 
     /// Prepares a poll of the IPVS table, if one is needed. The caller runs it, and passes it to [`has_changed`](Self::has_changed).
     fn begin_poll(&mut self) -> Option<TablePoll> {
@@ -169,9 +180,9 @@ pub trait Kernel: Send + 'static {
         Ok(DestinationLoad::default())
     }
 
-    /// Reads a bounded part of the IPVS connection table. The sample is empty if that fails.
-    fn sample_connections(&mut self) -> ConnectionSample {
-        ConnectionSample::new()
+    /// The timeouts of IPVS connections. `None` if they cannot be read.
+    fn timeouts(&mut self) -> Option<Timeouts> {
+        None
     }
 }
 

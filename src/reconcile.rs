@@ -291,10 +291,11 @@ impl Reconciler {
         self.kernel.lock().counters_age()
     }
 
-    /// Reads a bounded part of the IPVS connection table.
-    #[must_use]
-    pub fn sample_connections(&self) -> kernel::ConnectionSample {
-        self.kernel.lock().sample_connections()
+    /// Reads a bounded part of the IPVS connection table. `between` can do urgent work after each connection.
+    pub fn sample_connections(&mut self, mut between: impl FnMut(&mut Self)) -> kernel::ConnectionSample {
+        let Some(timeouts) = self.kernel.lock().timeouts() else { return kernel::ConnectionSample::new() };
+        let observed = Arc::clone(&self.observed);
+        kernel::sample_connections(&observed, timeouts, || between(self))
     }
 
     /// Why the kernel cannot be read or changed, and since when.
@@ -352,7 +353,7 @@ impl Reconciler {
         if has_failed || !ids.iter().all(|id| plan::is_self_contained(&self.desired, &self.state, *id)) {
             return self.converge(observed, cause);
         }
-        let changes = plan::service_changes(&self.desired, &self.state, &observed, &ids);
+        let changes = self.service_changes(&observed, &ids);
         if changes.is_empty() {
             return self.expiry.update(&self.desired, &observed);
         }
@@ -361,13 +362,18 @@ impl Reconciler {
             Err(error) => return self.on_read_error(&error, cause),
         };
         // The `kernel` thread will not report the drift that was read back with the changes.
-        let has_drift = !observed.has_same_host(&self.observed)
-            || !plan::service_changes(&self.desired, &self.state, &observed, &ids).is_empty();
+        let has_drift =
+            !observed.has_same_host(&self.observed) || !self.service_changes(&observed, &ids).is_empty();
         if has_drift && failures.is_empty() {
             return self.converge(observed, Cause::Drift);
         }
         self.report_failures(&failures, cause);
         self.settle(observed, cause);
+    }
+
+    fn service_changes(&mut self, observed: &KernelState, services: &[ServiceId]) -> Vec<KernelChange> {
+        let changes = plan::service_changes(&self.desired, &self.state, observed, services);
+        self.expiry.restrict(changes, observed, &self.desired)
     }
 
     /// Advertises and withdraws routed VIPs.
@@ -413,11 +419,12 @@ impl Reconciler {
     }
 
     /// Waits for the `kernel` thread, and handles the address claims that it has received. Returns whether another program has changed the
-    /// kernel, or `None` if the thread has ended.
+    /// kernel, or `None` if the thread has ended. Also returns when the next step of an expiry becomes due.
     pub async fn changed(&mut self) -> Option<bool> {
         tokio::select! {
             changed = self.kernel.changes.changed() => return changed.ok().map(|()| true),
             claims = self.kernel.claims.recv() => self.on_claims(&claims?),
+            () = self.expiry.progress() => {}
         }
         Some(false)
     }
@@ -483,8 +490,7 @@ impl Reconciler {
                 self.remove_drained_sources(config);
             }
         }
-        if self.expiry.timeout().is_some_and(|due| due <= now) {
-            self.expire();
+        if self.expire(now) {
             // The expiry has read the kernel, so the `kernel` thread will not report what other programs have changed meanwhile.
             self.repair(config, decisions, Cause::Drift);
         }
@@ -538,6 +544,7 @@ impl Reconciler {
         let mut failures = Vec::new();
         for round in 0..ATTEMPTS {
             let changes = plan::changes(&self.desired, &self.state, &observed, BootTime::now());
+            let changes = self.expiry.restrict(changes, &observed, &self.desired);
             if changes.is_empty() || !failures.is_empty() {
                 break;
             }
@@ -566,7 +573,8 @@ impl Reconciler {
         self.expiry.note_deletions(changes, observed);
         let failures = self.apply_each(changes, observed)?;
         // The kernel does not report the `mh` weights of quiesced realservers. Record them, or the next round would set them again.
-        let hash_weights = plan::hash_weights(&self.desired, observed);
+        let mut hash_weights = plan::hash_weights(&self.desired, observed);
+        self.expiry.remove_unknown(&mut hash_weights);
         if failures.is_empty() && hash_weights != self.state.hash_weights {
             self.save(State { hash_weights, ..self.state.clone() });
         }
@@ -593,6 +601,7 @@ impl Reconciler {
     fn settle(&mut self, observed: Arc<KernelState>, cause: Cause) {
         let mut state = self.state.clone();
         plan::disown(&mut state, &self.desired, &observed);
+        self.expiry.remove_unknown(&mut state.hash_weights);
         self.report_ended_drains(&state);
         self.save(state);
         self.report_foreign(&observed, cause);

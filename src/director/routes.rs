@@ -91,6 +91,7 @@ impl Director {
             self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
         }
         self.apply_routes(&[], None);
+        self.reconciler.finish_expiry(&self.watchdog).await;
         // Give the next daemon the whole lifetime of the advertised addresses to start.
         self.reconciler.renew_routes();
         self.end_cluster_thread();

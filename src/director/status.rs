@@ -153,9 +153,11 @@ impl Director {
         let services = self.config.services.iter().flat_map(|service| {
             service.ids.iter().filter_map(|id| Some((*id, service.entry_points(*id).next()?)))
         });
-        self.status
-            .handshakes
-            .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());
+        self.status.handshakes.update(Instant::now(), services, &counters, || {
+            self.reconciler.sample_connections(|reconciler| {
+                self.realservers.apply_queued(&self.config, reconciler);
+            })
+        });
         let checked = self.realservers.checks().checker.overview().await;
         let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
         let readings = Readings { now, instant: Instant::now(), counters, counters_at, targets, checks };

@@ -35,8 +35,12 @@ pub fn client_connections<T>(
     entries.take(MAX_ENTRIES).flatten()
 }
 
-/// Samples the TCP connections of clients.
-pub(super) fn read(state: &KernelState, timeouts: Timeouts) -> ConnectionSample {
+/// Samples the TCP connections of clients, and calls `between` after each.
+pub(crate) fn sample_connections(
+    state: &KernelState,
+    timeouts: Timeouts,
+    mut between: impl FnMut(),
+) -> ConnectionSample {
     let entries = client_connections(state, |entry| {
         // A persistence template has no source port.
         (entry.kind == "TCP" && entry.source.port() != 0)
@@ -47,6 +51,7 @@ pub(super) fn read(state: &KernelState, timeouts: Timeouts) -> ConnectionSample 
         let sampled = sample.entry(service).or_default();
         sampled.half_open += u64::from(idle.is_none());
         sampled.idle = sampled.idle.into_iter().chain(idle).min();
+        between();
     }
     sample
 }

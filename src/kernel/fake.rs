@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use ipvs::{Op, ServiceId, Statistics, Table};
 
 use super::neighbour::watch::Transmit;
 use super::{
-    Applied, Counters, DestinationCounters, Destinations, Failure, InterfaceAddress, Kernel, KernelChange,
-    KernelError, KernelState, Link, Route, ServiceCounters, Sysctl, TablePoll, advertised,
+    Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange, KernelError,
+    KernelState, Link, Route, ServiceCounters, Sysctl, TablePoll, advertised,
 };
 use crate::config::Interface;
 
@@ -29,6 +30,8 @@ pub struct World {
     pub writes: usize,
     /// A snapshot of the IPVS table for each time that the connections of deleted destinations were ended.
     pub expiries: Vec<Table>,
+    /// How long the fake kernel needs to end connections.
+    pub flush_time: Duration,
     pub announced: Vec<InterfaceAddress>,
     /// The changes of another program, made once after the next change of lvsd.
     pub foreign_change: Option<fn(&mut KernelState)>,
@@ -154,10 +157,14 @@ impl Kernel for Fake {
         Applied { actual: self.read(), failures: failures.unwrap_or_default() }
     }
 
-    fn expire_connections(&mut self, _: &Destinations) -> Result<(), KernelError> {
+    fn expire_connections(&mut self) -> Result<(), KernelError> {
         let world = &mut *self.world();
         world.expiries.push(world.actual.table.clone());
         Ok(())
+    }
+
+    fn flush_time(&mut self, _: u32) -> Result<Duration, KernelError> {
+        Ok(self.world().flush_time)
     }
 
     fn has_changed(&mut self, _: Option<TablePoll>) -> Result<bool, KernelError> {

@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Endpoint, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
-use super::connection_sample::{self, ConnectionSample};
-use super::expiry::{self, Clients};
+use super::expiry;
 use super::host::Host;
 use super::local_routes::LocalRoutes;
 use super::neighbour::sockets::{Listeners, frames};
@@ -23,7 +21,7 @@ use super::table_cache::TableCache;
 use super::table_poll::TablePoll;
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, DestinationLoad, Destinations, Failure, Kernel, KernelError};
+use super::{Applied, Counters, DestinationLoad, Failure, Kernel, KernelError};
 use crate::config::Interface;
 
 /// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
@@ -243,22 +241,25 @@ impl Kernel for Linux {
         Applied { actual: read.map(|()| Arc::clone(&self.state)), failures }
     }
 
-    fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError> {
-        // The duration of the expiry depends on the connections of all services.
-        self.table.read(&mut self.state)?;
+    fn expire_connections(&mut self) -> Result<(), KernelError> {
         let trigger =
             expiry::trigger(&self.state).ok_or_else(|| KernelError::other("no firewall mark is free"))?;
-        let buckets = self.table.ipvs.info().map_err(KernelError::new)?.connection_table_size;
-        let clients = Clients::of(destinations);
         let before = self.sysctls.write(&Sysctl::ExpireNodestConn, &true.into()).map_err(KernelError::new)?;
         let mut failures = Vec::new();
         let changed = self.change_table(&trigger, &mut failures);
-        thread::sleep(expiry::duration(&self.state, buckets));
         self.write_sysctl(&Sysctl::ExpireNodestConn, &before)?;
-        if changed.is_ok() && failures.is_empty() {
-            clients.reset(&self.state);
-        }
         failures.into_iter().next().map_or(changed, |(Failure::Raced(it) | Failure::Refused(it))| Err(it))
+    }
+
+    fn flush_time(&mut self, deleted: u32) -> Result<Duration, KernelError> {
+        // The flush visits the connections of all services.
+        self.table.read(&mut self.state)?;
+        let buckets = self.table.ipvs.info().map_err(KernelError::new)?.connection_table_size;
+        Ok(expiry::duration(&self.state, buckets, deleted))
+    }
+
+    fn has_connection_table(&self) -> bool {
+        true
     }
 
     fn begin_poll(&mut self) -> Option<TablePoll> {
@@ -338,11 +339,7 @@ impl Kernel for Linux {
         Ok(destinations.find(|it| it.endpoint == destination).map(DestinationLoad::new).unwrap_or_default())
     }
 
-    fn sample_connections(&mut self) -> ConnectionSample {
-        self.table
-            .ipvs
-            .timeouts()
-            .map(|timeouts| connection_sample::read(&self.state, timeouts))
-            .unwrap_or_default()
+    fn timeouts(&mut self) -> Option<Timeouts> {
+        self.table.ipvs.timeouts().ok()
     }
 }

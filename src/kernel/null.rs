@@ -8,8 +8,8 @@ use ipvs::ServiceId;
 
 use super::neighbour::watch::Transmit;
 use super::{
-    Applied, Counters, Destinations, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route,
-    Sysctl, TablePoll,
+    Applied, Counters, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route, Sysctl,
+    TablePoll,
 };
 use crate::config::Interface;
 
@@ -30,7 +30,7 @@ impl Kernel for NullKernel {
         Applied { actual: Ok(Arc::default()), failures: Vec::new() }
     }
 
-    fn expire_connections(&mut self, _: &Destinations) -> Result<(), KernelError> {
+    fn expire_connections(&mut self) -> Result<(), KernelError> {
         Ok(())
     }
 

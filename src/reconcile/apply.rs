@@ -79,6 +79,7 @@ impl Reconciler {
         }
         let summary = plan.summary();
         let Plan { paths, desired, state, before, changes, rules, cut, .. } = plan;
+        let changes = self.expiry.restrict(changes, &before, &desired);
         // An address that the active configuration could not add either is no reason to reject the new configuration.
         let fails_already = |change: &KernelChange| matches!(change, KernelChange::AddAddress(address) if self.desired.addresses.contains(address));
         let (failing, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(fails_already);

@@ -1,7 +1,10 @@
 //! Ends the connections of realservers that are dead or gone. Otherwise the kernel drops their packets silently.
 //!
 //! The kernel can only expire the connections of all deleted destinations at once. During an expiry, the IPVS table therefore holds exactly
-//! the destinations whose connections must survive.
+//! the destinations whose connections must survive. This module tracks which must end, `steps` ends them, and `guard` protects the others.
+
+mod guard;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +13,13 @@ use std::time::{Duration, Instant};
 use failover::BootTime;
 use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 
+use super::Reconciler;
 use super::desired::{Desired, Failed};
-use super::{RETRY, Reconciler};
 use crate::kernel::Failure;
+use crate::kernel::mirror::MirrorHandle;
 use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind};
-use crate::support::object::Object;
-
-/// The minimum time between two forced expiries of IPVS connections, each of which blocks the director's thread.
-const PAUSE: Duration = Duration::from_millis(250);
+use steps::{Flush, Resets, Search};
 
 /// How long a deleted IPVS destination is remembered, since other directors may still have the realserver.
 const MEMORY: Duration = Duration::from_secs(3600);
@@ -35,13 +36,15 @@ pub(super) struct Expiry {
     gone: BTreeMap<(ServiceId, Endpoint), Instant>,
     earliest: Option<Instant>,
     has_failed: bool,
+    /// The number of connections that pending and suspended destinations had before their deletion. The kernel no longer reports it.
+    entries: BTreeMap<(ServiceId, Endpoint), u32>,
+    mirror: MirrorHandle,
+    search: Option<Search>,
+    flush: Option<Flush>,
+    resets: Vec<Resets>,
 }
 
 impl Expiry {
-    pub(super) fn timeout(&self) -> Option<Instant> {
-        self.earliest.filter(|_| !self.pending.is_empty())
-    }
-
     /// Schedules the expiry of connections for the IPVS destinations that `changes` delete, except those that were drained completely.
     pub(super) fn note_deletions(&mut self, changes: &[KernelChange], before: &KernelState) {
         let ops = changes.iter().flat_map(|change| match change {
@@ -62,7 +65,10 @@ impl Expiry {
             let used = deleted.filter(|(endpoint, destination)| {
                 destination.weight != Weight::QUIESCED || before.connections.contains_key(&(id, **endpoint))
             });
-            self.pending.extend(used.map(|(endpoint, _)| (id, *endpoint)));
+            for destination in used.map(|(endpoint, _)| (id, *endpoint)) {
+                self.pending.insert(destination);
+                self.entries.extend(before.connections.get(&destination).map(|count| (destination, *count)));
+            }
         }
     }
 
@@ -80,7 +86,14 @@ impl Expiry {
             Some(failed) => failed == Failed::Expired,
             None => !observed.has_destination(*it),
         });
-        self.unused.retain(|it| matches!(get(&desired.failed, *it), Some(Failed::Suspended(_))));
+        if let Some(search) = &mut self.search {
+            search.covered.retain(|destination| self.pending.contains(destination));
+        }
+        let is_suspended = |destination: &(ServiceId, Endpoint)| {
+            matches!(get(&desired.failed, *destination), Some(Failed::Suspended(_)))
+        };
+        self.unused.retain(is_suspended);
+        self.entries.retain(|destination, _| self.pending.contains(destination) || is_suspended(destination));
         let now = Instant::now();
         self.gone.extend(self.pending.iter().map(|it| (*it, now)));
         self.gone.retain(|it, since| {
@@ -88,6 +101,14 @@ impl Expiry {
                 && get(&desired.failed, *it).map_or(now - *since < MEMORY, |it| it == Failed::Expired)
         });
         self.earliest.get_or_insert(now);
+    }
+
+    /// The number of connections that the next flush ends, as far as it is known.
+    fn pending_entries(&self, observed: &KernelState) -> u32 {
+        let counts = self.pending.iter().filter_map(|destination| {
+            observed.connections.get(destination).or_else(|| self.entries.get(destination))
+        });
+        counts.copied().fold(0, u32::saturating_add)
     }
 
     /// The IPVS operations before connections are expired: delete quiesced realservers whose connections must end, and add suspended
@@ -125,6 +146,11 @@ fn get(
 }
 
 impl Reconciler {
+    /// Sets the mirror in which the clients of dead realservers are found.
+    pub fn set_mirror(&mut self, mirror: MirrorHandle) {
+        self.expiry.mirror = mirror;
+    }
+
     /// The IPVS destinations that are deleted because they failed, or whose connections were ended.
     pub fn removed(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
         let suspended =
@@ -153,29 +179,7 @@ impl Reconciler {
         self.converge(Arc::clone(&self.observed), Cause::Check);
     }
 
-    /// Expires the connections of dead and deleted realservers, and then restores the IPVS table.
-    pub(super) fn expire(&mut self) {
-        let mut observed = Arc::clone(&self.observed);
-        let result = self.end_connections(&mut observed);
-        self.expiry.earliest = Some(Instant::now() + if result.is_ok() { PAUSE } else { RETRY });
-        let had_failed = std::mem::replace(&mut self.expiry.has_failed, result.is_err());
-        match result {
-            Ok(()) => {
-                self.report_expiry();
-                self.expiry.pending.clear();
-            }
-            Err(_) if had_failed => {}
-            Err(error) => {
-                let what = format!("cannot end those of dead realservers: {error}");
-                self.events.record(Kind::KernelError, Object::Connections, what, Cause::Check);
-            }
-        }
-        if observed != self.observed {
-            self.converge(observed, Cause::Check);
-        }
-    }
-
-    fn end_connections(&mut self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
+    fn prepare_flush(&mut self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
         let ops = self.expiry.preparation(observed);
         if !ops.is_empty()
             && let Some(Failure::Raced(error) | Failure::Refused(error)) =
@@ -188,13 +192,7 @@ impl Reconciler {
         self.expiry.unused.extend(
             suspended.filter(|it| observed.has_destination(*it) && !observed.connections.contains_key(it)),
         );
-        self.kernel.lock().expire_connections(&self.expiry.pending)
-    }
-
-    /// Records an event for each dead realserver whose connections were expired. Deletions for other reasons have their own events.
-    fn report_expiry(&self) {
-        let dead = self.expiry.pending.iter().filter(|it| get(&self.expiry.failed, **it).is_some());
-        self.report_deaths(dead);
+        Ok(())
     }
 
     fn report_deaths<'a>(&self, dead: impl Iterator<Item = &'a (ServiceId, Endpoint)>) {

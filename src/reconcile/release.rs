@@ -64,6 +64,7 @@ impl Reconciler {
         let observed = self.kernel.lock().observe(&self.sysctls(&desired))?;
         let mut state = self.state.clone();
         plan::disown(&mut state, &desired, &observed);
+        self.expiry.remove_unknown(&mut state.hash_weights);
         self.save(state);
         Ok(())
     }

@@ -1,9 +1,11 @@
-//! Runs work that can block on a disk or a name service in dedicated threads, so that no caller waits without a timeout.
+//! Runs work that can block on a disk, a name service or a large table in dedicated threads, so that no caller waits without a timeout.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
@@ -40,6 +42,48 @@ impl<T: Send + 'static> Pending<T> {
     pub(crate) async fn result(self) -> Option<T> {
         drop(tokio::time::timeout(self.limit.saturating_sub(self.start.elapsed()), self.finished).await);
         self.result.try_recv().ok()
+    }
+}
+
+/// Work that limits its own time, in a thread of its own. An event loop keeps the task while it handles other events.
+pub(crate) enum Task<T> {
+    Running(oneshot::Receiver<T>),
+    Finished { result: T, at: Instant },
+}
+
+impl<T: Default + Send + 'static> Task<T> {
+    /// If the thread cannot start or panics, the result is the default value.
+    pub(crate) fn start(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Self {
+        let (sender, result) = oneshot::channel();
+        drop(threads::spawn(name, move || drop(sender.send(work()))));
+        Self::Running(result)
+    }
+
+    pub(crate) fn finished(result: T) -> Self {
+        Self::Finished { result, at: Instant::now() }
+    }
+
+    /// Returns whether this call has received the result.
+    pub(crate) fn receive(&mut self, context: &mut Context<'_>) -> bool {
+        let Self::Running(receiver) = self else { return false };
+        let Poll::Ready(result) = Pin::new(receiver).poll(context) else { return false };
+        *self = Self::finished(result.unwrap_or_default());
+        true
+    }
+
+    pub(crate) const fn finished_at(&self) -> Option<Instant> {
+        match self {
+            Self::Running(_) => None,
+            Self::Finished { at, .. } => Some(*at),
+        }
+    }
+
+    /// Returns the default value if the result was not received yet.
+    pub(crate) fn into_result(self) -> T {
+        match self {
+            Self::Running(_) => T::default(),
+            Self::Finished { result, .. } => result,
+        }
     }
 }
 

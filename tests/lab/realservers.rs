@@ -7,3 +7,4 @@ pub(crate) mod full_tables;
 pub(crate) mod monitors;
 pub(crate) mod shortages;
 mod wait;
+mod waiting_clients;

@@ -411,6 +411,47 @@ async fn the_connections_of_the_fallback_end_when_a_realserver_returns() {
     );
 }
 
+/// Starts a director whose kernel needs `flush_time` to end the connections of the first realserver.
+async fn start_flush(machine: &Machine, flush_time: Duration) -> Director {
+    machine.kernel.world().flush_time = flush_time;
+    let mut director = machine.start().await;
+    set_health_of_all(&mut director, Health::Up);
+    set_dead(&mut director, 1, FailureKind::Unreachable);
+    assert_eq!(expire(machine, &mut director, 1).await.len(), 1);
+    director
+}
+
+#[tokio::test]
+async fn no_destination_is_deleted_during_a_long_flush() {
+    for scheduler in ["rr", "mh"] {
+        let machine = Machine { scheduler, ..Machine::new("") };
+        let mut director = start_flush(&machine, Duration::from_secs(20)).await;
+        let writes = machine.kernel.world().writes;
+        set_dead(&mut director, 2, FailureKind::BadResponse);
+        set_health(&mut director, 1, Health::Up);
+        director.reload_file(false).await.unwrap();
+        assert_eq!(machine.table(), [(2, 0), (3, 5)]);
+        assert_eq!(machine.kernel.world().writes, writes + 1);
+
+        expire(&machine, &mut director, 21).await;
+        assert_eq!(machine.table(), [(1, 1), (3, 5)]);
+        assert_eq!(machine.events(Kind::ConnectionsExpired).len(), 1);
+        assert_eq!(machine.events(Kind::DriftRepaired), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn the_only_server_returns_during_a_flush_for_which_a_stop_waits() {
+    let machine = Machine::new("");
+    let mut director = start_flush(&machine, Duration::from_secs(2)).await;
+    set_health(&mut director, 1, Health::Up);
+    set_dead(&mut director, 2, FailureKind::BadResponse);
+    set_dead(&mut director, 3, FailureKind::BadResponse);
+    assert_eq!(machine.table(), [(1, 1), (2, 0), (3, 0)]);
+    director.hand_over(Shutdown::Stop).await;
+    assert_eq!(machine.table(), [(1, 1)]);
+}
+
 fn checked_file(services: Services<'_>) -> String {
     file(services).replacen("\"none\"", "\"tcp\"", 1)
 }
