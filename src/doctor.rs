@@ -115,7 +115,13 @@ impl DoctorRun {
         diagnosis.findings.extend(problems);
         diagnosis.notes.extend(self.exposure());
         diagnosis.notes.extend(self.small_connection_table());
+        diagnosis.notes.extend(self.syn_bursts());
         Some(diagnosis)
+    }
+
+    fn syn_bursts(&self) -> impl Iterator<Item = String> {
+        let bursts = self.status.services.iter().filter_map(services::syn_burst);
+        bursts.map(|burst| format!("{}: {}: {}", burst.code, burst.object, burst.what))
     }
 
     fn services(&self) -> impl Iterator<Item = &VirtualService> {

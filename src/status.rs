@@ -323,6 +323,9 @@ pub struct Service {
     /// Whether many clients connect to an address of the service at this director, but none completes its handshake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub handshakes_fail: bool,
+    /// The estimated number of half-open connections at this director during a burst of SYNs. Absent without a burst.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub syn_burst_connections: Option<u64>,
     /// The number of configured realservers that get new connections.
     pub serving: u32,
     /// The minimum number of realservers that stay in service even if their checks fail.

@@ -86,6 +86,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         reason: "all realservers serve".to_owned(),
         since,
         handshakes_fail: false,
+        syn_burst_connections: None,
         other_vips: Vec::new(),
         serving: 10,
         min_serving: 0,

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::Director;
 use super::cluster::ClusterMember;
 use crate::cluster;
-use crate::config::Config;
+use crate::config::{Config, PortGroup};
 use crate::kernel::{Counters, KernelState};
 use crate::realservers::health::Key;
 use crate::reconcile::Reconciler;
@@ -151,7 +151,7 @@ impl Director {
         let counters_at = now.checked_sub(self.reconciler.counters_age()).unwrap_or(now);
         let counters = self.reconciler.counters();
         let services = self.config.services.iter().flat_map(|service| {
-            service.ids.iter().filter_map(|id| Some((*id, service.entry_points(*id).next()?)))
+            service.ids.iter().filter_map(|id| Some((*id, PortGroup::of(*id, &service.marks)?)))
         });
         self.status.handshakes.update(Instant::now(), services, &counters, || {
             self.reconciler.sample_connections(|reconciler| {

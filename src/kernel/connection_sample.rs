@@ -18,8 +18,15 @@ pub type ConnectionSample = BTreeMap<Endpoint, SampledConnections>;
 pub struct SampledConnections {
     /// The number of connections whose handshake is not complete.
     pub half_open: u64,
+    pub established: u64,
     /// The time since the latest packet of any connection that is not half-open. `None` without such a connection.
     pub idle: Option<Duration>,
+}
+
+struct Entry {
+    service: Endpoint,
+    is_established: bool,
+    idle: Option<Duration>,
 }
 
 /// Passes the first entries of the connection table to `select`, except the connections of this machine's own checks.
@@ -43,13 +50,17 @@ pub(crate) fn sample_connections(
 ) -> ConnectionSample {
     let entries = client_connections(state, |entry| {
         // A persistence template has no source port.
-        (entry.kind == "TCP" && entry.source.port() != 0)
-            .then(|| (entry.virtual_, idle_time(&entry, timeouts)))
+        (entry.kind == "TCP" && entry.source.port() != 0).then(|| Entry {
+            service: entry.virtual_,
+            is_established: entry.state == "ESTABLISHED",
+            idle: idle_time(&entry, timeouts),
+        })
     });
     let mut sample = ConnectionSample::new();
-    for (service, idle) in entries {
+    for Entry { service, is_established, idle } in entries {
         let sampled = sample.entry(service).or_default();
         sampled.half_open += u64::from(idle.is_none());
+        sampled.established += u64::from(is_established);
         sampled.idle = sampled.idle.into_iter().chain(idle).min();
         between();
     }

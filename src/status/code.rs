@@ -42,6 +42,8 @@ pub(crate) enum Code {
     InterfaceInVrf,
     #[strum(message = "they hang while they connect")]
     HandshakesFail,
+    #[strum(message = "nothing, until the director or the realservers are overloaded")]
+    SynBurst,
     #[strum(message = "either none is served, or they notice nothing")]
     PathsUnverified,
     #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]

@@ -4,7 +4,7 @@
 //! director builds a status. `Code` lists all kinds of findings, including the results of probes.
 //!
 //! - `host` checks sysctls, and how full the conntrack and neighbour tables are.
-//! - `services` checks schedulers, and whether failed checks through VIPs can be trusted.
+//! - `services` checks schedulers, bursts of SYNs, and whether failed checks through VIPs can be trusted.
 //! - `peers` compares the nodes' versions and clocks.
 //! - `limits` reports the limits that health checks have reached.
 
@@ -28,6 +28,7 @@ pub(crate) fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Fin
     let mut findings = host::findings(config, host);
     findings.extend(config.services.iter().filter_map(|service| services::scheduler(config, service)));
     findings.extend(services::unverified_paths(config, status, host));
+    findings.extend(status.services.iter().filter_map(services::syn_burst));
     findings.extend(peers::findings(status));
     findings
 }

@@ -1,4 +1,4 @@
-//! Finds the TCP services to which many clients connect while none completes its handshake.
+//! Finds the TCP services to which many clients connect while none completes its handshake, and those with a `burst` of SYNs.
 //!
 //! IPVS does not count handshakes. A half-open connection is "active" like an established one, and replies are counted only with NAT, even
 //! if a firewall drops them afterwards. But a client without an answer repeats its SYN, unlike a scan or a flood. So the counters of a
@@ -6,19 +6,25 @@
 //!
 //! The counters include no synchronised connections among the new ones, and checks through the VIP have IPVS services of their own.
 
+mod burst;
 #[cfg(test)]
 mod tests;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use ipvs::{Endpoint, Protocol, ServiceId};
 
-use crate::kernel::{ConnectionSample, Counters, ServiceCounters};
+use crate::config::PortGroup;
+use crate::kernel::{ConnectionSample, Counters, SampledConnections, ServiceCounters};
+use burst::Burst;
 
 /// The minimum time between two comparisons of the counters, which the kernel updates every two seconds.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The minimum time between two samples because of bursts, during which the director has little time to spare.
+const BURST_PAUSE: Duration = Duration::from_secs(30);
 /// How long the new connections of a service are added up. IPVS keeps a half-open connection for this time.
 const MAX_WINDOW: Duration = Duration::from_secs(60);
 /// The minimum number of half-open connections for a report.
@@ -33,6 +39,8 @@ const MAX_SYN_BYTES: u64 = 100;
 pub(crate) struct Handshakes {
     updated: Option<Instant>,
     windows: BTreeMap<ServiceId, Window>,
+    bursts: BTreeMap<ServiceId, Burst>,
+    sampled_for_burst: Option<Instant>,
 }
 
 /// The period over which the counters of a service are compared.
@@ -45,7 +53,7 @@ struct Window {
 }
 
 /// The counters of a service, with the connections of all its destinations.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Totals {
     connections: u64,
     packets_in: u64,
@@ -63,38 +71,71 @@ enum Packets {
 }
 
 impl Handshakes {
-    /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected or failing. Each
-    /// service comes with its first entry point, whose connections are sampled.
+    /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected, failing, or has a burst.
     pub(crate) fn update(
         &mut self,
         now: Instant,
-        services: impl Iterator<Item = (ServiceId, ServiceId)>,
+        services: impl Iterator<Item = (ServiceId, PortGroup)>,
         counters: &Counters,
         sample: impl FnOnce() -> ConnectionSample,
     ) {
         if self.updated.is_some_and(|updated| now < updated + INTERVAL) {
             return;
         }
+        let elapsed = now.saturating_duration_since(self.updated.unwrap_or(now));
+        let is_paused = self.sampled_for_burst.is_some_and(|sampled| now < sampled + BURST_PAUSE);
         let sample = LazyCell::new(sample);
-        let windows = services.filter_map(|(id, entry)| {
-            let (endpoint, totals) = (tcp_endpoint(entry)?, Totals::of(counters.get(&id)?));
-            let next = Window { start: now, at_start: totals, is_failing: false };
-            let Some(&window) = self.windows.get(&id) else { return Some((id, next)) };
-            let length = now.saturating_duration_since(window.start).min(MAX_WINDOW);
-            let is_failing = match (window.is_failing, totals.since(&window.at_start)) {
-                (true, _) | (_, Packets::LikeRepeatedSyns) => sample.get(&endpoint).is_some_and(|it| {
-                    it.half_open >= MIN_CONNECTIONS && it.idle.is_none_or(|idle| idle > length)
-                }),
-                (_, Packets::TooFew) if length < MAX_WINDOW => return Some((id, window)),
-                _ => false,
+        let windows = mem::take(&mut self.windows);
+        let bursts = mem::take(&mut self.bursts);
+        for (id, ports) in services {
+            let Some(totals) = counters.get(&id).map(Totals::of) else { continue };
+            let mut burst = bursts.get(&id).copied().unwrap_or_default();
+            burst.observe(totals, elapsed);
+            if burst.needs_sample() && !is_paused {
+                burst.judge(&ports, &sample);
+                self.sampled_for_burst = Some(now);
+            }
+            self.bursts.insert(id, burst);
+
+            let Some(endpoint) = ports.starts().next().and_then(tcp_endpoint) else { continue };
+            let window = match windows.get(&id) {
+                None => Window { start: now, at_start: totals, is_failing: false },
+                // Together with the packets of real clients, a burst looks like repeated SYNs all the time.
+                Some(window) if is_paused && burst.half_open.is_some() && !window.is_failing => *window,
+                Some(window) => window.advance(now, totals, || sample.get(&endpoint).copied()),
             };
-            Some((id, Window { is_failing, ..next }))
-        });
-        *self = Self { updated: Some(now), windows: windows.collect() };
+            self.windows.insert(id, window);
+        }
+        self.updated = Some(now);
+    }
+
+    /// The estimated number of half-open connections of a service with a burst of SYNs, unless failing handshakes explain them.
+    pub(crate) fn burst_at(&self, id: ServiceId) -> Option<u64> {
+        if self.fail_at(id) { None } else { self.bursts.get(&id)?.half_open }
     }
 
     pub(crate) fn fail_at(&self, id: ServiceId) -> bool {
         self.windows.get(&id).is_some_and(|window| window.is_failing)
+    }
+}
+
+impl Window {
+    /// Returns the next period, or this one if it has too few connections for a decision.
+    fn advance(
+        self,
+        now: Instant,
+        totals: Totals,
+        sample: impl FnOnce() -> Option<SampledConnections>,
+    ) -> Self {
+        let length = now.saturating_duration_since(self.start).min(MAX_WINDOW);
+        let is_failing = match (self.is_failing, totals.since(&self.at_start)) {
+            (true, _) | (_, Packets::LikeRepeatedSyns) => sample().is_some_and(|sampled| {
+                sampled.half_open >= MIN_CONNECTIONS && sampled.idle.is_none_or(|idle| idle > length)
+            }),
+            (_, Packets::TooFew) if length < MAX_WINDOW => return self,
+            _ => false,
+        };
+        Self { start: now, at_start: totals, is_failing }
     }
 }
 

@@ -277,7 +277,7 @@ const CHECKS: [Metric<Status>; 4] = [
 ];
 
 /// Metrics of each virtual service, labelled with `service`.
-const SERVICE: [Metric<Service>; 10] = [
+const SERVICE: [Metric<Service>; 11] = [
     (Gauge, "lvsd_service_info", "Virtual service", |out, service, _| {
         let labels = [
             ("address", service.address.as_str()),
@@ -316,6 +316,12 @@ const SERVICE: [Metric<Service>; 10] = [
         "lvsd_check_duration_seconds",
         "Durations of the checks of a service's realservers",
         |out, service, _| out.histogram(&service.check_duration),
+    ),
+    (
+        Gauge,
+        "lvsd_service_syn_burst_connections",
+        "Estimated half-open connections during a burst of SYNs",
+        |out, service, _| out.add(&[], service.syn_burst_connections.unwrap_or_default()),
     ),
     (Counter, "lvsd_service_connections_total", "Connections to a service", |out, service, _| {
         out.add(&[], service.connections_total)

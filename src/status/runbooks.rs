@@ -21,8 +21,8 @@ pub static ALL: &[Runbook] = embed! {
     "alert-storm" "checks-late" "connection-refused" "connections-break" "dr-arp" "drain-does-not-end"
     "everything-held" "file-differs" "foreign-mac" "heartbeats-late" "keys-refused" "link-down"
     "lvsd-refuses" "moving-to-lvsd" "nat-replies-lost" "no-alert" "no-quorum" "node-dead" "one-realserver"
-    "other-problems" "realserver-down" "reboot" "rules" "slow-failover" "status-page" "table-changed"
-    "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
+    "other-problems" "overload" "realserver-down" "reboot" "rules" "slow-failover" "status-page"
+    "table-changed" "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
 };
 
 #[must_use]

@@ -88,6 +88,7 @@ pub(crate) fn service(
         since: before(252),
         serving: u32::try_from(serving).unwrap(),
         handshakes_fail: false,
+        syn_burst_connections: None,
         other_vips: Vec::new(),
         min_serving: 3,
         connections_total: 123_456,

@@ -2,6 +2,7 @@
 
 mod actions;
 mod connections;
+mod overload;
 pub(crate) mod page;
 pub(crate) mod routed_vips;
 pub(crate) mod summaries;

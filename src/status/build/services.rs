@@ -75,6 +75,11 @@ impl Snapshot<'_> {
             reason,
             since,
             handshakes_fail: service.ids.iter().any(|id| self.handshakes.fail_at(*id)),
+            syn_burst_connections: service
+                .ids
+                .iter()
+                .filter_map(|id| self.handshakes.burst_at(*id))
+                .reduce(u64::saturating_add),
             serving: number(serving),
             min_serving: number(decision.map_or(0, |decision| decision.min_serving)),
             check_duration: histogram(

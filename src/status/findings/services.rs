@@ -47,3 +47,13 @@ pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) ->
     let what = "no realserver answers through a vip: all lack it, or this director drops their answers";
     doubts_paths(config, status, host).then(|| Code::PathsUnverified.finding("host", what, "lvsd doctor"))
 }
+
+/// Reports a burst of SYNs. It is no fault of the director or of a realserver, so it changes no exit status.
+pub(crate) fn syn_burst(service: &Service) -> Option<Finding> {
+    let half_open = service.syn_burst_connections?;
+    let what = format!(
+        "a burst of SYNs has left about {half_open} half-open connections; docs/runbooks/overload.md has remedies"
+    );
+    let command = "tcpdump -ni any -c 50 'tcp[tcpflags] & (tcp-syn|tcp-ack) = tcp-syn or (ip6 proto 6 and ip6[53] & 18 = 2)'";
+    Some(Code::SynBurst.finding(Object::Service(service.name.clone()), what, command))
+}

@@ -1,7 +1,7 @@
 use ipvs::Statistics;
 
 use super::*;
-use crate::kernel::{DestinationCounters, SampledConnections};
+use crate::kernel::DestinationCounters;
 
 #[test]
 fn only_repeated_syns_cause_a_sample_which_then_decides() {
@@ -15,7 +15,7 @@ fn only_repeated_syns_cause_a_sample_which_then_decides() {
         ("rare clients", (3, 12, 0, 60), (3, 0), (12, None), Some(true)),
         ("connections from before the fault", (20, 60, 0, 60), (20, 0), (20, Some(30)), Some(true)),
         ("too few clients", (2, 8, 0, 60), (2, 0), (8, None), None),
-        ("flood", (900, 900, 3000, 40), (900, 0), (900, None), None),
+        ("small flood", (200, 200, 700, 40), (200, 0), (900, None), None),
         ("flood beside a download", (900, 3000, 0, 50), (900, 0), (900, Some(0)), Some(false)),
         ("scan with resets", (20, 40, 20, 56), (20, 0), (20, None), None),
         ("short connections", (20, 60, 0, 54), (0, 20), (0, Some(0)), None),
@@ -40,14 +40,71 @@ fn only_repeated_syns_cause_a_sample_which_then_decides() {
             let counters = ServiceCounters { statistics, destinations: [(endpoint, destination)].into() };
             handshakes.update(
                 start + step * INTERVAL,
-                [(id, id)].into_iter(),
+                [(id, PortGroup::single(Protocol::Tcp, endpoint))].into_iter(),
                 &[(id, counters)].into(),
                 || {
                     is_sampled = true;
-                    [(endpoint, SampledConnections { half_open, idle: idle.map(Duration::from_secs) })].into()
+                    [(
+                        endpoint,
+                        SampledConnections { half_open, established: 0, idle: idle.map(Duration::from_secs) },
+                    )]
+                    .into()
                 },
             );
         }
         assert_eq!(is_sampled.then(|| handshakes.fail_at(id)), expected, "{name}");
     }
+}
+
+/// The load of a service in one interval.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    new: u64,
+    half_open: u32,
+    established: u32,
+}
+
+/// Asserts the burst at a range of ports and the number of samples, after an idle start and these intervals.
+#[track_caller]
+fn assert_burst(loads: &[Load], burst: Option<u64>, samples: usize) {
+    let endpoint = Endpoint::new([192, 0, 2, 1].into(), 80).unwrap();
+    let id = ServiceId::Address { protocol: Protocol::Tcp, endpoint };
+    let mut ports = PortGroup::single(Protocol::Tcp, endpoint);
+    ports.ports.ranges = vec![21..=21, 70..=90];
+    let mut handshakes = Handshakes::default();
+    let mut now = Instant::now();
+    let mut connections = 0;
+    let mut taken = 0;
+    for load in std::iter::once(&Load::default()).chain(loads) {
+        connections += load.new;
+        let statistics = Statistics { connections, ..Statistics::default() };
+        let destination =
+            DestinationCounters { active: load.half_open + load.established, ..Default::default() };
+        let counters = ServiceCounters { statistics, destinations: [(endpoint, destination)].into() };
+        handshakes.update(now, [(id, ports.clone())].into_iter(), &[(id, counters)].into(), || {
+            taken += 1;
+            let half_open = u64::from(load.half_open / 100);
+            let established = u64::from(load.established / 100);
+            [(endpoint, SampledConnections { half_open, established, idle: None })].into()
+        });
+        now += INTERVAL;
+    }
+    assert_eq!(handshakes.burst_at(id), burst);
+    assert_eq!(taken, samples);
+}
+
+#[test]
+fn a_burst_is_estimated_from_rare_samples_until_it_ends() {
+    let burst = Load { new: 50_000, half_open: 50_000, established: 5000 };
+    let calm = Load { established: 5000, ..Load::default() };
+    assert_burst(&[burst; 12], Some(50_000), 2);
+    assert_burst(&[[burst; 6], [calm; 6], [calm; 6]].concat(), None, 2);
+    assert_burst(&[burst, Load::default()], None, 1);
+}
+
+#[test]
+fn neither_a_busy_service_nor_copies_are_a_burst() {
+    assert_burst(&[Load { new: 6000, half_open: 100, established: 50_000 }; 24], None, 1);
+    assert_burst(&[Load { new: 250_000, half_open: 2000, established: 6000 }; 24], None, 0);
+    assert_burst(&[Load { established: 50_000, ..Load::default() }; 24], None, 0);
 }
