@@ -70,7 +70,7 @@ pub struct HealthRecord {
     /// Whether the realserver has been dead for so long that its connections end, as far as this director's own checks can tell.
     pub(super) is_expiry_due: bool,
     /// Whether the realserver is dead because it refuses connections.
-    refuses: bool,
+    pub(super) refuses: bool,
     /// Whether the realserver is a database that is down only because of its role.
     pub has_other_role: bool,
     pub(super) recheck: Option<Recheck>,

@@ -3,6 +3,7 @@
 //! 1. Each director lists the realservers that are down in its `HealthReport`. Each entry is a request for a recheck.
 //! 2. The other directors check that realserver at once (`rechecks`), and put the answer into their own reports.
 //! 3. From the answers, `failure` decides when connections end, and `coverage` derives what the placement of VIPs needs.
+//! 4. A director that gets no answers, or few heartbeats (`loss`), may be overloaded, and keeps the connections for longer.
 //!
 //! For example, the owner of a VIP loses its route to the realservers of one service. A standby answers that it reaches them. So the owner
 //! keeps their connections, and reports a deficit in its heartbeats. The DC moves the VIP, and the connections continue on the standby.
@@ -12,6 +13,7 @@
 mod coverage;
 mod directors;
 mod failure;
+mod loss;
 mod rechecks;
 mod report;
 #[cfg(test)]
@@ -22,15 +24,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::NodeId;
-use healthcheck::{Health, Status};
+use healthcheck::{Code, Health, Status};
 
 use super::health::{HealthRecord, HealthTracker, Key};
 use crate::config::{Config, Realserver, VirtualService};
 use failure::{Delays, Failure};
+use loss::HeartbeatLoss;
 use rechecks::RecheckRequests;
 use report::{MAX_FAILURES, RecheckAnswer, RequestId};
 
-pub use directors::{DirectorSet, Peer};
+pub use directors::{DirectorSet, Heartbeats, Peer};
 pub use report::{FailureReport, HealthReport, ServiceReport};
 
 /// How long alerts and routed VIPs follow the last report of a director after its stream has ended. A restart of the owner must not begin
@@ -49,6 +52,7 @@ pub struct PeerHealth {
     report: Arc<HealthReport>,
     /// The last report of each other director, and when that director was last connected.
     recent: BTreeMap<NodeId, (Arc<HealthReport>, Instant)>,
+    losses: BTreeMap<NodeId, HeartbeatLoss>,
     timeout: Option<Instant>,
 }
 
@@ -94,6 +98,11 @@ impl PeerHealth {
         self.recent
             .extend(directors.peers.iter().filter_map(|(id, peer)| Some((*id, (peer.report.clone()?, now)))));
         self.recent.retain(|_, (_, at)| now < *at + RECONNECTION);
+        self.losses.retain(|id, _| directors.peers.contains_key(id));
+        for (id, peer) in &directors.peers {
+            let loss = self.losses.entry(*id).or_insert_with(|| HeartbeatLoss::new(now, peer.heartbeats));
+            loss.update(now, peer.heartbeats);
+        }
         let mut update = Update {
             now,
             config,
@@ -132,6 +141,7 @@ impl PeerHealth {
         update.report.unserved.extend(unserved);
         let forwards = directors.forwarding(config, service).contains(&directors.me);
         let delays = Delays::of(config, service);
+        let may_postpone = service.policy.expiry.removed != Some(Duration::ZERO);
         let mut report = describe_service(config, health, service);
         let describe = describe(health, service);
         for (key, endpoint, record) in health.records_of(service).filter(|(.., it)| it.health == Health::Down)
@@ -148,9 +158,20 @@ impl PeerHealth {
             failure.update_answers(now, &answers, delays, |since| {
                 self.rechecks.result(now, key, record, since, false)
             });
+            let is_reported = update.failures.len() < MAX_FAILURES;
+            // A director does not answer for a realserver that it lacks, and equal files do not imply equal drains.
+            let owes_answer =
+                |peer: &Peer| is_reported && peer.has_same_config && matches!(key, Key::Realserver(..));
+            let is_asked = |peer: &Peer| {
+                let Some(theirs) = &peer.report else { return false };
+                !owes_answer(peer) || theirs.answer(&service.name, endpoint, failure.request).is_some()
+            };
+            if may_postpone && is_silent(record) && self.is_isolated(directors, is_asked) {
+                failure.postpone(now, delays);
+            }
             failure.update_expiry(now, forwards, record.is_expiry_due, delays);
             update.expired.extend(failure.is_expired.then(|| key.clone()));
-            if update.failures.len() < MAX_FAILURES {
+            if is_reported {
                 let entry = FailureReport {
                     request: failure.request,
                     is_expired: failure.is_expired,
@@ -163,6 +184,19 @@ impl PeerHealth {
             update.failures.insert(key.clone(), failure);
         }
         update.report.services.insert(service.name.to_string(), report);
+    }
+
+    /// Whether other directors live, but none can be asked. With heavy loss, a director can look dead, and its report can be outdated.
+    fn is_isolated(&self, directors: &DirectorSet, is_asked: impl Fn(&Peer) -> bool) -> bool {
+        let mut has_living_peer = false;
+        for (id, peer) in &directors.peers {
+            let is_lossy = self.losses.get(id).is_some_and(HeartbeatLoss::is_heavy);
+            if !is_lossy && is_asked(peer) {
+                return false;
+            }
+            has_living_peer |= peer.is_alive || is_lossy;
+        }
+        has_living_peer
     }
 
     fn next_request(&mut self) -> RequestId {
@@ -266,6 +300,12 @@ impl PeerHealth {
     pub const fn next_timeout(&self) -> Option<Instant> {
         self.timeout
     }
+}
+
+/// Whether lost packets can explain the failure of a realserver.
+fn is_silent(record: &HealthRecord) -> bool {
+    let code = record.cause.as_ref().map(|cause| cause.outcome.code);
+    !record.refuses && !matches!(code, Some(Code::L6Response | Code::L7Response | Code::L7Status))
 }
 
 /// What alerts need to know about a service, beside its failures.

@@ -24,6 +24,7 @@ mod membership;
 mod next_owner;
 mod no_quorum_policy;
 mod operator_commands;
+mod overload;
 mod overrides;
 mod paths;
 mod planned_failover;

@@ -12,7 +12,7 @@ use crate::cluster::sync::Inputs;
 use crate::config::{Config, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
-use crate::realservers::peers::{DirectorSet, Peer, PeerHealth};
+use crate::realservers::peers::{DirectorSet, Heartbeats, Peer, PeerHealth};
 use crate::reconcile::Reconciler;
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
@@ -27,7 +27,12 @@ impl ClusterMember {
             let is_alive = node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung);
 
             let report = reports.get(&id).filter(|_| is_alive).and_then(|it| it.health.clone());
-            (id, Peer { is_alive, report })
+            let has_same_config = node.config_digest() == view.node(me).and_then(NodeView::config_digest);
+            let heartbeats = Heartbeats {
+                received: node.links.iter().map(|link| link.received).sum(),
+                lost: node.links.iter().map(|link| link.lost).fold(0, u64::saturating_add),
+            };
+            (id, Peer { is_alive, report, has_same_config, heartbeats })
         };
         // A director that is cut off still has the placements from before, but no longer the addresses.
         let owner = |vip: &Vip| {

@@ -30,6 +30,15 @@ pub struct Peer {
     pub is_alive: bool,
     /// `None` unless the director is alive, and its stream is connected.
     pub report: Option<Arc<HealthReport>>,
+    pub has_same_config: bool,
+    pub heartbeats: Heartbeats,
+}
+
+/// The total numbers of heartbeats from a director, on all links.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Heartbeats {
+    pub received: u64,
+    pub lost: u64,
 }
 
 impl DirectorSet {

@@ -10,6 +10,8 @@ use crate::config::{Config, VirtualService};
 
 /// The time that a request and its answer may need between two directors.
 const TRANSIT: Duration = Duration::from_secs(1);
+/// How long the connections of a silent realserver are kept at most because no other director can be asked.
+const MAX_POSTPONEMENT: Duration = Duration::from_secs(180);
 
 /// How long the connections of a service's failed realservers wait for other directors.
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +97,13 @@ impl Failure {
             .iter()
             .filter(|(_, at)| recheck(**at).map_or_else(|| is_prompt(**at), |passed| !passed));
         self.reached_by = confirmed.map(|(peer, _)| *peer).collect();
+    }
+
+    /// Disregards the latest answers, and begins the wait for answers again, until [`MAX_POSTPONEMENT`] has passed.
+    pub(super) fn postpone(&mut self, now: Instant, delays: Delays) {
+        let limit = self.since + MAX_POSTPONEMENT;
+        self.is_unanimous &= limit <= now;
+        self.keep_until = self.keep_until.max(limit.min(now + delays.answer));
     }
 
     /// Decides whether the connections end. `is_due` says whether they would end on a director without a cluster.

@@ -19,6 +19,10 @@ struct Pair {
     broken: BTreeSet<(usize, Key)>,
     expired: [BTreeSet<Key>; 2],
     has_streams: bool,
+    are_alive: bool,
+    heartbeats: Heartbeats,
+    /// The heartbeats that are lost for each one that arrives.
+    loss: u64,
     owners: [usize; 3],
     pinned: [bool; 3],
 }
@@ -34,12 +38,15 @@ fn key(realserver: &str) -> Key {
 
 impl Pair {
     fn new(forward: &str) -> Self {
+        Self::with_keys(&format!("forward = '{forward}'"))
+    }
+
+    fn with_keys(keys: &str) -> Self {
         let vip = |name, address| {
             format!("[[vip]]\nname = '{name}'\naddresses = ['{address}/24']\ninterface = 'eth0'\n")
         };
         let service = |name, realservers| {
-            let keys =
-                format!("port = 80\nforward = '{forward}'\nmonitor = 'tcp'\nrealservers = [{realservers}]");
+            let keys = format!("port = 80\n{keys}\nmonitor = 'tcp'\nrealservers = [{realservers}]");
             format!("[[service]]\nname = '{name}'\nvip = '{name}'\n{keys}\n")
         };
         let text = [
@@ -56,6 +63,9 @@ impl Pair {
             broken: BTreeSet::new(),
             expired: Default::default(),
             has_streams: true,
+            are_alive: true,
+            heartbeats: Heartbeats::default(),
+            loss: 0,
             owners: [0; 3],
             pinned: [false; 3],
         };
@@ -87,7 +97,13 @@ impl Pair {
             let report = self.directors[1 - index].1.report().filter(|_| self.has_streams);
             let report = report
                 .map(|it| Arc::new(serde_json::from_slice(&serde_json::to_vec(&*it).unwrap()).unwrap()));
-            let peers = [(node(1 - index), Peer { is_alive: true, report })].into();
+            if self.are_alive {
+                self.heartbeats.received += 1;
+                self.heartbeats.lost += self.loss;
+            }
+            let peer =
+                Peer { is_alive: self.are_alive, report, has_same_config: true, heartbeats: self.heartbeats };
+            let peers = [(node(1 - index), peer)].into();
             let directors = DirectorSet {
                 advertisers: Vec::new(),
                 me: node(index),
@@ -169,8 +185,40 @@ fn an_answer_from_before_the_loss_of_a_service_confirms_nothing() {
 }
 
 #[test]
-fn without_answers_a_director_waits_one_timeout_and_counts_its_own_failures() {
+fn without_answers_connections_are_kept_for_a_limited_time() {
     let mut pair = Pair { has_streams: false, ..Pair::new("dr") };
+    pair.fail(0, "c");
+    pair.run(1790);
+    assert_eq!(pair.has_expired("c"), [false; 2]);
+    pair.run(10);
+    assert_eq!(pair.has_expired("c"), [true, false]);
+}
+
+#[test]
+fn a_peer_that_looks_dead_keeps_connections_only_after_heavy_loss() {
+    for loss in [0, 2] {
+        let mut pair = Pair { has_streams: false, loss, ..Pair::new("dr") };
+        pair.run(50);
+        pair.are_alive = false;
+        pair.fail(0, "c");
+        pair.run(100);
+        assert_eq!(pair.has_expired("c")[0], loss == 0);
+        pair.run(200);
+        assert!(pair.has_expired("c")[0]);
+    }
+}
+
+#[test]
+fn heavy_loss_outlasts_the_wait_for_a_move() {
+    let mut pair = Pair { loss: 2, ..Pair::new("dr") };
+    pair.fail(0, "c");
+    pair.run(800);
+    assert_eq!(pair.has_expired("c"), [false; 2]);
+}
+
+#[test]
+fn without_answers_and_delay_a_director_waits_one_timeout_and_counts_its_own_failures() {
+    let mut pair = Pair { has_streams: false, ..Pair::with_keys("forward = 'dr'\nexpire_after = '0s'") };
     pair.fail(0, "c");
     pair.run(24);
     assert_eq!((pair.coverage(0)[1], pair.has_expired("c")), ((0, Deficit::Service), [false; 2]));
