@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
+/// The client's source ports, below the kernel's ephemeral range. A client uses no port twice, because IPVS remembers its connection.
 pub(super) const PORTS: RangeInclusive<u16> = 16_384..=32_767;
 /// The number of long-lived test connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
 const OPEN: usize = 8;
@@ -151,7 +151,12 @@ impl Client {
                 self.push(port, Flag::Ack);
                 self.send(now, port);
             }
-            (Flag::Syn, Some(_)) | (_, None) => return,
+            (Flag::Syn, Some(_)) => return,
+            // The server still has an earlier connection from this port, which a reset ends (RFC 9293, 3.5.1).
+            (_, None) => {
+                self.losses.new -= usize::from(connection.kind == Some(Kind::New));
+                self.close(port);
+            }
             (_, Some(expected)) => {
                 connection.heard = now;
                 if sequence == expected {
@@ -196,10 +201,7 @@ impl Client {
         }
         self.record_gap(now);
         self.end = None;
-        // Repeat the resets: a reset lost during the outage has left its connection open on the server.
-        for port in std::mem::take(&mut self.closed) {
-            self.push(port, Flag::Reset);
-        }
+        self.repeat_resets();
         for connection in self.connections.values_mut() {
             connection.kind = (connection.stays && connection.expected.is_some()).then_some(Kind::Open);
         }
@@ -224,6 +226,13 @@ impl Client {
     pub(super) fn close_all(&mut self) {
         for port in self.ports(|_| true) {
             self.close(port);
+        }
+    }
+
+    /// Queues the resets since the last call again. A lost reset has left its connection open on the server.
+    pub(super) fn repeat_resets(&mut self) {
+        for port in std::mem::take(&mut self.closed) {
+            self.push(port, Flag::Reset);
         }
     }
 

@@ -11,13 +11,13 @@ mod wire;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::config::Interface;
-use crate::kernel::random;
 
 use super::client::Client;
 use wire::Wire;
@@ -28,6 +28,12 @@ pub(crate) use super::client::Losses;
 const TICK: Duration = Duration::from_millis(2);
 /// The minimum time for which a failover drill keeps measuring after the VIP has moved.
 const AFTERMATH: Duration = Duration::from_secs(1);
+/// The time in which the kernel forwards an injected frame. It only queues the frame at first, and drops it if `Wire` has restored
+/// `accept_local` meanwhile.
+const LINGER: Duration = Duration::from_millis(100);
+/// An arbitrary sequence number, by which `Wire` selects the replies. All drills use the same, so that a drill also gets the replies for a
+/// connection that an earlier drill has left open.
+const SEQUENCE: u32 = 0x6c76_7364;
 
 /// The service that the test client of a failover drill connects to.
 pub(crate) struct Target {
@@ -49,9 +55,9 @@ pub(crate) struct Drill {
 impl Drill {
     /// Starts the test client and measures a baseline. Fails if any connection is lost even without moving the VIP.
     pub(crate) async fn start(target: &Target) -> anyhow::Result<Self> {
-        let sequence = u32::from_ne_bytes(random().context("read random numbers")?);
-        let (wire, server) = (Wire::open(target, sequence)?, target.server);
-        let client = Client::new(sequence, Instant::now());
+        let wire = Wire::open(target, SEQUENCE)?;
+        let server = target.server;
+        let client = Client::new(SEQUENCE, Instant::now());
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut drill = Self { client, wire, ticks };
@@ -136,5 +142,9 @@ impl Drop for Drill {
         self.client.close_all();
         // If the resets cannot be sent, the servers time the connections out.
         drop(self.flush());
+        sleep(LINGER);
+        self.client.repeat_resets();
+        drop(self.flush());
+        sleep(LINGER);
     }
 }

@@ -76,3 +76,14 @@ fn resets_are_repeated_after_a_measurement() {
     assert!(client.take_losses(now).is_some());
     assert!(matches!(client.take_segments()[..], [Segment { port: 80, flag: Flag::Reset, sequence: 1, .. }]));
 }
+
+#[test]
+fn a_connection_of_an_earlier_drill_is_reset_and_does_not_count() {
+    let now = Instant::now();
+    let mut client = Client::new(1, now);
+    client.connect(now, 80);
+    client.receive(now, Segment { port: 80, flag: Flag::Ack, sequence: 7, acknowledgment: 1, length: 0 });
+    assert!(matches!(client.take_segments()[..], [.., Segment { flag: Flag::Reset, sequence: 1, .. }]));
+    client.verify_from(now);
+    assert_eq!(client.take_losses(now), Some(Losses::default()));
+}

@@ -61,6 +61,23 @@ fn a_drill_moves_a_vip_away_and_back_and_leaves_nothing() {
     assert_eq!(cluster.status(2).vips[0].moved_to.as_deref(), Some("litsha23"));
 }
 
+#[test]
+fn a_drill_leaves_no_connection_if_its_first_resets_are_lost() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    for node in &cluster.realservers {
+        node.run(["nft", "table inet lab { set seen { type inet_service; flags dynamic; }; }"]);
+        let first_resets = "tcp sport 16384-32767 tcp flags rst tcp sport != @seen add @seen { tcp sport }";
+        drop_packets(node, "input", first_resets);
+    }
+    // This fault ends the drill before its moves.
+    drop_packets(&cluster.realservers[0], "input", "tcp sport 16384-32767");
+    assert_refused(&cluster, "web --force", "even without a move");
+    let has_connections = |node: &Node| node.run(["cat", "/proc/net/tcp"]).contains(" 01 0");
+    until("the servers have no connections left", || !cluster.realservers.iter().any(has_connections));
+}
+
 /// A proxy stands in for a busy daemon: after each command, the first status is the previous one.
 #[test]
 fn a_drill_ignores_a_status_from_before_its_move() {
