@@ -7,6 +7,7 @@ mod action;
 mod clients;
 mod config;
 mod coverage;
+mod filler;
 mod forwarders;
 mod members;
 mod model;
@@ -73,7 +74,8 @@ fn seed_of(test: &str) -> u64 {
 }
 
 fn run_seed(seed: u64) {
-    let Plan { model, mut steps, uses_apply, replacement } = Plan::choose(seed);
+    let Plan { mut model, mut steps, uses_apply, replacement } = Plan::choose(seed);
+    model.scenario.has_filler = filler::SEEDS.contains(&seed);
     let release = variable("RELEASE");
     if let Some(selection) = variable("STEPS") {
         steps.retain(|(number, _)| is_selected(&selection, *number));
@@ -93,6 +95,9 @@ fn run_seed(seed: u64) {
         }
         println!("==== step {number}: {step}");
         let found = run.step(number, &step, number == last);
+        if number == 0 && found.is_empty() {
+            run.fill();
+        }
         if number == 0 && uses_apply && found.is_empty() {
             run.allow_apply(seed, replacement);
         }

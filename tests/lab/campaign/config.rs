@@ -7,6 +7,7 @@ use harness::three_directors::NAMES;
 use harness::tokens;
 use lvsd::config::edit;
 
+use super::filler;
 use super::model::Model;
 use super::scenario::{Form, Monitor, NODES, Scenario};
 
@@ -32,6 +33,7 @@ pub(super) fn file(model: &Model) -> String {
     lines.push("format = 'pagerduty'\nrouting_key = 'campaign-key'".to_owned());
     lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
     lines.extend(model.services().flat_map(|index| service(scenario, index)));
+    lines.extend(scenario.has_filler.then(filler::service));
     let file = lines.join("\n") + "\n";
     match &model.members {
         Some(nodes) if !model.is_standalone => {

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use harness::shared_host::Way;
+use harness::three_directors::VIP;
 use toml::Value;
 
 use super::action::{Action, Command, Edit, Fault, Outage, Override};
 use super::operator::{Change, random_for};
 use super::plan::Plan;
-use super::{config, extended, long};
+use super::{config, extended, filler, long};
 
 /// Enough seeds to make each choice many times. A new key or step therefore needs no entry in this file.
 const SAMPLE: RangeInclusive<u64> = 1..=200;
@@ -143,5 +145,16 @@ fn no_seed_runs_twice() {
     let mut seen = BTreeSet::new();
     for seed in extended::seeds().chain(long::seeds()) {
         assert!(seen.insert(seed), "remove the seed {seed} from `campaign::long`");
+    }
+}
+
+#[test]
+fn the_seeds_suit_the_filler() {
+    assert_eq!(extended::seeds().filter(|seed| filler::SEEDS.contains(seed)).count(), 1);
+    for seed in filler::SEEDS {
+        let scenario = Plan::choose(seed).model.scenario;
+        assert_eq!(scenario.vip_addresses(0)[0], VIP, "{seed}");
+        assert!(!scenario.has_firewall && !scenario.has_masquerade, "{seed}");
+        assert!(scenario.services.iter().all(|service| service.way != Way::SourceNat), "{seed}");
     }
 }

@@ -1,6 +1,7 @@
 //! The rules, written from the manual and without lvsd's code. Each exemption names the section that allows it.
 
 pub(super) mod connections;
+pub(super) mod counts;
 pub(super) mod exemptions;
 pub(super) mod gaps;
 pub(super) mod placement;

@@ -13,10 +13,12 @@ use serde_json::Value;
 use super::action::{Action, Fault, Step};
 use super::clients::{self, Clients, Kind, Slot};
 use super::config::{PAGERDUTY_PORT, WEBHOOK_PORT};
+use super::filler;
 use super::forwarders::ForwarderWatcher;
 use super::model::Model;
 use super::operator::Operator;
 use super::oracle::connections::Tracked;
+use super::oracle::counts::Counts;
 use super::oracle::exemptions::Exemptions;
 use super::oracle::gaps::Gaps;
 use super::oracle::reports::{self, Alerts};
@@ -88,6 +90,19 @@ impl Run {
         self.operator = Some(Operator::start(seed, replacement, &self.testbed.cluster));
     }
 
+    pub(super) fn fill(&self) {
+        if self.model.scenario.has_filler {
+            filler::fill(&self.testbed.cluster, self.model.scenario.directors);
+        }
+    }
+
+    fn filler_connections(&self) -> Vec<u32> {
+        if !self.model.scenario.has_filler {
+            return Vec::new();
+        }
+        self.testbed.cluster.nodes.iter().map(filler::connections).collect()
+    }
+
     pub(super) fn allows(&self, step: &Step) -> bool {
         schedule::after(&self.model, step).is_some()
     }
@@ -107,10 +122,11 @@ impl Run {
         self.let_sessions_age(step);
         let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
         let mut violations = Vec::new();
+        let mut counts = Counts::begin(self.filler_connections());
         let mut history = self.apply(number, step, &mut violations);
         sleep(history.shortest_wait());
         let mut observed = Instant::now();
-        while !self.observe(&mut history, is_last, &mut violations) {
+        while !self.observe(&mut history, &mut counts, is_last, &mut violations) {
             sleep(PAUSE.max(history.now().applied.elapsed() / 6));
             observed = Instant::now();
         }
@@ -125,6 +141,7 @@ impl Run {
             }
         }
         violations.extend(placement::moves(&history));
+        violations.extend(counts.judge(&history, &self.filler_connections()));
         for (vip, watcher) in &self.arp_watchers {
             let owners = watcher.take_most_owners();
             if owners != 1 {
@@ -193,7 +210,13 @@ impl Run {
     }
 
     /// Adds the violations whose grace has ended, and returns whether nothing is left to wait for.
-    fn observe(&mut self, history: &mut History, is_last: bool, violations: &mut Vec<Violation>) -> bool {
+    fn observe(
+        &mut self,
+        history: &mut History,
+        counts: &mut Counts,
+        is_last: bool,
+        violations: &mut Vec<Violation>,
+    ) -> bool {
         let (began, age) = (Instant::now(), history.now().applied.elapsed());
         history.phases.last_mut().unwrap().forwarders = self.forwarders.current();
         let ask =
@@ -211,6 +234,7 @@ impl Run {
         self.sessions.retain(|session| {
             let violation = session.judge(history, asked.next().unwrap());
             found.extend(violation.clone());
+            counts.note_session(history, session);
             let is_broken = violation.is_some_and(|it| age >= it.grace);
             if is_broken {
                 self.testbed.print_connections(session.session.source.ip());
@@ -223,6 +247,7 @@ impl Run {
         for director in self.model.connected() {
             let status = self.testbed.status(director);
             found.extend(reports::status(history, director, &status));
+            counts.note_status(director, &status);
             self.testbed.end_distrust(director, &status);
             is_changing |= self.has_unready_director(&status);
         }

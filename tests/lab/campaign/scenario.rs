@@ -18,6 +18,8 @@ pub(super) struct Scenario {
     pub(super) has_ping_host: bool,
     pub(super) has_firewall: bool,
     pub(super) has_masquerade: bool,
+    /// Whether the file has the service of [`filler`](super::filler).
+    pub(super) has_filler: bool,
     /// The monitor that all VIPs have. It checks one program of the director.
     pub(super) monitor: Option<Monitor>,
     pub(super) vips: Vec<Vip>,
@@ -88,6 +90,7 @@ impl Scenario {
             has_ping_host: random.once_in(2),
             has_firewall: random.once_in(3),
             has_masquerade: random.once_in(3),
+            has_filler: false,
             monitor: None,
             vips: Vec::new(),
             services: Vec::new(),

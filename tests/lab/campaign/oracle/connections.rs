@@ -73,6 +73,18 @@ impl Tracked {
         }
     }
 
+    /// Whether the session's connection has ended although its realserver works. lvsd does not count persistence as a connection.
+    pub(super) fn is_lost_by_move(&self, history: &History) -> bool {
+        let has_no_other_cause = matches!(
+            self.expectation(history),
+            Expectation::Continues | Expectation::MayEnd(Exemption::DeletedWhileDown)
+        );
+        has_no_other_cause
+            && self.failing_since(history).is_none()
+            && self.slot.kind != Kind::Persistent
+            && self.session.end().is_some()
+    }
+
     /// Judges the longest gap of a finished step.
     pub(crate) fn judge_gap(&self, history: &History, gaps: &mut Gaps) -> Option<Violation> {
         let gap = self.session.take_longest_gap();

@@ -1,0 +1,40 @@
+//! Gives some seeds a large connection table.
+//!
+//! The connections belong to a further service of the first VIP, which no step changes. Its realserver is the station, which is not
+//! checked and discards the packets.
+
+use harness::flood::{Crowd, Visit};
+use harness::network::Node;
+use harness::three_directors::{ThreeDirectors, VIP};
+use harness::wait::until;
+
+/// The first VIP of these seeds has an IPv4 address, and their directors do not track connections.
+pub(super) const SEEDS: [u64; 7] = [2, 11, 15, 22, 28, 55, 119];
+const CONNECTIONS: u32 = 20_000;
+const PER_SECOND: u32 = 5000;
+const PORT: u16 = 9900;
+
+pub(super) fn service() -> String {
+    format!(
+        "[[service]]\nname = 'filler'\naddress = '{VIP}'\nport = {PORT}\nforward = 'dr'\nmonitor = 'none'\n\
+         realservers = ['192.168.71.99']"
+    )
+}
+
+/// Opens the connections, and waits until all directors have them.
+pub(super) fn fill(cluster: &ThreeDirectors, directors: usize) {
+    let crowd = Crowd::new(&cluster.router, [&cluster.station], &format!("{VIP}:{PORT}"));
+    crowd.fill(Visit::Idle, CONNECTIONS, PER_SECOND);
+    until("each director has the filler's connections", || {
+        cluster.nodes[..directors].iter().all(|node| connections(node) == CONNECTIONS)
+    });
+}
+
+/// The number of the filler's connections in a director's kernel.
+pub(super) fn connections(node: &Node) -> u32 {
+    let table = node.enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
+    let port = format!(":{PORT:04X} ");
+    let destination = table.lines().find(|line| line.contains("->") && line.contains(&port));
+    // The columns are the arrow, the address, the method, the weight, and the active connections.
+    destination.map_or(0, |line| line.split_whitespace().nth(4).unwrap().parse().unwrap())
+}

@@ -1,0 +1,93 @@
+//! Rule 6 for planned moves: the number of surviving connections in `last_move` agrees with the clients.
+
+use std::collections::BTreeMap;
+
+use harness::three_directors::NAMES;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::connections::Tracked;
+use super::{History, Rule, Violation};
+use crate::campaign::model::Model;
+
+/// What lvsd and the clients say about the moves of one step.
+pub(crate) struct Counts {
+    began: Timestamp,
+    /// The `last_move` of this step, by VIP and reporting director.
+    reports: BTreeMap<(usize, usize), Value>,
+    /// A connection whose loss only a move explains, by VIP.
+    losses: BTreeMap<usize, String>,
+    /// The filler's connections before the step, by director. Empty without a filler.
+    filler: Vec<u32>,
+}
+
+impl Counts {
+    pub(crate) fn begin(filler: Vec<u32>) -> Self {
+        Self { began: Timestamp::now(), reports: BTreeMap::new(), losses: BTreeMap::new(), filler }
+    }
+
+    pub(crate) fn note_status(&mut self, director: usize, status: &Value) {
+        for vip in status["vips"].as_array().unwrap() {
+            let Some(at) = vip["last_move"]["at"].as_str() else { continue };
+            if at.parse::<Timestamp>().unwrap() >= self.began {
+                let index = vip["name"].as_str().unwrap().trim_start_matches("vip").parse().unwrap();
+                self.reports.insert((index, director), vip["last_move"].clone());
+            }
+        }
+    }
+
+    pub(crate) fn note_session(&mut self, history: &History, tracked: &Tracked) {
+        if tracked.is_lost_by_move(history) {
+            let vip = history.before.scenario.service_of(tracked.slot.realserver).vip;
+            self.losses.insert(vip, tracked.session.to_string());
+        }
+    }
+
+    /// Judges a finished step. `filler` has the filler's present connections, by director.
+    pub(crate) fn judge(&self, history: &History, filler: &[u32]) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for (&(vip, director), report) in &self.reports {
+            let Some(&from) = history.phases[0].forwarders[vip].first.first() else { continue };
+            let Some(&to) = history.now().forwarders[vip].last.first() else { continue };
+            if history.has_lost_forwarder(vip) || !history.has_moved(vip) || report["to"] != NAMES[to] {
+                continue;
+            }
+            let mut loss = self.losses.get(&vip).map(String::as_str);
+            if vip == 0 && filler.get(to) < self.filler.get(from) {
+                loss = Some("a part of the filler");
+            }
+            let survived = &report["connections"];
+            let total = &report["connections_total"];
+            // After several moves, a connection can have been lost before the reported move.
+            let is_only_move = from != to && history.forwarders_seen(vip).len() == 2;
+            // An unverified number is only a lower bound. Earlier releases lack the key.
+            let reports_loss = survived != total && report["verified"] != false;
+            let truth = match loss {
+                Some(client) if survived == total && is_only_move => format!("{client} is lost"),
+                None if reports_loss && history.models().all(|model| has_all_realservers(model, vip)) => {
+                    "no client has lost one".to_owned()
+                }
+                _ => continue,
+            };
+            violations.push(Rule::Reports.violated(format!(
+                "{} says that {survived} of {total} connections of vip{vip} survived, but {truth}",
+                NAMES[director]
+            )));
+        }
+        violations
+    }
+}
+
+/// Whether each director can continue all connections of a VIP. lvsd also counts those that no client watches, such as past UDP flows.
+fn has_all_realservers(model: &Model, vip: usize) -> bool {
+    let scenario = &model.scenario;
+    (0..scenario.realservers.len()).filter(|realserver| scenario.service_of(*realserver).vip == vip).all(
+        |realserver| {
+            (0..scenario.directors).all(|director| {
+                model.passes(director, realserver)
+                    && !model.missing_drains.contains(&(director, realserver))
+                    && !model.forgotten_drains.contains(&(director, realserver))
+            })
+        },
+    )
+}
