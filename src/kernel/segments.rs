@@ -6,8 +6,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use etherparse::{PacketBuilder, TcpHeader};
+use ipvs::Endpoint;
 use nix::libc;
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 
 const HOP_LIMIT: u8 = 64;
 /// The position of the data offset in a TCP header (RFC 9293, section 3.1).
@@ -48,4 +49,26 @@ fn invalid_acknowledgement(from: SocketAddr, to: SocketAddr) -> Option<Vec<u8>> 
     ip.tcp(from.port(), to.port(), 0, 0).ack(0).write(&mut packet, &[]).ok()?;
     packet.last_chunk_mut::<{ TcpHeader::MIN_LEN }>()?[DATA_OFFSET] = 0;
     Some(packet)
+}
+
+/// A socket for segments from a VIP. Fails unless this machine has the address.
+pub(super) fn socket(vip: IpAddr) -> io::Result<Socket> {
+    let address = SocketAddr::new(vip, 0);
+    let socket = Socket::new(Domain::for_address(address), Type::RAW, Some(Protocol::TCP))?;
+    socket.bind(&address.into())?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+/// A TCP header with the flag ACK, in which both sequence numbers are 0 (RFC 9293, 3.1).
+pub(super) fn acknowledgement(from: Endpoint, to: Endpoint) -> Vec<u8> {
+    const WINDOW: u16 = 1024;
+    let header = TcpHeader { ack: true, ..TcpHeader::new(from.port(), to.port(), 0, WINDOW) };
+    // With leading zeros, IPv4 addresses have the same sum in the pseudo-header of IPv6 as in their own.
+    let [from, to] = [from, to].map(|endpoint| match endpoint.address() {
+        IpAddr::V4(address) => address.to_ipv6_compatible().octets(),
+        IpAddr::V6(address) => address.octets(),
+    });
+    let checksum = header.calc_checksum_ipv6_raw(from, to, &[]).unwrap_or_default();
+    TcpHeader { checksum, ..header }.to_bytes().to_vec()
 }

@@ -21,6 +21,7 @@ mod lease;
 mod maintenance;
 mod members;
 mod membership;
+mod mirror;
 mod next_owner;
 mod no_quorum_policy;
 mod operator_commands;

@@ -4,17 +4,16 @@
 //! segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with a reset.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use etherparse::TcpHeader;
-use ipvs::Endpoint;
 use nix::libc::{EAGAIN, ENOBUFS};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::Socket;
 
 use crate::kernel::mirror::Established;
+use crate::kernel::segments::{acknowledgement, socket};
 use crate::support::threads;
 
 /// One batch in each `INTERVAL` makes 50,000 segments per second, or 34 Mbit/s with IPv4 on Ethernet.
@@ -73,25 +72,4 @@ fn send(socket: &Socket, connection: &Established) -> io::Result<usize> {
 
 fn is_buffer_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(EAGAIN | ENOBUFS))
-}
-
-fn socket(vip: IpAddr) -> io::Result<Socket> {
-    let address = SocketAddr::new(vip, 0);
-    let socket = Socket::new(Domain::for_address(address), Type::RAW, Some(Protocol::TCP))?;
-    socket.bind(&address.into())?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
-}
-
-/// A TCP header with the flag ACK, in which both sequence numbers are 0 (RFC 9293, 3.1).
-fn acknowledgement(from: Endpoint, to: Endpoint) -> Vec<u8> {
-    const WINDOW: u16 = 1024;
-    let header = TcpHeader { ack: true, ..TcpHeader::new(from.port(), to.port(), 0, WINDOW) };
-    // With leading zeros, IPv4 addresses have the same sum in the pseudo-header of IPv6 as in their own.
-    let [from, to] = [from, to].map(|endpoint| match endpoint.address() {
-        IpAddr::V4(address) => address.to_ipv6_compatible().octets(),
-        IpAddr::V6(address) => address.octets(),
-    });
-    let checksum = header.calc_checksum_ipv6_raw(from, to, &[]).unwrap_or_default();
-    TcpHeader { checksum, ..header }.to_bytes().to_vec()
 }

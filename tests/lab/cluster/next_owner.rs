@@ -14,13 +14,13 @@ use nix::sys::signal::Signal;
 
 use super::sync::established;
 
-fn service(name: &str, keys: &str) -> String {
+pub(super) fn service(name: &str, keys: &str) -> String {
     let keys = format!("vip = 'web'\nforward = 'nat'\nscheduler = 'rr'\nmonitor = 'none'\n{keys}");
     named_service(name, &keys, [220, 221].map(|host| format!("'192.168.71.{host}'")))
 }
 
 /// Two realservers at the ports 80 and 81.
-fn network() -> ThreeDirectors {
+pub(super) fn network() -> ThreeDirectors {
     let mut cluster = ThreeDirectors::with_realservers(2);
     cluster.responders.extend(cluster.realservers.iter().map(|node| Responder::start(node, ["0.0.0.0:81"])));
     cluster

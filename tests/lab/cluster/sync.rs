@@ -36,8 +36,8 @@ pub(crate) fn raise_file_limit() {
 }
 
 /// Three directors with a service for each way of forwarding, and realservers for them.
-struct SyncedCluster {
-    cluster: ThreeDirectors,
+pub(super) struct SyncedCluster {
+    pub(super) cluster: ThreeDirectors,
     _servers: Vec<Responder>,
 }
 
@@ -46,7 +46,7 @@ const SERVICES: [(u16, Forward, &str); 3] =
     [(1080, Forward::Nat, "nat"), (1081, Forward::Dr, "dr"), (1082, Forward::Ipip, "tun")];
 
 impl SyncedCluster {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         raise_file_limit();
         let cluster = ThreeDirectors::new();
         let mut servers = Vec::new();
@@ -67,7 +67,7 @@ impl SyncedCluster {
         Self { cluster, _servers: servers }
     }
 
-    fn config() -> String {
+    pub(super) fn config() -> String {
         let service = |((port, _, forward), first): (&(u16, Forward, &str), u8)| {
             let second = first + 1;
             format!(
@@ -252,7 +252,7 @@ fn a_slow_comparison_delays_resets_and_an_unfinished_one_is_reported() {
     assert!(cluster.has_event(1, "sync_failed", "were not compared"));
 }
 
-const VIP6: &str = "fd00:71::205";
+pub(super) const VIP6: &str = "fd00:71::205";
 
 /// A UDP service with persistence, one over IPv6, one with a firewall mark and persistence, and one for SCTP.
 const OTHER_SERVICES: &str = r#"
@@ -609,7 +609,7 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
     });
     let output = synced.cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("; 0 of 10 connections survived"), "{output:?}");
+    assert!(text.contains("; 0 of 10 connections are known to have survived"), "{output:?}");
     synced.cluster.until_owner(1);
     let problems = synced.cluster.status(0).problems;
     let is_explained = |problem: &Finding| {
@@ -630,7 +630,10 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
     });
     let output = synced.cluster.directors[0].lvsd(["vip", "move", "web", NAMES[2]]);
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("; 0 of 10 connections survived"), "the move must not wait: {output:?}");
+    assert!(
+        text.contains("; 0 of 10 connections are known to have survived"),
+        "the move must not wait: {output:?}"
+    );
     synced.cluster.until_owner(2);
 }
 

@@ -247,8 +247,14 @@ async fn a_move_of_a_million_connections_reports_the_unfinished_copy_and_the_lat
     cluster.send_modify(|report| Arc::make_mut(report).view = view(Some(1), Some(1), LeaseState::None));
     tokio::time::sleep(Duration::from_secs(10)).await;
     let vip = VipId::of("web");
-    let moved =
-        sync::Moved { vip, to: id(1), at: Instant::now().into_std(), synced: 999_000, total: 1_000_000, is_verified: true };
+    let moved = sync::Moved {
+        vip,
+        to: id(1),
+        at: Instant::now().into_std(),
+        synced: 999_000,
+        total: 1_000_000,
+        is_verified: true,
+    };
     streams.send_modify(|report| Arc::make_mut(report).moved = [(vip, moved)].into());
     let text = waiting.await.unwrap().unwrap();
     assert!(text.contains("; 999,000 of 1,000,000 connections survived; "), "{text}");

@@ -1,0 +1,167 @@
+//! Copies, counts and handshakes need no listing of the kernel's table. A listing that shows nothing stands for that of a large table.
+
+use std::io::Read as _;
+use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
+
+use harness::client::{Connection, Load};
+use harness::director::Director;
+use harness::flood::{Crowd, Visit};
+use harness::is_long_run;
+use harness::responder::Responder;
+use harness::three_directors::{
+    NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
+};
+use harness::topology::named_service;
+use harness::wait::{throughout, until};
+use lvsd::status::cluster::{SyncDirection, SyncState};
+use nix::sys::signal::Signal;
+
+use super::next_owner::{network, service};
+use super::sync::{SyncedCluster, VIP6, established};
+
+/// Runs a program for which `/proc/net/ip_vs_conn` is empty.
+const WITHOUT_LISTING: &str = r#"net=/proc/$$/net; mount -t tmpfs none $net && ln -s /proc/$$/task/$$/net/* $net &&
+                                 ln -sf /dev/null $net/ip_vs_conn && exec "$@""#;
+
+fn start(cluster: &mut ThreeDirectors, file: &str) {
+    cluster.prepare(3, file);
+    cluster.directors[0].start_through(&["sh", "-c", WITHOUT_LISTING, "sh"]);
+    cluster.launch();
+    cluster.until_settled();
+}
+
+fn open(cluster: &ThreeDirectors) -> [Connection; 12] {
+    [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap())
+}
+
+fn crowd(cluster: &ThreeDirectors) -> Crowd {
+    Crowd::new(&cluster.router, &cluster.realservers, &format!("{VIP}:80"))
+}
+
+/// What the second director has got from the first.
+fn received(cluster: &ThreeDirectors) -> SyncDirection {
+    cluster.status(1).cluster.unwrap().nodes.remove(0).sync.unwrap().received
+}
+
+#[track_caller]
+fn until_complete_with(cluster: &ThreeDirectors, count: u64) {
+    until("the standby has all connections", || {
+        let SyncDirection { state, connections, connections_total, .. } = received(cluster);
+        state == SyncState::Complete && connections == count && connections_total == count
+    });
+}
+
+fn reboot_standby(cluster: &mut ThreeDirectors, file: &str) {
+    cluster.stop(1, Signal::SIGTERM);
+    cluster.cut_off(1);
+    cluster.replace_node(1);
+    cluster.directors[1] = Director::new(&cluster.nodes[1], file);
+    cluster.directors[1].use_new_boot_id();
+    cluster.start_again(1);
+}
+
+fn move_vip(cluster: &ThreeDirectors) -> String {
+    cluster.directors[0].expect_exit(0, &format!("vip move web {}", NAMES[1]))
+}
+
+#[test]
+fn a_starting_director_gets_the_open_connections_and_none_that_lvsd_has_ended() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let file = with_witness() + VIPS + &service("http", "port = 80");
+    start(&mut cluster, &file);
+    let mut idle = open(&cluster);
+    cluster.run(0, ["realserver", "disable", "192.168.71.220"]);
+    until("half of the connections have ended", || established(&cluster, 0).len() == 6);
+    cluster.run(0, ["realserver", "enable", "192.168.71.220"]);
+
+    reboot_standby(&mut cluster, &file);
+    until_complete_with(&cluster, 6);
+    assert_eq!(established(&cluster, 1).len(), 6);
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    assert_eq!(idle.iter_mut().filter_map(|connection| connection.request().ok()).count(), 6);
+}
+
+#[test]
+fn a_burst_of_syns_counts_neither_as_connections_nor_as_losses() {
+    let mut cluster = ThreeDirectors::new();
+    start(&mut cluster, &config(&with_witness(), VIPS));
+    let _idle = open(&cluster);
+    crowd(&cluster).fill(Visit::HalfOpen, 1000, 1000);
+    until_complete_with(&cluster, 12);
+    let text = move_vip(&cluster);
+    assert!(text.contains("; 12 of 12 connections survived"), "{text}");
+    assert_eq!([0, 1].map(|index| established(&cluster, index).len()), [12, 12]);
+}
+
+#[test]
+fn a_restarted_owner_is_complete_only_when_the_counts_of_its_kernel_agree() {
+    // A smaller table would only be listed.
+    const COUNT: u32 = 10_100;
+    let mut cluster = ThreeDirectors::new();
+    let timers =
+        with_witness().lines().filter(|line| !line.starts_with("deadtime")).collect::<Vec<_>>().join("\n");
+    start(&mut cluster, &config(&timers.replace("[cluster]", "[cluster]\ndeadtime = '5s'"), VIPS));
+    let crowd = crowd(&cluster);
+    drop(cluster.client.request(&format!("{VIP}:80")).unwrap());
+    crowd.fill(Visit::Idle, COUNT, 10_000);
+    until_complete_with(&cluster, COUNT.into());
+
+    // The owner cannot recall the standby's copies.
+    drop_packets(&cluster.nodes[0], "output", "tcp dport 694");
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.start_again(0);
+    let is_copying = || received(&cluster).state == SyncState::Copying;
+    until("the stream has begun again", is_copying);
+    throughout(Duration::from_secs(4), "an empty listing confirms nothing", is_copying);
+    accept_all(&cluster.nodes[0]);
+    until_complete_with(&cluster, COUNT.into());
+}
+
+#[test]
+fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
+    let mut synced = SyncedCluster::new();
+    let cluster = &mut synced.cluster;
+    let realserver = &cluster.realservers[0];
+    realserver.add_address("eth0", "fd00:71::220/64");
+    drop(realserver.clone().gateway(VIP6));
+    let _server = Responder::start(realserver, ["[fd00:71::220]:1083"]);
+    let keys = format!("address = '{VIP6}'\nport = 1083\nforward = 'nat'\nmonitor = 'none'");
+    let file = SyncedCluster::config()
+        .replace("/24\"]", &format!("/24\", \"{VIP6}/64\"]"))
+        .replace("vip = \"web\"", &format!("address = '{VIP}'"));
+    start(cluster, &(file + &named_service("ipv6", &keys, ["'fd00:71::220'".to_owned()])));
+
+    drop_packets(&cluster.router, "forward", "tcp dport 1080-1083 tcp flags & syn == 0");
+    let services = [(VIP, 1080), (VIP, 1081), (VIP, 1082), (VIP6, 1083)].repeat(3);
+    let connect = |service| cluster.client.enter(|| TcpStream::connect(service)).unwrap();
+    let half_open: Vec<_> = services.into_iter().map(connect).collect();
+    move_vip(cluster);
+    accept_all(&cluster.router);
+    for mut stream in half_open {
+        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        let end = stream.read_to_end(&mut Vec::new());
+        assert!(end.is_ok(), "{stream:?}: {end:?}");
+    }
+}
+
+#[test]
+fn an_inherited_connection_holds_the_persistence_of_its_client() {
+    let mut cluster = network();
+    let services = service("plain", "port = 80\npersistent = '10s'")
+        + &service("marked", "port = [81, '90-99']\npersistent = '10s'");
+    start(&mut cluster, &(with_witness() + VIPS + &services));
+    let services = [80, 81].map(|port| format!("{VIP}:{port}"));
+    cluster.run(0, ["realserver", "drain", "192.168.71.221"]);
+    let _held = services.each_ref().map(|service| Load::connections(&cluster.client, service, 1));
+    move_vip(&cluster);
+    // From now on, only a template leads to the first realserver.
+    cluster.run(0, ["realserver", "enable", "192.168.71.221"]);
+    cluster.run(0, ["realserver", "drain", "192.168.71.220"]);
+
+    let time = Duration::from_secs(if is_long_run() { 90 } else { 13 });
+    throughout(time, "the VIP stays", || cluster.has_vip(1));
+    assert_eq!(services.map(|service| cluster.client.request(&service).unwrap()), ["rs1"; 2]);
+}
