@@ -56,6 +56,7 @@ impl Director {
     /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more
     /// packets.
     pub(super) async fn leave(&mut self, shutdown: Shutdown, all: bool) {
+        self.reconciler.finish_expiry(&self.watchdog).await;
         self.reconciler.renew_routes();
         let mut staying = Vec::new();
         if let Some(member) = &mut self.cluster {
@@ -91,7 +92,6 @@ impl Director {
             self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
         }
         self.apply_routes(&[], None);
-        self.reconciler.finish_expiry(&self.watchdog).await;
         // Give the next daemon the whole lifetime of the advertised addresses to start.
         self.reconciler.renew_routes();
         self.end_cluster_thread();

@@ -50,8 +50,10 @@ pub fn read(mut is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> io::Result<
 }
 
 /// Like [`read`], but gives a large table up after `MAX_SEARCH`. Returns whether `is_new` has seen all entries.
-pub(super) fn search(is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> bool {
-    search_in(open, MAX_SEARCH, is_new).unwrap_or_else(|error| {
+///
+/// Once `must_end` is true, only the first pass over a small table continues.
+pub(super) fn search(must_end: impl Fn() -> bool, is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> bool {
+    search_in(open, MAX_SEARCH, must_end, is_new).unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot read {CONNECTIONS}");
         false
     })
@@ -60,6 +62,7 @@ pub(super) fn search(is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> bool {
 fn search_in<R: BufRead>(
     mut open: impl FnMut(usize) -> io::Result<R>,
     limit: Duration,
+    must_end: impl Fn() -> bool,
     mut is_new: impl FnMut(&ConnectionEntry<'_>) -> bool,
 ) -> io::Result<bool> {
     let start = Instant::now();
@@ -73,7 +76,12 @@ fn search_in<R: BufRead>(
             let Some(entry) = ConnectionEntry::parse_bytes(&line) else { continue };
             has_new |= is_new(&entry);
             entries += 1;
-            if entries > SMALL_TABLE && start.elapsed() >= limit {
+            let is_over = if entries > SMALL_TABLE {
+                start.elapsed() >= limit || must_end()
+            } else {
+                former_entries.is_some() && must_end()
+            };
+            if is_over {
                 return Ok(is_confirmed && !has_new);
             }
         }
@@ -84,7 +92,7 @@ fn search_in<R: BufRead>(
         }
         former_entries = Some(entries);
     }
-    Ok(true)
+    Ok(is_confirmed)
 }
 
 /// Filters and maps a sample of the table with `select`: the entries that one pass reads within `MAX_SAMPLING`.
@@ -124,7 +132,8 @@ mod tests {
         let mut tables = passes.iter().cloned().map(|ports| ports.map(line).collect::<Vec<_>>().join("\n"));
         let mut clients = BTreeSet::new();
         let next_table = |_| Ok(io::Cursor::new(tables.next().unwrap()));
-        let is_complete = search_in(next_table, Duration::ZERO, |entry| clients.insert(entry.source));
+        let is_complete =
+            search_in(next_table, Duration::ZERO, || false, |entry| clients.insert(entry.source));
         is_complete.unwrap().then_some(clients.len())
     }
 
@@ -132,6 +141,17 @@ mod tests {
     fn only_a_large_table_has_a_time_limit() {
         assert_eq!(count_clients(&[0..10_000, 0..10_000]), Some(10_000));
         assert_eq!(count_clients(&[0..16_000, 0..16_000]), None);
+    }
+
+    #[test]
+    fn a_search_whose_last_pass_finds_more_is_incomplete() {
+        assert_eq!(count_clients(&[0..1, 0..2, 0..3, 0..4, 0..5]), None);
+    }
+
+    #[test]
+    fn a_search_that_must_end_makes_no_second_pass() {
+        let line = "TCP C0000264 0001 C0000201 0050 0A000001 0050 ESTABLISHED 899";
+        assert!(!search_in(|_| Ok(line.as_bytes()), MAX_SEARCH, || true, |_| false).unwrap());
     }
 
     #[test]

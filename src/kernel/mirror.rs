@@ -24,6 +24,7 @@ pub struct Found {
 pub enum Request {
     Find(Destinations, oneshot::Sender<Found>),
     Forget(Destinations),
+    Doubt(Destinations),
 }
 
 /// The default handle has no mirror, as on a director without a cluster.
@@ -48,6 +49,11 @@ impl MirrorHandle {
     /// Tells the mirror that the kernel ends the connections of these destinations now.
     pub fn forget(&self, destinations: Destinations) {
         self.send(Request::Forget(destinations));
+    }
+
+    /// Tells the mirror that the kernel may have kept forgotten connections of these destinations.
+    pub fn doubt(&self, destinations: Destinations) {
+        self.send(Request::Doubt(destinations));
     }
 
     fn send(&self, request: Request) {

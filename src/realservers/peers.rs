@@ -100,8 +100,8 @@ impl PeerHealth {
         self.recent.retain(|_, (_, at)| now < *at + RECONNECTION);
         self.losses.retain(|id, _| directors.peers.contains_key(id));
         for (id, peer) in &directors.peers {
-            let loss = self.losses.entry(*id).or_insert_with(|| HeartbeatLoss::new(now, peer.heartbeats));
-            loss.update(now, peer.heartbeats);
+            let loss = self.losses.entry(*id).or_insert_with(|| HeartbeatLoss::new(now, &peer.heartbeats));
+            loss.update(now, &peer.heartbeats);
         }
         let mut update = Update {
             now,
@@ -166,7 +166,8 @@ impl PeerHealth {
                 let Some(theirs) = &peer.report else { return false };
                 !owes_answer(peer) || theirs.answer(&service.name, endpoint, failure.request).is_some()
             };
-            if may_postpone && is_silent(record) && self.is_isolated(directors, is_asked) {
+            let is_confirmed = answers.iter().any(|(_, answer)| *answer == Some(RecheckAnswer::Failed));
+            if may_postpone && !is_confirmed && is_silent(record) && self.is_isolated(directors, is_asked) {
                 failure.postpone(now, delays);
             }
             failure.update_expiry(now, forwards, record.is_expiry_due, delays);

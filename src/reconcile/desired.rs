@@ -78,6 +78,8 @@ pub struct ServiceInfo {
     pub name: Name,
     /// How long connections may continue after their realserver or the service was removed.
     pub drain_timeout: Duration,
+    /// Whether `expire_after` is 0.
+    pub expires_at_once: bool,
     /// All realservers and the fallback, whether they serve or not.
     pub members: Arc<BTreeSet<Endpoint>>,
 }
@@ -88,7 +90,12 @@ impl ServiceInfo {
     #[must_use]
     pub fn of_path_check(members: impl Iterator<Item = Endpoint>) -> Self {
         let name = Name::new("path-check").expect("a valid name");
-        Self { name, drain_timeout: Duration::ZERO, members: Arc::new(members.collect()) }
+        Self {
+            name,
+            drain_timeout: Duration::ZERO,
+            expires_at_once: false,
+            members: Arc::new(members.collect()),
+        }
     }
 }
 
@@ -111,6 +118,7 @@ pub fn desired(
             let info = ServiceInfo {
                 name: service.name.clone(),
                 drain_timeout: service.drain_timeout,
+                expires_at_once: service.policy.expiry.removed == Some(Duration::ZERO),
                 members: Arc::new(members(service, id)),
             };
             desired.services.insert(id, info);

@@ -8,6 +8,7 @@ mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use failover::BootTime;
@@ -17,7 +18,7 @@ use super::Reconciler;
 use super::desired::{Desired, Failed};
 use crate::kernel::Failure;
 use crate::kernel::mirror::MirrorHandle;
-use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
+use crate::kernel::{Clients, Destinations, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind};
 use steps::{Flush, Resets, Search};
 
@@ -39,6 +40,8 @@ pub(super) struct Expiry {
     /// The number of connections that pending and suspended destinations had before their deletion. The kernel no longer reports it.
     entries: BTreeMap<(ServiceId, Endpoint), u32>,
     mirror: MirrorHandle,
+    /// Whether a pending destination must not wait for a long search. The searching thread reads it.
+    is_urgent: Arc<AtomicBool>,
     search: Option<Search>,
     flush: Option<Flush>,
     resets: Vec<Resets>,
@@ -86,6 +89,11 @@ impl Expiry {
             Some(failed) => failed == Failed::Expired,
             None => !observed.has_destination(*it),
         });
+        let is_urgent = self.pending.iter().any(|(service, _)| {
+            !Clients::can_use(*service)
+                || desired.services.get(service).is_some_and(|info| info.expires_at_once)
+        });
+        self.is_urgent.store(is_urgent, Ordering::Relaxed);
         if let Some(search) = &mut self.search {
             search.covered.retain(|destination| self.pending.contains(destination));
         }

@@ -12,7 +12,7 @@ use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::coverage::Deficit;
 use crate::guard::Guard;
-use crate::types::{NodeId, NodeSet};
+use crate::types::{NodeId, NodeSet, NotReady};
 
 /// The longest wait for synchronised connections and fresh health check results, which may never arrive. The wait for
 /// connections begins again whenever their copy advances.
@@ -45,10 +45,12 @@ impl Missing {
         let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
             since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
         };
+        // Readiness holds for all VIPs, so the copy from one owner would also delay the relief of another.
+        let is_needed = owners.iter().any(|owner| needs_relief(env, membership, owner));
         let is_catching_up = |owner: NodeId| {
             let is_advancing =
                 recovery.advanced.get(&owner).is_some_and(|advanced| env.now < *advanced + LIMIT);
-            is_advancing && !lacks_service(env, membership, owner)
+            is_advancing && !is_needed
         };
         let connections = recovery.synced.iter().flat_map(|synced| {
             let owners = owners.iter();
@@ -68,13 +70,14 @@ impl Missing {
     }
 }
 
-/// Whether `owner` cannot serve a service that this node serves. The clients of that service must not wait for a long copy.
-fn lacks_service(env: &Env, membership: &Membership, owner: NodeId) -> bool {
+/// Whether `owner` hangs, or cannot serve a service that this node serves. Its clients must not wait for a long copy.
+fn needs_relief(env: &Env, membership: &Membership, owner: NodeId) -> bool {
     let Some(heartbeat) = membership.last_heartbeat(owner) else { return false };
     let mut vips = heartbeat
         .status
         .coverage
         .iter()
         .filter(|coverage| heartbeat.placements.owner(coverage.vip) == Some(owner));
-    vips.any(|coverage| coverage.deficit(env.settings.me) == Deficit::ConfirmedService)
+    heartbeat.status.not_ready == Some(NotReady::Hung)
+        || vips.any(|coverage| coverage.deficit(env.settings.me) == Deficit::ConfirmedService)
 }

@@ -1,7 +1,7 @@
 //! Names the clients of dead realservers, and removes their connections from the mirror when the kernel ends them.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use failover::BootTime;
@@ -24,15 +24,24 @@ pub(super) async fn answer(context: Arc<Context>, request: Request) {
             drop(reply.send(Found { connections, is_complete }));
         }
         Request::Forget(destinations) => forget(&context, &destinations).await,
+        Request::Doubt(destinations) => {
+            let addresses: BTreeSet<_> =
+                destinations.iter().map(|(service, _)| address_of(&context, *service)).collect();
+            // The firewall mark of another program can belong to any address.
+            context.feed.doubt(|address| addresses.contains(&Some(*address)) || addresses.contains(&None));
+        }
     }
 }
 
 fn is_confirmed(context: &Context, service: ServiceId) -> bool {
-    let address = match service {
+    address_of(context, service).is_some_and(|address| context.feed.is_confirmed(&[address].into()))
+}
+
+fn address_of(context: &Context, service: ServiceId) -> Option<IpAddr> {
+    match service {
         ServiceId::Address { endpoint, .. } => Some(endpoint.address()),
         ServiceId::Mark { .. } => context.inputs.borrow().marks.get(&service).map(|group| group.address),
-    };
-    address.is_some_and(|address| context.feed.is_confirmed(&[address].into()))
+    }
 }
 
 /// A service for all ports or with a mark can have the same realserver as the service of the target.

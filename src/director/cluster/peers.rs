@@ -28,10 +28,11 @@ impl ClusterMember {
 
             let report = reports.get(&id).filter(|_| is_alive).and_then(|it| it.health.clone());
             let has_same_config = node.config_digest() == view.node(me).and_then(NodeView::config_digest);
-            let heartbeats = Heartbeats {
-                received: node.links.iter().map(|link| link.received).sum(),
-                lost: node.links.iter().map(|link| link.lost).fold(0, u64::saturating_add),
-            };
+            let heartbeats = node
+                .links
+                .iter()
+                .map(|link| Heartbeats { received: link.received, lost: link.lost })
+                .collect();
             (id, Peer { is_alive, report, has_same_config, heartbeats })
         };
         // A director that is cut off still has the placements from before, but no longer the addresses.

@@ -448,8 +448,21 @@ async fn the_only_server_returns_during_a_flush_for_which_a_stop_waits() {
     set_dead(&mut director, 2, FailureKind::BadResponse);
     set_dead(&mut director, 3, FailureKind::BadResponse);
     assert_eq!(machine.table(), [(1, 1), (2, 0), (3, 0)]);
+    let (mirror, mut requests) = kernel::mirror::MirrorHandle::channel();
+    director.reconciler.set_mirror(mirror);
     director.hand_over(Shutdown::Stop).await;
     assert_eq!(machine.table(), [(1, 1)]);
+    assert!(matches!(requests.try_recv(), Ok(kernel::mirror::Request::Doubt(_))));
+}
+
+#[tokio::test]
+async fn a_second_dead_realserver_is_deleted_during_a_flush_unless_its_clients_must_be_listed() {
+    for (keys, table) in [("protocol = 'udp'", vec![(3, 5)]), ("", vec![(2, 0), (3, 5)])] {
+        let machine = Machine::new(keys);
+        let mut director = start_flush(&machine, Duration::from_secs(20)).await;
+        set_dead(&mut director, 2, FailureKind::Unreachable);
+        assert_eq!(machine.table(), table);
+    }
 }
 
 fn checked_file(services: Services<'_>) -> String {

@@ -1,6 +1,7 @@
 //! Finds the TCP clients of destinations before the kernel's flush, and gets them a reset afterwards. Both can take seconds.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use ipvs::{ConnectionEntry, Endpoint, Protocol, ServiceId};
@@ -21,6 +22,10 @@ pub(crate) struct Clients {
     /// The further connections from a listing, which shows neither the mark nor the service of a connection.
     listed: BTreeSet<Established>,
     is_complete: bool,
+    /// Whether the mirror was complete.
+    is_mirrored: bool,
+    /// This director's addresses at the start of the search.
+    addresses: BTreeSet<IpAddr>,
 }
 
 impl Clients {
@@ -30,15 +35,21 @@ impl Clients {
     }
 
     /// Finds the clients of `destinations` only, not of other services: a client answers at most one tickle ACK in 500 ms.
-    pub(crate) fn find(destinations: Destinations, mirror: MirrorHandle) -> Self {
+    pub(crate) fn find(
+        destinations: Destinations,
+        mirror: MirrorHandle,
+        state: &KernelState,
+        must_end: impl Fn() -> bool,
+    ) -> Self {
         let wanted = Selector::new(destinations.iter().copied());
         let request = destinations.clone();
         let found = Pending::start("expiry", MIRROR_TIMEOUT, move || mirror.find(request)).wait();
         let Found { connections: mut mirrored, mut is_complete } = found.unwrap_or_default();
+        let is_mirrored = is_complete;
         let mut listed = BTreeSet::new();
         if !is_complete {
             mirrored.sort_unstable();
-            is_complete = connection_table::search(|entry| {
+            is_complete = connection_table::search(must_end, |entry| {
                 let connection = endpoints(entry);
                 entry.kind == "TCP"
                     && entry.state == "ESTABLISHED"
@@ -47,7 +58,17 @@ impl Clients {
                     && listed.insert(connection)
             });
         }
-        Self { destinations, mirrored, listed, is_complete }
+        let addresses = state.addresses.iter().map(|address| address.net.addr()).collect();
+        Self { destinations, mirrored, listed, is_complete, is_mirrored, addresses }
+    }
+
+    /// The services whose clients the mirror has proved to know.
+    pub(crate) fn mirrored_services(&self) -> BTreeSet<ServiceId> {
+        if self.is_mirrored {
+            self.destinations.iter().map(|(service, _)| *service).collect()
+        } else {
+            BTreeSet::new()
+        }
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -58,13 +79,13 @@ impl Clients {
     pub(crate) fn reset(mut self, state: &KernelState) -> bool {
         let mut doubtful = self.take_doubtful(state);
         self.mirrored.extend(self.listed);
-        let mut is_complete = tell(&self.mirrored, state) && self.is_complete;
+        let mut is_complete = tell(&self.mirrored, state, &self.addresses) && self.is_complete;
         // A connection that still exists must not even get a tickle ACK. With NAT, conntrack gives the segment another port, and the
         // client's reset then closes the connection in IPVS.
         if !doubtful.is_empty() {
-            let is_known = connection_table::search(|entry| doubtful.remove(&endpoints(entry)));
+            let is_known = connection_table::search(|| false, |entry| doubtful.remove(&endpoints(entry)));
             let ended: Vec<_> = doubtful.into_iter().collect();
-            is_complete &= is_known && tell(&ended, state);
+            is_complete &= is_known && tell(&ended, state, &self.addresses);
         }
         is_complete
     }
@@ -137,9 +158,9 @@ const fn endpoints(entry: &ConnectionEntry<'_>) -> Established {
 }
 
 /// Returns whether the clients of all these ended connections were told.
-fn tell(connections: &[Established], state: &KernelState) -> bool {
+fn tell(connections: &[Established], state: &KernelState, addresses: &BTreeSet<IpAddr>) -> bool {
     let are_sockets_reset = reset_local_node(connections, state);
-    tickle::send_all(connections) && are_sockets_reset
+    tickle::send_all(connections, addresses) && are_sockets_reset
 }
 
 /// Without an entry in IPVS, packets for a VIP go to this machine's own server. So the clients of that server would stay connected.

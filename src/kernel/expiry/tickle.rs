@@ -3,8 +3,8 @@
 //! A client that waits for an answer sends nothing, and only the client knows the sequence number that a reset needs. It replies to this
 //! segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with a reset.
 
-use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeSet, HashMap};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -22,8 +22,8 @@ const INTERVAL: Duration = Duration::from_millis(2);
 /// How long a socket's buffer may stay full. A segment for a neighbour that does not answer stays there for 3 s.
 const MAX_STALL: Duration = Duration::from_secs(5);
 
-/// Blocks until the segments are sent. Returns whether all clients of this director's VIPs were sent one.
-pub(super) fn send_all(connections: &[Established]) -> bool {
+/// Blocks until the segments are sent. Returns whether all clients of this director's VIPs, and of its `former` addresses, were sent one.
+pub(super) fn send_all(connections: &[Established], former: &BTreeSet<IpAddr>) -> bool {
     let mut sockets = HashMap::new();
     let mut is_complete = true;
     let mut attempts = 0_usize;
@@ -40,11 +40,15 @@ pub(super) fn send_all(connections: &[Established]) -> bool {
                     result => is_complete &= result.is_ok(),
                 }
             }
-            // Binding the socket succeeds only on the director that has the VIP.
-            Err(error) => is_complete &= error.kind() == io::ErrorKind::AddrNotAvailable,
+            Err(error) => is_complete &= is_standby(error, vip, former),
         }
     }
     is_complete
+}
+
+/// Binding a socket succeeds only on the director that has the VIP. If the VIP has just left, its next owner may tell nobody.
+fn is_standby(error: &io::Error, vip: IpAddr, former: &BTreeSet<IpAddr>) -> bool {
+    error.kind() == io::ErrorKind::AddrNotAvailable && !former.contains(&vip)
 }
 
 /// Returns the time until the caller may send a batch. Concurrent expiries share the rate, and take turns.
@@ -72,4 +76,17 @@ fn send(socket: &Socket, connection: &Established) -> io::Result<usize> {
 
 fn is_buffer_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(EAGAIN | ENOBUFS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clients_of_a_vip_that_has_left_are_untold() {
+        let vip = IpAddr::from([192, 0, 2, 1]);
+        let error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        assert!(is_standby(&error, vip, &BTreeSet::new()));
+        assert!(!is_standby(&error, vip, &[vip].into()));
+    }
 }

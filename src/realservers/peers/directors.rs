@@ -31,10 +31,11 @@ pub struct Peer {
     /// `None` unless the director is alive, and its stream is connected.
     pub report: Option<Arc<HealthReport>>,
     pub has_same_config: bool,
-    pub heartbeats: Heartbeats,
+    /// By link.
+    pub heartbeats: Vec<Heartbeats>,
 }
 
-/// The total numbers of heartbeats from a director, on all links.
+/// The total numbers of heartbeats from a director on one link.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Heartbeats {
     pub received: u64,

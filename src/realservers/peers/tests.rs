@@ -101,8 +101,12 @@ impl Pair {
                 self.heartbeats.received += 1;
                 self.heartbeats.lost += self.loss;
             }
-            let peer =
-                Peer { is_alive: self.are_alive, report, has_same_config: true, heartbeats: self.heartbeats };
+            let peer = Peer {
+                is_alive: self.are_alive,
+                report,
+                has_same_config: true,
+                heartbeats: vec![self.heartbeats],
+            };
             let peers = [(node(1 - index), peer)].into();
             let directors = DirectorSet {
                 advertisers: Vec::new(),
@@ -206,6 +210,15 @@ fn a_peer_that_looks_dead_keeps_connections_only_after_heavy_loss() {
         pair.run(200);
         assert!(pair.has_expired("c")[0]);
     }
+}
+
+#[test]
+fn a_failed_recheck_counts_despite_heavy_loss() {
+    let mut pair = Pair { loss: 2, ..Pair::new("dr") };
+    pair.run(50);
+    pair.broken.insert((1, key("c")));
+    pair.fail(0, "c");
+    assert!(pair.has_expired("c")[0]);
 }
 
 #[test]

@@ -7,19 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipvs::{Destination, Endpoint, Op, ServiceId, Table, Weight};
 
-use crate::kernel::{Destinations, KernelChange, is_path_check};
+use super::get;
+use crate::kernel::{Clients, Destinations, KernelChange, is_path_check};
+use crate::reconcile::desired::{Desired, Failed};
 
 #[derive(Default)]
 pub(super) struct Guard {
     /// The destinations whose connections the flush ends.
     pub(super) ending: Destinations,
+    /// The services whose clients can be found even after the flush has ended their connections.
+    pub(super) mirrored: BTreeSet<ServiceId>,
     /// The services whose `mh` lookup table may not be as planned.
     pub(super) altered: BTreeSet<ServiceId>,
 }
 
 impl Guard {
     /// Rewrites the changes from `present` to `desired`, so that destinations get weight 0 instead of being deleted.
-    pub(super) fn restrict(&mut self, changes: &mut Vec<KernelChange>, present: &Table, desired: &Table) {
+    pub(super) fn restrict(&mut self, changes: &mut Vec<KernelChange>, present: &Table, desired: &Desired) {
         changes.retain_mut(|change| {
             let KernelChange::Table(ops) = change else { return true };
             *ops = self.restrict_ops(ops, present, desired);
@@ -27,7 +31,7 @@ impl Guard {
         });
     }
 
-    fn restrict_ops(&mut self, ops: &[Op], present: &Table, desired: &Table) -> Vec<Op> {
+    fn restrict_ops(&mut self, ops: &[Op], present: &Table, desired: &Desired) -> Vec<Op> {
         let current = |service: ServiceId, endpoint: Endpoint| {
             present.get(&service)?.destinations.get(&endpoint).copied()
         };
@@ -48,7 +52,7 @@ impl Guard {
                 | Op::EditDestination { service, endpoint, destination } => {
                     if current(service, endpoint).is_some() {
                         outcomes.insert((service, endpoint), Some(destination));
-                    } else if self.admits(service, endpoint, desired) {
+                    } else if self.admits(service, endpoint, &desired.table) {
                         allowed.push(op.clone());
                     }
                 }
@@ -60,6 +64,10 @@ impl Guard {
         for ((service, endpoint), outcome) in outcomes {
             let Some(before) = current(service, endpoint) else { continue };
             self.altered.insert(service);
+            if outcome.is_none() && self.may_delete(service, endpoint, desired) {
+                quiescing.push(Op::DeleteDestination { service, endpoint });
+                continue;
+            }
             let destination = outcome.unwrap_or(Destination { weight: Weight::QUIESCED, ..before });
             if destination != before {
                 let edits =
@@ -69,6 +77,13 @@ impl Guard {
         }
         allowed.append(&mut quiescing);
         allowed
+    }
+
+    /// Whether the connections of a destination must end anyway, and the next expiry can still tell their clients.
+    fn may_delete(&self, service: ServiceId, endpoint: Endpoint, desired: &Desired) -> bool {
+        get(&desired.failed, (service, endpoint)) == Some(Failed::Expired)
+            && !self.ending.contains(&(service, endpoint))
+            && (!Clients::can_use(service) || self.mirrored.contains(&service))
     }
 
     /// Whether a destination may be added now. One whose connections are ending waits, unless its service would have no server.

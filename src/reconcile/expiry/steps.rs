@@ -4,6 +4,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
@@ -28,7 +29,10 @@ const SHORT_FLUSH: Duration = Duration::from_millis(100);
 /// A search is repeated if further destinations were deleted meanwhile, until both of these limits are reached.
 const MAX_SEARCHES: u32 = 3;
 const MAX_SEARCH_TIME: Duration = Duration::from_secs(5);
-/// How long a stop waits for a running expiry.
+/// The limits while UDP flows, or connections with an `expire_after` of 0, wait for the flush. The time also limits each listing.
+const URGENT_SEARCHES: u32 = 2;
+const URGENT_SEARCH_TIME: Duration = Duration::from_millis(300);
+/// How long a stop waits for a search, and for the resets. It always waits for the end of a flush.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Search {
@@ -57,10 +61,14 @@ pub(super) struct Resets {
 
 impl Expiry {
     pub(in crate::reconcile) fn timeout(&self) -> Option<Instant> {
+        self.next_step().into_iter().chain(self.next_search()).min()
+    }
+
+    fn next_step(&self) -> Option<Instant> {
         let step = match (&self.search, &self.flush) {
             (Some(search), _) => search.clients.finished_at(),
             (None, Some(flush)) => Some(flush.end),
-            (None, None) => self.next_search(),
+            (None, None) => None,
         };
         self.resets.iter().filter_map(|resets| resets.are_all_told.finished_at()).chain(step).min()
     }
@@ -95,7 +103,7 @@ impl Expiry {
         desired: &Desired,
     ) -> Vec<KernelChange> {
         if let Some(flush) = &mut self.flush {
-            flush.guard.restrict(&mut changes, &observed.table, &desired.table);
+            flush.guard.restrict(&mut changes, &observed.table, desired);
         }
         changes
     }
@@ -109,15 +117,23 @@ impl Expiry {
 }
 
 impl Reconciler {
-    /// Finishes a running expiry before a stop. The next daemon would neither know the clients, nor that the kernel's flush still runs.
+    /// Finishes a running expiry before a stop, while the VIPs are still here, and begins no other.
+    /// The next daemon would neither know the clients, nor that the kernel's flush still runs.
     pub async fn finish_expiry(&mut self, watchdog: &Watchdog) {
-        let deadline = Instant::now() + STOP_TIMEOUT;
+        let mut deadline = Instant::now() + STOP_TIMEOUT;
         while self.expiry.is_running() && Instant::now() < deadline {
             watchdog.report(Component::Director);
+            self.renew_routes();
             let latest = deadline.min(Instant::now() + REPORT_INTERVAL);
-            let timeout = self.expiry.timeout().unwrap_or(latest).min(latest);
+            let timeout = self.expiry.next_step().unwrap_or(latest).min(latest);
             let _ = tokio::time::timeout_at(timeout.into(), self.expiry.progress()).await;
-            self.expire(Instant::now());
+            self.continue_expiry(Instant::now());
+            if let Some(flush) = &self.expiry.flush {
+                deadline = flush.end + STOP_TIMEOUT;
+            }
+        }
+        for resets in mem::take(&mut self.expiry.resets) {
+            self.report_resets(resets);
         }
     }
 
@@ -126,6 +142,10 @@ impl Reconciler {
         if self.expiry.next_search().is_some_and(|due| due <= now) {
             self.start_search(1, now);
         }
+        self.continue_expiry(now)
+    }
+
+    fn continue_expiry(&mut self, now: Instant) -> bool {
         if let Some(flush) = self.expiry.flush.take_if(|flush| flush.end <= now) {
             let observed = Arc::clone(&self.observed);
             self.start_resets(flush, Arc::clone(&observed));
@@ -152,7 +172,11 @@ impl Reconciler {
         let clients = if self.may_have_clients(&covered) {
             let destinations = covered.clone();
             let mirror = self.expiry.mirror.clone();
-            Task::start("expiry", move || Clients::find(destinations, mirror))
+            let observed = Arc::clone(&self.observed);
+            let is_urgent = Arc::clone(&self.expiry.is_urgent);
+            let start = Instant::now();
+            let must_end = move || is_urgent.load(Ordering::Relaxed) && start.elapsed() >= URGENT_SEARCH_TIME;
+            Task::start("expiry", move || Clients::find(destinations, mirror, &observed, must_end))
         } else {
             Task::finished(Clients::default())
         };
@@ -165,7 +189,12 @@ impl Reconciler {
             return false;
         }
         let is_covered = !self.may_have_clients(&(&self.expiry.pending - &search.covered));
-        if !is_covered && (search.number < MAX_SEARCHES || search.first_start.elapsed() < MAX_SEARCH_TIME) {
+        let may_repeat = if self.expiry.is_urgent.load(Ordering::Relaxed) {
+            search.number < URGENT_SEARCHES || search.first_start.elapsed() < URGENT_SEARCH_TIME
+        } else {
+            search.number < MAX_SEARCHES || search.first_start.elapsed() < MAX_SEARCH_TIME
+        };
+        if !is_covered && may_repeat {
             self.start_search(search.number + 1, search.first_start);
             return false;
         }
@@ -203,7 +232,7 @@ impl Reconciler {
         let result = self.kernel.lock().expire_connections();
         let end = Instant::now() + duration;
         // The flush may run despite an error, so the other destinations need the guard in any case.
-        let mut guard = Guard::default();
+        let mut guard = Guard { mirrored: clients.mirrored_services(), ..Guard::default() };
         if result.is_ok() {
             guard.ending = mem::take(&mut self.expiry.pending);
             self.expiry.mirror.forget(guard.ending.clone());
@@ -216,6 +245,11 @@ impl Reconciler {
 
     fn start_resets(&mut self, flush: Flush, observed: Arc<KernelState>) {
         let Flush { guard, clients, is_covered, dead, .. } = flush;
+        let mut returned = guard.ending.clone();
+        returned.retain(|destination| observed.has_destination(*destination));
+        if !returned.is_empty() {
+            self.expiry.mirror.doubt(returned);
+        }
         let are_all_told = if self.may_have_clients(&guard.ending) {
             Task::start("expiry", move || clients.reset(&observed) && is_covered)
         } else {

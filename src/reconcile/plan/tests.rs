@@ -43,6 +43,7 @@ fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
     let about = |bound: &ServiceEntry| ServiceInfo {
         name: Name::new("web").unwrap(),
         drain_timeout: TIMEOUT,
+        expires_at_once: false,
         members: Arc::new(bound.destinations.keys().copied().collect()),
     };
     let services = table.iter().map(|(id, bound)| (*id, about(bound))).collect();

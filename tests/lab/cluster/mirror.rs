@@ -1,6 +1,6 @@
 //! Copies, counts and handshakes need no listing of the kernel's table. A listing that shows nothing stands for that of a large table.
 
-use std::io::Read as _;
+use std::io::{ErrorKind, Read as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
@@ -13,12 +13,13 @@ use harness::three_directors::{
     NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
 };
 use harness::topology::named_service;
-use harness::wait::{throughout, until};
+use harness::wait::{TIMEOUT, throughout, until};
 use lvsd::status::cluster::{SyncDirection, SyncState};
 use nix::sys::signal::Signal;
 
 use super::next_owner::{network, service};
 use super::sync::{SyncedCluster, VIP6, established};
+use crate::realservers::dead_realservers::connection_to;
 
 /// Runs a program for which `/proc/net/ip_vs_conn` is empty.
 const WITHOUT_LISTING: &str = r#"net=/proc/$$/net; mount -t tmpfs none $net && ln -s /proc/$$/task/$$/net/* $net &&
@@ -81,6 +82,25 @@ fn a_starting_director_gets_the_open_connections_and_none_that_lvsd_has_ended() 
     cluster.cut_off(0);
     cluster.until_owner(1);
     assert_eq!(idle.iter_mut().filter_map(|connection| connection.request().ok()).count(), 6);
+}
+
+#[test]
+fn all_waiting_clients_of_a_dead_realserver_get_a_reset() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let checked = service("http", "port = 80").replace("'none'", "'tcp'");
+    start(&mut cluster, &(with_witness() + VIPS + &checked));
+    let server = format!("{VIP}:80");
+    let mut other = connection_to(&cluster.client, &server, "rs2");
+    let waiting: Vec<_> = (0..100).map(|_| connection_to(&cluster.client, &server, "rs1")).collect();
+
+    cluster.realservers[0].eth(0).cut();
+    for mut connection in waiting {
+        assert_eq!(
+            connection.wait_for_end(TIMEOUT).map_err(|error| error.kind()),
+            Err(ErrorKind::ConnectionReset)
+        );
+    }
+    assert_eq!(other.request().unwrap(), "rs2");
 }
 
 #[test]

@@ -7,8 +7,10 @@ use harness::three_directors::{NAMES, ThreeDirectors, VIP, accept_all, drop_pack
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
-/// Their records of 36 bytes take 22 s on the slow link.
-const CONNECTIONS: u32 = 30_000;
+use super::sync::established;
+
+/// Their records of 36 bytes take 22 s on the slow link. One message takes 0.8 s, and a stream fails after 3 s of silence.
+const CONNECTIONS: u32 = 15_000;
 
 /// Returns a cluster whose preferred director is stopped, and has none of the second director's connections.
 fn start() -> ThreeDirectors {
@@ -21,7 +23,7 @@ fn start() -> ThreeDirectors {
     let service = format!("{VIP}:80");
     until("the service answers", || cluster.client.request(&service).is_ok());
     Crowd::new(&cluster.router, &cluster.realservers, &service).fill(Visit::Idle, CONNECTIONS, 5_000);
-    cluster.nodes[1].run("tc qdisc add dev eth1 root netem rate 400kbit".split(' '));
+    cluster.nodes[1].run("tc qdisc add dev eth1 root netem rate 200kbit".split(' '));
     drop_packets(&cluster.nodes[1], "input", "ip saddr 192.168.71.21 tcp dport 694");
     cluster
 }
@@ -42,6 +44,10 @@ fn a_return_waits_for_more_than_a_minute_while_the_copy_advances() {
     accept_all(&cluster.nodes[0]);
     throughout(Duration::from_secs(19), "the VIP stays during the copy", || cluster.has_vip(1));
     cluster.until_owner(0);
+    // The rest of an unfinished copy must not arrive during the listing.
+    drop_packets(&cluster.nodes[0], "input", "tcp sport 694");
+    let copied = u32::try_from(established(&cluster, 0).len()).unwrap();
+    assert!(copied >= CONNECTIONS, "the VIP has returned with {copied} connections");
 }
 
 #[test]

@@ -94,8 +94,9 @@ fn a_return_waits_until_the_copy_has_stagnated_for_a_minute() {
 
 #[test]
 fn no_copy_delays_the_replacement_of_an_owner_that_does_not_serve() {
-    let faults: [fn(&mut Net); 3] = [
+    let faults: [fn(&mut Net); 4] = [
         |net| net.kill(1),
+        |net| net.change_status(1, |status| status.not_ready = Some(NotReady::Hung)),
         |net| net.change_status(1, |status| status.connectivity = Connectivity::default()),
         |net| {
             let mut coverage = Coverage::without_deficits(net.view(1).vips[0].id, 1);

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use super::connections::Tracked;
 use super::{History, Rule, Violation};
+use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
+use crate::campaign::scenario::Form;
 
 /// What lvsd and the clients say about the moves of one step.
 pub(crate) struct Counts {
@@ -74,7 +76,37 @@ impl Counts {
                 NAMES[director]
             )));
         }
+        violations.extend(self.judge_filler(history, filler));
         violations
+    }
+
+    /// A single move by a command, in a cluster without faults, must have a report that includes the filler.
+    fn judge_filler(&self, history: &History, filler: &[u32]) -> Option<Violation> {
+        let [phase] = history.phases.as_slice() else { return None };
+        let from = *phase.forwarders[0].first.first()?;
+        let to = *phase.forwarders[0].last.first()?;
+        let count = *self.filler.get(from)?.min(filler.get(to)?);
+        let scenario = &phase.model.scenario;
+        let is_planned =
+            matches!(phase.action?, Action::Command(_, Command::Move { .. } | Command::Standby(_)));
+        let is_only_move = from != to && history.forwarders_seen(0).len() == 2;
+        if !is_planned || !is_only_move || scenario.vips[0].is_routed || !phase.model.faults.is_empty() {
+            return None;
+        }
+        // In a large table, UDP flows that only the kernel still counts leave a report unverified.
+        let has_flows = scenario
+            .services
+            .iter()
+            .any(|service| service.vip == 0 && (service.is_udp || service.form == Form::Protocols));
+        let report = self.reports.get(&(0, from)).unwrap_or(&Value::Null);
+        if report["connections"].as_u64() >= Some(count.into()) && (has_flows || report["verified"] != false)
+        {
+            return None;
+        }
+        Some(Rule::Reports.violated(format!(
+            "{count} connections of the filler survived, but {} reports {report}",
+            NAMES[from]
+        )))
     }
 }
 
