@@ -110,7 +110,7 @@ pub struct Reconciler {
     missing: BTreeSet<Interface>,
     conflicts: Conflicts,
     address_watch: AddressWatch,
-    expiry: Expiry,
+    expiry: Box<Expiry>,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
@@ -186,7 +186,7 @@ impl Reconciler {
             missing: BTreeSet::new(),
             conflicts: Conflicts::default(),
             address_watch: AddressWatch::default(),
-            expiry: Expiry::default(),
+            expiry: Box::default(),
             next_drain_check: None,
             next_renewal: None,
             next_retry: None,

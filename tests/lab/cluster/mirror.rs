@@ -120,9 +120,7 @@ fn a_restarted_owner_is_complete_only_when_the_counts_of_its_kernel_agree() {
     // A smaller table would only be listed.
     const COUNT: u32 = 10_100;
     let mut cluster = ThreeDirectors::new();
-    let timers =
-        with_witness().lines().filter(|line| !line.starts_with("deadtime")).collect::<Vec<_>>().join("\n");
-    start(&mut cluster, &config(&timers.replace("[cluster]", "[cluster]\ndeadtime = '5s'"), VIPS));
+    start(&mut cluster, &config(&with_witness().replace("\"1s\"", "'5s'"), VIPS));
     let crowd = crowd(&cluster);
     drop(cluster.client.request(&format!("{VIP}:80")).unwrap());
     crowd.fill(Visit::Idle, COUNT, 10_000);
