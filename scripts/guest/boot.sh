@@ -57,6 +57,14 @@ is_rebooting() { grep -qs reboot "$1/status"; }
 # exit_status DIRECTORY: prints the command's exit status, or nothing if it did not finish.
 exit_status() { sed -n '/^[0-9]/p' "$1/status" 2>/dev/null || true; }
 
+# exit_like_command DIRECTORY: ends the script with the command's exit status.
+exit_like_command() {
+    local status
+    status=$(exit_status "$1")
+    [ -n "$status" ] || { tail -n 20 "$1/console" >&2; die "the guest stopped before the command ended"; }
+    exit "$status"
+}
+
 # stop_unless_started DIRECTORY: ends a guest that has not started the command after three minutes. Two emulated processors sometimes
 # hang while the guest boots. One does not, but has to wait for other processes of this machine.
 stop_unless_started() {
