@@ -2,10 +2,14 @@
 
 use crate::Outcome;
 
+/// Returns the arguments without `--bench`, which cargo adds.
+pub fn arguments() -> Vec<String> {
+    std::env::args().skip(1).filter(|argument| argument != "--bench").collect()
+}
+
 /// Returns the rows that the arguments name, or all rows if there are no arguments.
 pub fn selected<T: Copy>(rows: &[(&'static str, T)]) -> Outcome<Vec<(&'static str, T)>> {
-    // cargo adds `--bench`.
-    let arguments: Vec<_> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
+    let arguments = arguments();
     let find = |argument: &String| {
         rows.iter().find(|(name, _)| name == argument).copied().ok_or_else(|| {
             let names: Vec<_> = rows.iter().map(|(name, _)| *name).collect();

@@ -8,11 +8,10 @@
 //!                    heartbeat network 192.168.68.0/24
 //! ```
 
-use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 
-use common::failover::daemon::{NAMES, Program};
+use common::failover::daemon::{NAMES, Program, add_sync_daemon};
 use harness::network::{Lab, Node, Process};
 use harness::wait::until;
 use nix::sys::signal::Signal;
@@ -49,7 +48,7 @@ impl Cluster {
                 .gateway("192.168.71.1");
             program.prepare(&node, index, &TIMING, &SERVICES);
             if program == Program::Keepalived {
-                synchronise(&node).expect("a configuration file");
+                add_sync_daemon(&node).expect("a configuration file");
             }
             node
         });
@@ -123,10 +122,4 @@ impl Cluster {
     pub(crate) fn stop(mut self) {
         (0..NAMES.len()).for_each(|index| self.terminate(index));
     }
-}
-
-/// Makes keepalived run the kernel's synchronisation daemons on the heartbeat network.
-fn synchronise(node: &Node) -> io::Result<()> {
-    let mut file = File::options().append(true).open(node.directory().join("keepalived.conf"))?;
-    file.write_all(b"global_defs {\n  lvs_sync_daemon eth1 web id 1\n}\n")
 }

@@ -1,6 +1,7 @@
 //! lvsd and keepalived: their configuration and their commands.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -89,6 +90,12 @@ impl Program {
         command.process_group(0);
         node.spawn(self.name(), command)
     }
+}
+
+/// Makes keepalived run the kernel's synchronisation daemons on the heartbeat network.
+pub fn add_sync_daemon(node: &Node) -> io::Result<()> {
+    let mut file = File::options().append(true).open(node.directory().join("keepalived.conf"))?;
+    file.write_all(b"global_defs {\n  lvs_sync_daemon eth1 web id 1\n}\n")
 }
 
 /// Writes the key with which lvsd signs heartbeats.
