@@ -126,8 +126,8 @@ impl Crowd {
         let slices: Vec<_> = packets.iter().map(|packet| [IoSlice::new(packet)]).collect();
         let next_hops = vec![Some(SockaddrIn::from(self.service)); packets.len()];
         let mut headers = MultiHeaders::preallocate(packets.len(), None);
-        // Sending can fail while the VIP has no owner.
-        let _ = sendmmsg(socket.as_raw_fd(), &mut headers, &slices, next_hops, [], MsgFlags::MSG_DONTWAIT);
+        // The call waits while a busy kernel has not delivered earlier packets. It can fail while the VIP has no owner.
+        let _ = sendmmsg(socket.as_raw_fd(), &mut headers, &slices, next_hops, [], MsgFlags::empty());
     }
 }
 
