@@ -81,11 +81,13 @@ struct forwarder {
     __u64 interface;
 };
 
+#define IPV4_FLOW (2 * 4 + 2 * 2)
+#define IPV6_FLOW (2 * 16 + 2 * 2)
 struct syn {
     __u64 time;
-    struct address client, service;
-    // The start of the TCP header.
-    __u64 ports;
+    __u32 is_ipv4;
+    // The two addresses at the end of the IP header, and the two ports that follow them.
+    __u8 flow[IPV6_FLOW];
 };
 
 // Before Linux 5.12, a program cannot increment and read a position atomically. With many rings, processors rarely meet at one.
@@ -185,20 +187,20 @@ static __always_inline bool has_tcp_flag(struct __sk_buff *skb, __u8 flag) {
     return byte_at(skb, IPV6(nexthdr)) == IPPROTO_TCP && (byte_at(skb, IPV6_PAYLOAD + TCP_FLAGS) & flag);
 }
 
-static __always_inline void log_syn(struct __sk_buff *skb, const struct address *service) {
-    bool is_ipv4 = has_protocol(skb, ETH_P_IP);
-    struct address client;
-    if (is_ipv4)
-        read_ipv4(skb, IPV4(saddr), &client);
-    else
-        read_ipv6(skb, IPV6(saddr), &client);
-    __u64 ports;
-    bpf_skb_load_bytes(skb, is_ipv4 ? IPV4_PAYLOAD : IPV6_PAYLOAD, &ports, sizeof ports);
-    // Multiplicative hashing: the upper bits depend on the address, the ports and the sequence number.
-    __u64 index = (client.low ^ ports) * 0x9e3779b97f4a7c15 / (~0ULL / RINGS + 1);
+// Passes the packet.
+static __noinline int log_syn(struct __sk_buff *skb) {
+    __u64 time = bpf_ktime_get_boot_ns();
+    // Multiplicative hashing, since the lowest bits of some clocks never change.
+    __u64 index = time * 0x9e3779b97f4a7c15 / (~0ULL / RINGS + 1);
     struct ring *ring = bpf_map_lookup_elem(&syns, &index);
-    if (ring)
-        ring->entries[ring->position++ % RING_LENGTH] = (struct syn){bpf_ktime_get_boot_ns(), client, *service, ports};
+    if (!ring)
+        return PASS;
+    struct syn *syn = &ring->entries[ring->position++ % RING_LENGTH];
+    bool is_ipv4 = has_protocol(skb, ETH_P_IP);
+    syn->time = time;
+    syn->is_ipv4 = is_ipv4;
+    bpf_skb_load_bytes(skb, is_ipv4 ? IPV4(saddr) : IPV6(saddr), syn->flow, is_ipv4 ? IPV4_FLOW : IPV6_FLOW);
+    return PASS;
 }
 
 // Passes health checks, and packets that the VIP's owner forwards, to the local node. Learns the owner's MAC address from announcements.
@@ -229,9 +231,7 @@ static __noinline int ingress_verdict(struct __sk_buff *skb) {
         return PASS;
     if (!is_running(*slot))
         return local_node_verdict(skb, kind, &address);
-    if (kind == IP && has_tcp_flag(skb, TCP_SYN))
-        log_syn(skb, &address);
-    return PASS;
+    return kind == IP && has_tcp_flag(skb, TCP_SYN) ? log_syn(skb) : PASS;
 }
 
 static __noinline int egress_verdict(struct __sk_buff *skb) {
@@ -247,41 +247,52 @@ static __noinline int egress_verdict(struct __sk_buff *skb) {
     return kind == IP && !is_forwarded(skb) && has_tcp_flag(skb, TCP_RST) && is_running(slot + RESETS) ? DROP : PASS;
 }
 
-// The flags can lie beyond the linear part of the packet, which ends at `end`.
-static __always_inline bool may_be_syn(const __u8 *protocol, const __u8 *payload, const __u8 *end) {
-    return *protocol == IPPROTO_TCP && (payload + TCP_FLAGS + 1 > end || (payload[TCP_FLAGS] & TCP_SYN));
-}
+// What the fast path knows about a packet.
+enum shortcut { UNKNOWN, PASSES, PASSES_AS_SYN };
 
-// Whether an IP packet passes without further work, whichever address with this suffix it has.
-static __always_inline bool suffix_passes(struct __sk_buff *skb, enum hook hook, const __u16 *suffix, const __u8 *protocol,
-                                          const __u8 *payload, const __u8 *end) {
+// Judges an IP packet whichever address with this suffix it has. Its linear part ends at `end`.
+static __always_inline enum shortcut by_suffix(struct __sk_buff *skb, enum hook hook, const __u16 *suffix, const __u8 *protocol,
+                                               const __u8 *payload, const __u8 *end) {
     __u64 entry = suffixes[*suffix];
     if (entry == NO_ADDRESS)
-        return true;
-    bool is_ordinary = hook == INGRESS ? !may_be_syn(protocol, payload, end) : is_forwarded(skb);
-    return is_ordinary && is_running(entry - 1);
+        return PASSES;
+    if (hook == EGRESS && !is_forwarded(skb))
+        return UNKNOWN;
+    if (hook == INGRESS && *protocol == IPPROTO_TCP) {
+        if (payload + TCP_FLAGS + 1 > end)
+            return UNKNOWN;
+        if (payload[TCP_FLAGS] & TCP_SYN)
+            return is_running(entry - 1) ? PASSES_AS_SYN : UNKNOWN;
+    }
+    return is_running(entry - 1) ? PASSES : UNKNOWN;
 }
 
 // The fast path: recognises most packets that pass, without copying or hashing their address. It never drops a packet.
-static __always_inline bool surely_passes(struct __sk_buff *skb, enum hook hook) {
+static __always_inline enum shortcut fast_path(struct __sk_buff *skb, enum hook hook) {
     void *frame = (void *)(long)skb->data, *end = (void *)(long)skb->data_end;
     if (__builtin_expect(has_protocol(skb, ETH_P_IP), true)) {
         struct iphdr *ip = frame + ETH_HLEN;
         __u16 *address = (__u16 *)(hook == INGRESS ? &ip->daddr : &ip->saddr);
-        return frame + IPV4_PAYLOAD <= end && suffix_passes(skb, hook, &address[1], &ip->protocol, frame + IPV4_PAYLOAD, end);
+        if (frame + IPV4_PAYLOAD > end)
+            return UNKNOWN;
+        return by_suffix(skb, hook, &address[1], &ip->protocol, frame + IPV4_PAYLOAD, end);
     }
     struct ipv6hdr *ip = frame + ETH_HLEN;
     __u16 *address = (__u16 *)(hook == INGRESS ? &ip->daddr : &ip->saddr);
-    return has_protocol(skb, ETH_P_IPV6) && frame + IPV6_PAYLOAD <= end && ip->nexthdr != IPPROTO_ICMPV6 &&
-           suffix_passes(skb, hook, &address[7], &ip->nexthdr, frame + IPV6_PAYLOAD, end);
+    if (!has_protocol(skb, ETH_P_IPV6) || frame + IPV6_PAYLOAD > end || ip->nexthdr == IPPROTO_ICMPV6)
+        return UNKNOWN;
+    return by_suffix(skb, hook, &address[7], &ip->nexthdr, frame + IPV6_PAYLOAD, end);
 }
 
 SEC("classifier") int fast_ingress(struct __sk_buff *skb) {
-    return surely_passes(skb, INGRESS) ? PASS : ingress_verdict(skb);
+    enum shortcut shortcut = fast_path(skb, INGRESS);
+    if (shortcut == PASSES)
+        return PASS;
+    return shortcut == PASSES_AS_SYN ? log_syn(skb) : ingress_verdict(skb);
 }
 
 SEC("classifier") int fast_egress(struct __sk_buff *skb) {
-    return surely_passes(skb, EGRESS) ? PASS : egress_verdict(skb);
+    return fast_path(skb, EGRESS) == PASSES ? PASS : egress_verdict(skb);
 }
 
 // Without CAP_PERFMON, Linux 5.10 refuses the fast path, because it compares pointers. These programs give the same verdicts.

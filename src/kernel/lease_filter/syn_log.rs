@@ -50,14 +50,28 @@ impl SynLog {
 /// Returns `None` for an entry that was never used.
 fn parse(entry: &[u8]) -> Option<Syn> {
     let (time, rest) = entry.split_first_chunk()?;
-    let (client, rest) = rest.split_first_chunk::<16>()?;
-    let (service, rest) = rest.split_first_chunk::<16>()?;
-    let (client_port, rest) = rest.split_first_chunk()?;
-    let service_port = rest.first_chunk()?;
+    let (is_ipv4, flow) = rest.split_first_chunk()?;
+    let [client, service] =
+        if u32::from_ne_bytes(*is_ipv4) == 0 { ends::<16>(flow)? } else { ends::<4>(flow)? };
     let nanoseconds = u64::from_ne_bytes(*time);
     (nanoseconds > 0).then(|| Syn {
         at: BootTime::from_origin(Duration::from_nanos(nanoseconds)),
-        client: SocketAddr::new(IpAddr::from(*client).to_canonical(), u16::from_be_bytes(*client_port)),
-        service: SocketAddr::new(IpAddr::from(*service).to_canonical(), u16::from_be_bytes(*service_port)),
+        client,
+        service,
     })
+}
+
+/// Reads two addresses of `N` bytes and two ports.
+fn ends<const N: usize>(flow: &[u8]) -> Option<[SocketAddr; 2]>
+where
+    IpAddr: From<[u8; N]>,
+{
+    let (source, rest) = flow.split_first_chunk::<N>()?;
+    let (destination, rest) = rest.split_first_chunk::<N>()?;
+    let (source_port, rest) = rest.split_first_chunk()?;
+    let destination_port = rest.first_chunk()?;
+    Some([
+        SocketAddr::new(IpAddr::from(*source), u16::from_be_bytes(*source_port)),
+        SocketAddr::new(IpAddr::from(*destination), u16::from_be_bytes(*destination_port)),
+    ])
 }
