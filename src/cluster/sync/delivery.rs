@@ -31,11 +31,12 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime) -> V
     let mut mirror = context.feed.mirror();
     let now = BootTime::now();
     let mut bytes = Vec::new();
+    let mut targets = BTreeSet::new();
     for fields in connections {
         let target = Target::of(fields);
         let is_rescheduled =
             context.is_mirrored(&target.group) && mirror.insert(&fields.into_inherited(), observed, now);
-        if target.destination(&inputs.kernel).is_none() {
+        if targets.insert(target) && target.destination(&inputs.kernel).is_none() {
             context.unbound().insert(target);
         }
         // The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves. After a takeover, the entry
