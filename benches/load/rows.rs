@@ -32,7 +32,7 @@ pub(crate) enum Step {
     Move,
     Stop,
     Crash,
-    /// The owner's daemon restarts. Then the VIP moves.
+    /// The owner's daemon is killed, and restarts at once. Then the VIP moves.
     Restart,
     /// The preferred director boots after a crash, and the VIP returns.
     Return,

@@ -79,8 +79,8 @@ fn report_standby(site: &Site) -> Outcome<()> {
 }
 
 fn restart(site: &mut Site) -> Outcome<()> {
-    // lvsd's unit sends this signal for a restart. keepalived takes it for a stop.
-    site.stop(FIRST, Signal::SIGINT);
+    // An orderly restart would be a stop and a return.
+    site.stop(FIRST, Signal::SIGKILL);
     site.launch(FIRST);
     if site.row.program == Program::Lvsd {
         site.network.directors[FIRST].wait_ready();
