@@ -12,6 +12,7 @@ use super::cut_off::{CutOff, Reach};
 use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
 use super::scope::{is_of_checks, is_of_outage, is_of_total_outage};
+use super::send::MAX_AGE;
 use crate::config::Occasion;
 
 /// How long a director must have been online before it sends notifications for the cluster. When it has just started, it takes old events
@@ -61,6 +62,8 @@ pub(super) struct SharedMessages {
     cut_off_from_clients: CutOff,
     /// The outages and other incidents that this director has reported.
     reported: BTreeSet<Incident>,
+    /// When this director last resolved each incident, as long as that message can still wait for its receiver.
+    resolved: BTreeMap<Incident, Instant>,
     waiting: Vec<Waiting>,
     /// Whether this director has been online for [`SETTLE_TIME`].
     has_settled: bool,
@@ -133,6 +136,10 @@ impl SharedMessages {
             let is_of_checks = is_of_checks(delivery.message.occasion);
             let is_of_owner = is_of_outage(delivery.message.occasion)
                 && directors.sampled_by_owners.contains(&delivery.message.service);
+            if is_of_owner && !directors.is_isolated && self.reopens(&delivery) {
+                due.push(delivery);
+                continue;
+            }
             let (cut_off, history) = if is_of_owner {
                 (&from_clients, &self.cut_off_from_clients)
             } else {
@@ -169,17 +176,29 @@ impl SharedMessages {
                 sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),
             }
         }
-        for Delivery { alert, message } in &due {
+        self.note_sent(&due, now);
+        due
+    }
+
+    /// Whether a message opens an incident that this director has resolved. For example, a director without its uplink delivers that
+    /// resolution minutes later, and would close the incident of the next outage, which the other directors have reported.
+    fn reopens(&self, Delivery { alert, message }: &Delivery) -> bool {
+        alert.action.has_incidents() && !is_end(message) && self.resolved.contains_key(&Incident::of(message))
+    }
+
+    fn note_sent(&mut self, due: &[Delivery], now: Instant) {
+        self.resolved.retain(|_, at| now < *at + MAX_AGE);
+        for Delivery { alert, message } in due {
             let incident = Incident::of(message);
             if is_end(message) {
                 self.reported.remove(&incident);
+                self.resolved.insert(incident, now);
             } else if message.occasion == Occasion::Down
                 || alert.action.has_incidents() && incident.end().is_some()
             {
                 self.reported.insert(incident);
             }
         }
-        due
     }
 
     fn update_seniors(&mut self, directors: &Directors, now: Instant) {

@@ -20,6 +20,7 @@ pub(super) struct Cluster {
     restarts: [u32; 3],
     /// See [`Connectivity::realservers`].
     pub(super) realservers: [u8; 3],
+    pub(super) has_interfaces: [bool; 3],
     is_isolated: bool,
 }
 
@@ -42,6 +43,7 @@ impl Cluster {
             states: [ONLINE; 3],
             restarts: [0; 3],
             realservers: [2; 3],
+            has_interfaces: [true; 3],
             is_isolated: false,
         }
     }
@@ -62,7 +64,7 @@ impl Cluster {
             restarts: self.restarts[index],
             has_settled: self.directors[index].0.has_settled(),
             reach: Reach {
-                has_interfaces: true,
+                has_interfaces: self.has_interfaces[index],
                 connectivity: Connectivity { pings: 0, realservers: self.realservers[index] },
             },
         };

@@ -286,3 +286,16 @@ fn the_first_director_to_find_a_total_outage_reports_it_unless_it_is_cut_off() {
         assert_eq!(messages, expected);
     }
 }
+
+#[test]
+fn a_director_that_is_cut_off_follows_its_late_resolution_with_the_next_outage() {
+    let mut cluster = Cluster::with(&alertmanager("limit = 1"));
+    cluster.observe_all(0, &[]);
+    cluster.observe_all(10, &[unserved("owned")]);
+    cluster.has_interfaces[2] = false;
+    for second in 11..50 {
+        cluster.observe_all(second, &[unserved("owned")]);
+    }
+    assert_eq!(cluster.observe(2, 50, &[down("owned")]), ["service_up owned"]);
+    assert_eq!(cluster.observe(2, 51, &[unserved("owned")]), ["service_down owned"]);
+}
