@@ -425,7 +425,7 @@ async fn start_flush(machine: &Machine, flush_time: Duration) -> Director {
 async fn no_destination_is_deleted_during_a_long_flush() {
     for scheduler in ["rr", "mh"] {
         let machine = Machine { scheduler, ..Machine::new("") };
-        let mut director = start_flush(&machine, Duration::from_secs(20)).await;
+        let mut director = Box::pin(start_flush(&machine, Duration::from_secs(20))).await;
         let writes = machine.kernel.world().writes;
         set_dead(&mut director, 2, FailureKind::BadResponse);
         set_health(&mut director, 1, Health::Up);
@@ -443,7 +443,7 @@ async fn no_destination_is_deleted_during_a_long_flush() {
 #[tokio::test]
 async fn the_only_server_returns_during_a_flush_for_which_a_stop_waits() {
     let machine = Machine::new("");
-    let mut director = start_flush(&machine, Duration::from_secs(2)).await;
+    let mut director = Box::pin(start_flush(&machine, Duration::from_secs(2))).await;
     set_health(&mut director, 1, Health::Up);
     set_dead(&mut director, 2, FailureKind::BadResponse);
     set_dead(&mut director, 3, FailureKind::BadResponse);
@@ -459,7 +459,7 @@ async fn the_only_server_returns_during_a_flush_for_which_a_stop_waits() {
 async fn a_second_dead_realserver_is_deleted_during_a_flush_unless_its_clients_must_be_listed() {
     for (keys, table) in [("protocol = 'udp'", vec![(3, 5)]), ("", vec![(2, 0), (3, 5)])] {
         let machine = Machine::new(keys);
-        let mut director = start_flush(&machine, Duration::from_secs(20)).await;
+        let mut director = Box::pin(start_flush(&machine, Duration::from_secs(20))).await;
         set_dead(&mut director, 2, FailureKind::Unreachable);
         assert_eq!(machine.table(), table);
     }
