@@ -176,7 +176,7 @@ fn lose_copies(cluster: &ThreeDirectors, index: usize, count: usize) {
 }
 
 /// Sends sync records to the backup daemon of a director.
-pub(super) fn deliver(cluster: &ThreeDirectors, index: usize, records: &[u8]) {
+fn deliver(cluster: &ThreeDirectors, index: usize, records: &[u8]) {
     let message = messages(1, ipvs::sync::records(records).map(Result::unwrap)).remove(0);
     cluster.nodes[index].enter(|| {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();

@@ -2,14 +2,14 @@
 
 use std::{fs, thread};
 
+use harness::flood::{Crowd, Visit};
 use harness::members::{ALONE, Machine};
-use harness::three_directors::{NAMES, ThreeDirectors, with_witness};
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, with_witness};
 use harness::wait::until;
-use ipvs::{ConnectionEntry, Forward};
 use lvsd::status::Status;
 use lvsd::status::cluster::SyncState;
 
-use crate::cluster::sync::{deliver, established};
+use crate::cluster::sync::established;
 
 fn has_connections_of(node: &str, status: Status) -> bool {
     let node = status.cluster.unwrap().nodes.into_iter().find(|it| it.name == node);
@@ -19,18 +19,9 @@ fn has_connections_of(node: &str, status: Status) -> bool {
 /// Gives the first director so many connections that their copy takes longer than a command.
 fn add_connections(cluster: &ThreeDirectors) {
     cluster.until_owner(0);
-    for client in 0..128 {
-        let mut records = Vec::new();
-        for port in 1000..1032 {
-            let line = format!("TCP C63364{client:02X} {port} C0A847CD 0050 C0A847DC 0050 ESTABLISHED 60");
-            assert!(ConnectionEntry::parse(&line).unwrap().append_record(
-                Forward::Masquerade,
-                0,
-                &mut records
-            ));
-        }
-        deliver(cluster, 0, &records);
-    }
+    let service = format!("{VIP}:80");
+    until("the service answers", || cluster.client.request(&service).is_ok());
+    Crowd::new(&cluster.router, &cluster.realservers, &service).fill(Visit::Idle, 4096, 10_000);
 }
 
 #[test]
