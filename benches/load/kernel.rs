@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use common::Outcome;
-use harness::flood::Crowd;
+use harness::flood::TrafficGenerator;
 use harness::network::{Namespace, Node};
 use harness::wait::until;
 use ipvs::{ConnectionEntry, Endpoint, Forward, sync};
@@ -94,7 +94,7 @@ pub(crate) fn time_for_records(node: &Node, forwarding: Forwarding, count: u32) 
     let mut entry = ConnectionEntry::parse_bytes(ENTRY).ok_or("a malformed entry")?;
     let mut records = Vec::new();
     for _ in 0..count {
-        let client = Crowd::next_client();
+        let client = TrafficGenerator::next_client();
         entry.source = Endpoint::new((*client.ip()).into(), client.port())?;
         entry.append_record(forward, 0, &mut records);
     }

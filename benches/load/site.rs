@@ -1,4 +1,4 @@
-//! Two directors with lvsd or keepalived, lvsd's witness, two realservers, and a crowd of forged clients.
+//! Two directors with lvsd or keepalived, lvsd's witness, two realservers, and a generator of forged clients.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use common::failover::daemon::{Program, Services, Timing, add_sync_daemon};
 use common::{Outcome, process};
 use harness::director::Director;
-use harness::flood::{Crowd, Flood, Visit};
+use harness::flood::{Flood, TrafficGenerator, Visit};
 use harness::network::{Node, Process};
 use harness::realserver::Forward;
 use harness::responder::Responder;
@@ -47,7 +47,7 @@ pub(crate) struct Site {
     pub(crate) row: Row,
     pub(crate) network: ThreeDirectors,
     keepalived: [Option<Process>; 2],
-    crowd: Crowd,
+    generator: TrafficGenerator,
     /// The anonymous memory of a director's lvsd without connections, in bytes.
     empty_memory: u64,
 }
@@ -56,13 +56,13 @@ impl Site {
     /// Starts the daemons with which the row's step begins, and fills the table of the first director.
     pub(crate) fn start(row: Row) -> Outcome<Self> {
         let mut network = ThreeDirectors::with_realservers(REALSERVERS.len());
-        let mut crowd = Crowd::new(&network.router, &network.realservers, SERVICE);
+        let mut generator = TrafficGenerator::new(&network.router, &network.realservers, SERVICE);
         match row.forwarding {
-            Forwarding::Nat => crowd = crowd.by_nat(REALSERVERS),
+            Forwarding::Nat => generator = generator.by_nat(REALSERVERS),
             Forwarding::Dr => network.responders.extend(network.realservers.iter().map(serve_directly)),
         }
         network.prepare(NAMES.len(), &lvsd_file(&row));
-        let mut site = Self { row, network, keepalived: [None, None], crowd, empty_memory: 0 };
+        let mut site = Self { row, network, keepalived: [None, None], generator, empty_memory: 0 };
         let nodes: &[usize] = match row.step {
             Step::DeadAlone => &[FIRST],
             Step::Join => &[FIRST, WITNESS],
@@ -86,7 +86,7 @@ impl Site {
         let mut missing = self.row.size;
         for _ in 0..FILL_ATTEMPTS {
             self.until_owner(FIRST)?;
-            self.crowd.fill(Visit::Idle, missing, FILLED_PER_SECOND);
+            self.generator.fill(Visit::Idle, missing, FILLED_PER_SECOND);
             missing = self.row.size.saturating_sub(self.entries(FIRST).established);
             if missing == 0 {
                 return Ok(());
@@ -97,7 +97,10 @@ impl Site {
     }
 
     pub(crate) fn start_short_connections(&self) -> [Flood; 2] {
-        [self.crowd.start(Visit::Closed, CLOSED_PER_SECOND), self.crowd.start(Visit::Reset, RESET_PER_SECOND)]
+        [
+            self.generator.start(Visit::Closed, CLOSED_PER_SECOND),
+            self.generator.start(Visit::Reset, RESET_PER_SECOND),
+        ]
     }
 
     /// Prepares a machine that has just booted.

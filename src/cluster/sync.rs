@@ -10,13 +10,13 @@
 //! ```
 //!
 //! The kernel's daemons use a dummy interface. Each director has a `mirror` of its kernel's connections, which `feed` and `delivery` fill.
-//! `census` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
+//! `counters` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
 //!
 //! Each director requests the connections of its peers. It gets a copy of the mirror, and the messages of the master daemon. If any are
 //! lost, the mirror is copied again (see `shortfall`).
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
-//! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `departure`), and until then the new
+//! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `former_owner`), and until then the new
 //! owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)). So do any other connections that
 //! the new owner lacks (see `inventory`). The new owner derives the entries of `conntrack` and the templates of `persistence`.
 //!
@@ -24,14 +24,14 @@
 //! thread passes changes of ownership and handovers through `Vips`.
 
 mod audit;
-mod census;
 mod connections;
 mod conntrack;
+mod counters;
 mod daemons;
 mod delivery;
-mod departure;
 mod expiry;
 mod feed;
+mod former_owner;
 mod handshakes;
 mod inventory;
 mod listing;
@@ -73,8 +73,8 @@ pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, remove};
 pub use report::{Direction, Moved, PeerProgress, Report, State};
 pub use sender::COMPARE_LEVEL;
 
-use census::CensusTaker;
 use connections::OwnConnections;
+use counters::CounterReader;
 use daemons::{BackupSocket, Daemons};
 use feed::Feed;
 use mirror::{GroupId, Tally, Target};
@@ -306,7 +306,7 @@ struct Context {
     /// The addresses of all VIPs.
     addresses: BTreeSet<IpAddr>,
     feed: Arc<Feed>,
-    census: CensusTaker,
+    counters: CounterReader,
     /// The VIPs for whose connections this director asks its peers.
     recalled: watch::Sender<BTreeSet<VipId>>,
     /// The targets of the copies that have arrived without their realserver.
@@ -420,8 +420,8 @@ impl Worker {
         let addresses: BTreeSet<_> =
             settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
         feed.doubt(|address| !addresses.contains(address));
-        let census = CensusTaker::open(Arc::clone(&feed)).await?;
-        if census.latest().entries == 0 {
+        let counters = CounterReader::open(Arc::clone(&feed)).await?;
+        if counters.latest().entries == 0 {
             feed.confirm(&addresses);
         }
         let context = Arc::new(Context {
@@ -432,7 +432,7 @@ impl Worker {
             flushed: watch::Sender::default(),
             addresses,
             feed,
-            census,
+            counters,
             recalled: watch::Sender::default(),
             unbound: Mutex::default(),
             streams: Mutex::default(),
@@ -447,7 +447,7 @@ impl Worker {
         tasks.spawn(unbound::run(Arc::clone(&context)));
         tasks.spawn(persistence::run(Arc::clone(&context)));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
-        tasks.spawn(census::repeat(Arc::clone(&context)));
+        tasks.spawn(counters::repeat(Arc::clone(&context)));
         tasks.spawn(conntrack::run(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
@@ -525,9 +525,9 @@ impl Context {
     /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns
     /// `false` if that takes too long.
     async fn flush(&self) -> io::Result<bool> {
-        let census = self.census.latest();
+        let counters = self.counters.latest();
         let mut flushed = self.flushed.subscribe();
-        self.backup.lock().await.flush(&census.listing, &mut flushed).await.map_err(io::Error::other)
+        self.backup.lock().await.flush(&counters.listing, &mut flushed).await.map_err(io::Error::other)
     }
 
     /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.
@@ -589,12 +589,12 @@ impl Context {
     fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
         let own = self.own_connections(vips);
         let mirrored = self.feed.mirror().tally(|group| own.contains(group));
-        mirrored.saturating_sub(self.census.latest().lacks(&own))
+        mirrored.saturating_sub(self.counters.latest().lacks(&own))
     }
 
     /// The connections that only the kernel counts.
     fn surplus(&self, vips: &BTreeSet<VipId>) -> Tally {
-        self.own_connections(vips).tally(&self.census.latest().listing).saturating_sub(self.count(vips))
+        self.own_connections(vips).tally(&self.counters.latest().listing).saturating_sub(self.count(vips))
     }
 
     /// The open connections. With an incomplete mirror, half-open connections cannot be told from them.

@@ -9,7 +9,7 @@ use std::{
 
 use harness::arp_watcher::{ArpWatcher, INTERVAL};
 use harness::client::{Activity, Client, Load, PAUSE};
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::network::{Lab, Namespace, Node};
 use harness::realserver::Forward;
 use harness::responder::Responder;
@@ -202,8 +202,8 @@ fn a_crowd_leaves_entries_in_each_state_and_gets_no_answers() {
             "192.168.71.220",
             if is_nat { "-m" } else { "-g" },
         ]);
-        let crowd =
-            Crowd::new(&network.router, [realserver], &service).by_nat(is_nat.then_some("192.168.71.220:80"));
+        let generator = TrafficGenerator::new(&network.router, [realserver], &service)
+            .by_nat(is_nat.then_some("192.168.71.220:80"));
 
         for (visit, state) in [
             (Visit::HalfOpen, "SYN_RECV"),
@@ -211,7 +211,7 @@ fn a_crowd_leaves_entries_in_each_state_and_gets_no_answers() {
             (Visit::Closed, if is_nat { "TIME_WAIT" } else { "FIN_WAIT" }),
             (Visit::Reset, "CLOSE "),
         ] {
-            crowd.fill(visit, 30, 1000);
+            generator.fill(visit, 30, 1000);
             until(state, || director.run(["ipvsadm", "-Lnc"]).matches(state).count() == 30);
         }
         // nstat omits counters that are zero.

@@ -70,7 +70,7 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
     loop {
         sleep_until(schedule::next_report()).await;
         let vips = context.owned();
-        let duration = listing_time(context.census.latest().entries).max(last_duration);
+        let duration = listing_time(context.counters.latest().entries).max(last_duration);
         if context.surplus(&vips).all == 0 {
             since = Instant::now();
         } else if since.elapsed() >= (duration * PAUSE_FACTOR).max(MIN_PAUSE) {
@@ -99,7 +99,7 @@ async fn confirm(
     unlisted: &mut BTreeSet<VipId>,
 ) -> anyhow::Result<()> {
     // The counters say nothing about half-closed connections, which makes the listing of a small table the better proof.
-    let is_large = context.census.take().await?.entries > SMALL_TABLE;
+    let is_large = context.counters.read().await?.entries > SMALL_TABLE;
     if is_large {
         context.recalled.send_replace(vips.clone());
     }
@@ -121,7 +121,7 @@ async fn confirm(
 async fn until_counts_agree(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<()> {
     loop {
         if context.surplus(vips) == Tally::default() {
-            let lacking = context.census.take().await?.lacks(&context.own_connections(vips));
+            let lacking = context.counters.read().await?.lacks(&context.own_connections(vips));
             if lacking.all == 0 && context.surplus(vips) == Tally::default() {
                 return Ok(());
             }
@@ -141,11 +141,11 @@ async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyho
             was_clean = false;
             continue;
         }
-        let census = context.census.take().await?;
+        let counters = context.counters.read().await?;
         let own = context.own_connections(vips);
         // The sums are compared, because the listing does not tell to which service with a firewall mark a connection belongs.
         let mirrored = context.feed.mirror().tally(|group| own.contains(group));
-        let surplus = own.tally(&census.listing).saturating_sub(mirrored);
+        let surplus = own.tally(&counters.listing).saturating_sub(mirrored);
         // The number of half-open connections varies, and the pass can have skipped some. Flows and templates outlast their lifetime by
         // seconds, so that only a second pass tells them from skipped entries.
         let is_explained = was_clean && surplus.active <= 2 * pass.unmirrored + UNSENT;

@@ -78,7 +78,7 @@ impl Inventory {
         let own = context.own_connections(&[vip].into());
         let kernel = Arc::clone(&context.inputs.borrow().kernel);
         let is_lost = |target: &Target| own.contains(&target.group) && target.destination(&kernel).is_some();
-        self.lacking.extend(context.census.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
+        self.lacking.extend(context.counters.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
         let owned = context.owned.clone();
         let deadline = Instant::now() + MAX_DELAY;
         self.deadlines.insert(vip, deadline);
@@ -159,9 +159,9 @@ impl Inventory {
             return Ok(());
         }
         context.flush().await?;
-        let census = context.census.take().await?;
+        let counters = context.counters.read().await?;
         self.lacking.retain(|target, count| {
-            *count = census.lacking.get(target).copied().unwrap_or_default().min(*count);
+            *count = counters.lacking.get(target).copied().unwrap_or_default().min(*count);
             *count > 0
         });
         Ok(())

@@ -57,7 +57,7 @@ pub(super) async fn pass(
     let (sender, mut batches) = mpsc::channel(1);
     let reader = Reader {
         checks: Arc::clone(&context.inputs.borrow().check_sources),
-        services: Services::new(&context.census.latest().listing, &own.marks),
+        services: Services::new(&context.counters.latest().listing, &own.marks),
         sender,
     };
     let reading = tokio::task::spawn_blocking(move || reader.run(read_size));

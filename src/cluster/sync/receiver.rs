@@ -242,7 +242,7 @@ impl Receiver<'_> {
     /// Earlier releases compare the result with their kernel's counters, which can include closed connections.
     fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
         if self.context.inputs.borrow().format_level < MIRROR_LEVEL {
-            return self.context.own_connections(vips).tally(&self.context.census.latest().listing);
+            return self.context.own_connections(vips).tally(&self.context.counters.latest().listing);
         }
         self.context.count(vips)
     }
@@ -264,8 +264,8 @@ impl Receiver<'_> {
         delivery::drain(self.context).await.map_err(PeerError::Backup)?;
         self.arrivals.insert(self.context, vip);
         self.writer.send(&Message::HandedOver(vip)).await?;
-        // If the counters cannot be read, the previous census serves.
-        drop(self.context.census.take().await);
+        // If the counters cannot be read, the previous reading serves.
+        drop(self.context.counters.read().await);
         let connections = self.count(&[vip].into()).all;
         self.writer.send(&Message::Received { vip, connections }).await
     }

@@ -14,8 +14,8 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
-use super::census::Census;
 use super::connections::split;
+use super::counters::Counters;
 use super::mirror::{Cursor, Tally, Target};
 use super::report::{Moved, State};
 use super::shortfall::{Copied, Counts, Shortfall};
@@ -112,8 +112,8 @@ struct Sender<'a> {
     totals: VecDeque<Reported>,
     /// The peer's message `Active`, until the next `Synced`.
     synced_active: Option<u64>,
-    /// The census of the last comparison of counts. With many services, a census is rarer than the peer's reports.
-    compared: Weak<Census>,
+    /// The counters of the last comparison of counts. With many services, a reading is rarer than the peer's reports.
+    compared: Weak<Counters>,
 }
 
 impl Sender<'_> {
@@ -137,8 +137,8 @@ impl Sender<'_> {
                     report.as_mut().reset(schedule::next_report());
                     self.report().await?;
                 }
-                Some(result) = self.moves.departures.join_next() => {
-                    self.on_departed(result.unwrap_or_else(|error| Err(error.into()))).await?;
+                Some(result) = self.moves.searches.join_next() => {
+                    self.on_searched(result.unwrap_or_else(|error| Err(error.into()))).await?;
                 }
                 Ok(()) = confirmed.changed() => self.announce_state().await?,
                 // Each step also sends the updates, so that neither kind of work starves the other.
@@ -148,10 +148,10 @@ impl Sender<'_> {
         }
     }
 
-    /// Bulk work pauses during a handover and its departure, for which clients wait.
+    /// Bulk work pauses during a handover and the search for its handshakes, for which clients wait.
     fn has_bulk_work(&self) -> bool {
         let has_cursor = self.moves.inventory.is_some() || self.recall.is_some() || self.copy.is_some();
-        has_cursor && self.moves.departures.is_empty()
+        has_cursor && self.moves.searches.is_empty()
     }
 
     async fn step(&mut self) -> Result<(), PeerError> {
@@ -246,13 +246,13 @@ impl Sender<'_> {
         let Some(Reported { total, mirrored }) = self.totals.pop_front() else { return };
         let synced_active = self.synced_active.take().unwrap_or(synced);
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(synced, total, now));
-        let census = self.context.census.latest();
+        let counters = self.context.counters.latest();
         // A repair helps only a peer that has got the whole mirror before.
-        if self.copy.is_some() || self.needs_copy || self.compared.as_ptr() == Arc::as_ptr(&census) {
+        if self.copy.is_some() || self.needs_copy || self.compared.as_ptr() == Arc::as_ptr(&counters) {
             return;
         }
-        self.compared = Arc::downgrade(&census);
-        let services = census.listing.services.iter().filter(|service| !is_path_check(service.id));
+        self.compared = Arc::downgrade(&counters);
+        let services = counters.listing.services.iter().filter(|service| !is_path_check(service.id));
         let scheduled = services.map(|service| service.statistics.connections).sum();
         let missing = self.shortfall.compare(Counts { synced, total: mirrored.all, scheduled });
         let active = Counts { synced: synced_active, total: mirrored.active, scheduled };

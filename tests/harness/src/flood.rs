@@ -1,6 +1,6 @@
 //! Sends many datagrams or TCP connections, also with forged source addresses.
 
-mod crowd;
+mod generator;
 mod segment;
 
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::background::BackgroundThread;
 use crate::network::Node;
-pub use crowd::{Crowd, Visit};
+pub use generator::{TrafficGenerator, Visit};
 
 /// The most datagrams in one call: `UDP_MAX_SEGMENTS` in `linux/udp.h`.
 const MAX_SEGMENTS: usize = 64;
@@ -60,7 +60,7 @@ impl Flood {
         }))
     }
 
-    /// Returns the number of sent datagrams, or of the connections of a [`Crowd`].
+    /// Returns the number of sent datagrams, or of the connections of a [`TrafficGenerator`].
     pub fn stop(self) -> u64 {
         self.0.stop()
     }

@@ -3,7 +3,7 @@
 //! The connections belong to a further service of the first VIP, which no step changes. Its realserver is the station, which is not
 //! checked and discards the packets.
 
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::network::Node;
 use harness::three_directors::{ThreeDirectors, VIP};
 use harness::wait::until;
@@ -23,8 +23,8 @@ pub(super) fn service() -> String {
 
 /// Opens the connections, and waits until all directors have them.
 pub(super) fn fill(cluster: &ThreeDirectors, directors: usize) {
-    let crowd = Crowd::new(&cluster.router, [&cluster.station], &format!("{VIP}:{PORT}"));
-    crowd.fill(Visit::Idle, CONNECTIONS, PER_SECOND);
+    let generator = TrafficGenerator::new(&cluster.router, [&cluster.station], &format!("{VIP}:{PORT}"));
+    generator.fill(Visit::Idle, CONNECTIONS, PER_SECOND);
     until("each director has the filler's connections", || {
         cluster.nodes[..directors].iter().all(|node| connections(node) == CONNECTIONS)
     });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use harness::client::{Connection, Load};
 use harness::director::Director;
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::is_long_run;
 use harness::responder::Responder;
 use harness::three_directors::{
@@ -36,8 +36,8 @@ fn open(cluster: &ThreeDirectors) -> [Connection; 12] {
     [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap())
 }
 
-fn crowd(cluster: &ThreeDirectors) -> Crowd {
-    Crowd::new(&cluster.router, &cluster.realservers, &format!("{VIP}:80"))
+fn generator(cluster: &ThreeDirectors) -> TrafficGenerator {
+    TrafficGenerator::new(&cluster.router, &cluster.realservers, &format!("{VIP}:80"))
 }
 
 /// What the second director has got from the first.
@@ -108,7 +108,7 @@ fn a_burst_of_syns_counts_neither_as_connections_nor_as_losses() {
     let mut cluster = ThreeDirectors::new();
     start(&mut cluster, &config(&with_witness(), VIPS));
     let _idle = open(&cluster);
-    crowd(&cluster).fill(Visit::HalfOpen, 1000, 1000);
+    generator(&cluster).fill(Visit::HalfOpen, 1000, 1000);
     until_complete_with(&cluster, 12);
     let text = move_vip(&cluster);
     assert!(text.contains("; 12 of 12 connections survived"), "{text}");
@@ -121,9 +121,9 @@ fn a_restarted_owner_is_complete_only_when_the_counts_of_its_kernel_agree() {
     const COUNT: u32 = 10_100;
     let mut cluster = ThreeDirectors::new();
     start(&mut cluster, &config(&with_witness().replace("\"1s\"", "'5s'"), VIPS));
-    let crowd = crowd(&cluster);
+    let generator = generator(&cluster);
     drop(cluster.client.request(&format!("{VIP}:80")).unwrap());
-    crowd.fill(Visit::Idle, COUNT, 10_000);
+    generator.fill(Visit::Idle, COUNT, 10_000);
     until_complete_with(&cluster, COUNT.into());
 
     // The owner cannot recall the standby's copies.

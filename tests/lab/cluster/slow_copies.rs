@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::three_directors::{NAMES, ThreeDirectors, VIP, accept_all, drop_packets};
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
@@ -22,7 +22,11 @@ fn start() -> ThreeDirectors {
     cluster.until_owner(1);
     let service = format!("{VIP}:80");
     until("the service answers", || cluster.client.request(&service).is_ok());
-    Crowd::new(&cluster.router, &cluster.realservers, &service).fill(Visit::Idle, CONNECTIONS, 5_000);
+    TrafficGenerator::new(&cluster.router, &cluster.realservers, &service).fill(
+        Visit::Idle,
+        CONNECTIONS,
+        5_000,
+    );
     cluster.nodes[1].run("tc qdisc add dev eth1 root netem rate 200kbit".split(' '));
     drop_packets(&cluster.nodes[1], "input", "ip saddr 192.168.71.21 tcp dport 694");
     cluster

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::realserver::{Forward, Realserver};
 use harness::topology::Topology;
 use harness::wait::{TIMEOUT, until};
@@ -21,8 +21,8 @@ fn all_are_told_among_ten_thousand_entries_and_through_a_slow_link() {
     until_up(&director, 2);
     let mut other = connection_to(&topology.client, SERVER, "rs2");
     let waiting: Vec<_> = (0..100).map(|_| connection_to(&topology.client, SERVER, "rs1")).collect();
-    let crowd = Crowd::new(&topology.router, realservers.iter().map(Realserver::node), SERVER);
-    crowd.fill(Visit::Idle, 10_000, 5_000);
+    let generator = TrafficGenerator::new(&topology.router, realservers.iter().map(Realserver::node), SERVER);
+    generator.fill(Visit::Idle, 10_000, 5_000);
     // The queue fills the buffer of lvsd's socket.
     topology
         .director

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::realserver::Forward;
 use harness::topology::{Topology, VIP, VIP6, service};
 use harness::wait::until;
@@ -39,7 +39,7 @@ fn a_burst_is_named_until_ipvs_has_dropped_it() {
     let director = topology.start_director(&service(KEYS, [realserver.toml()]));
     let mut open = topology.client.connect(WEB).unwrap();
     let begin = Instant::now();
-    Crowd::new(&topology.router, [&realserver.node], WEB).fill(Visit::HalfOpen, 1500, 5000);
+    TrafficGenerator::new(&topology.router, [&realserver.node], WEB).fill(Visit::HalfOpen, 1500, 5000);
     let is_named = || status(&director).findings.iter().any(|finding| finding.code == "syn_burst");
     until("the burst is named", is_named);
     assert_eq!(status(&director).health, Health::Ok);
@@ -61,13 +61,13 @@ fn forged_acks_establish_no_connection_with_the_remedy() {
     let realserver = topology.realserver(Forward::Nat);
     let _director = topology.start_director(&service(KEYS, [realserver.toml()]));
     let _open = topology.client.connect(WEB).unwrap();
-    let crowd = Crowd::new(&topology.router, [&realserver.node], WEB);
+    let generator = TrafficGenerator::new(&topology.router, [&realserver.node], WEB);
     with_remedy(&topology, "Distrust ACKs", || {
-        crowd.fill(Visit::Idle, 20, 1000);
+        generator.fill(Visit::Idle, 20, 1000);
         topology.client.request(WEB).unwrap();
         assert_eq!(entries(&topology, "SYN_RECV"), 20);
     });
-    crowd.fill(Visit::Idle, 20, 1000);
+    generator.fill(Visit::Idle, 20, 1000);
     until("forged connections are established", || entries(&topology, "ESTABLISHED") > 20);
 }
 

@@ -14,7 +14,7 @@ use super::{COMPARE_LEVEL, Sender};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::sync::Handover;
-use crate::cluster::sync::departure::{Departure, Expected};
+use crate::cluster::sync::former_owner::{Expected, FormerOwner};
 use crate::cluster::sync::handshakes::TransferredFlows;
 use crate::cluster::sync::mirror::{Cursor, GroupId};
 use crate::cluster::sync::report::Moved;
@@ -25,15 +25,15 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 pub(super) struct Moves {
     /// The handovers that the peer has not acknowledged yet.
     pub(super) pending: BTreeMap<VipId, Handover>,
-    pub(super) departures: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
-    /// The position in the inventory of `unsent`, which follows the departures.
+    pub(super) searches: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
+    /// The position in the inventory of `unsent`, which follows the searches.
     pub(super) inventory: Option<Cursor>,
     /// The VIPs that were handed over, and whose inventory has not ended.
     unsent: BTreeSet<VipId>,
     /// All VIPs that were handed over on this stream.
     handed_over: BTreeSet<VipId>,
     expected: BTreeMap<VipId, Expected>,
-    /// The conntrack entries that were sent for the running departures.
+    /// The conntrack entries that were sent for the running searches.
     transferred: TransferredFlows,
     /// Whether the peer compares the connections of moved VIPs with its own.
     can_compare: bool,
@@ -102,7 +102,7 @@ impl Sender<'_> {
         self.moves.handed_over.extend(&vips);
         self.moves.inventory = None;
         self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
-        self.moves.departures.spawn(Departure { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
+        self.moves.searches.spawn(FormerOwner { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl Sender<'_> {
         self.send_records(remaining, Message::Remaining).await
     }
 
-    pub(super) async fn on_departed(
+    pub(super) async fn on_searched(
         &mut self,
         result: anyhow::Result<BTreeMap<VipId, Expected>>,
     ) -> Result<(), PeerError> {
@@ -133,7 +133,7 @@ impl Sender<'_> {
             Err(error) => tracing::warn!(%error, "cannot find the last connections of a VIP that has moved"),
         }
         self.send_updates().await?;
-        if !self.moves.departures.is_empty() {
+        if !self.moves.searches.is_empty() {
             return Ok(());
         }
         self.moves.transferred = TransferredFlows::default();

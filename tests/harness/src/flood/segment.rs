@@ -1,4 +1,4 @@
-//! TCP segments without data, in IPv4 packets. A crowd needs millions, and test builds do not optimise etherparse.
+//! TCP segments without data, in IPv4 packets. A generator needs millions, and test builds do not optimise etherparse.
 
 use std::net::SocketAddrV4;
 

@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use harness::flood::{Crowd, Visit};
+use harness::flood::{TrafficGenerator, Visit};
 use harness::members::{ALONE, Machine};
 use harness::three_directors::{NAMES, ThreeDirectors, VIP, with_witness};
 use harness::wait::until;
@@ -21,7 +21,7 @@ fn add_connections(cluster: &ThreeDirectors) {
     cluster.until_owner(0);
     let service = format!("{VIP}:80");
     until("the service answers", || cluster.client.request(&service).is_ok());
-    Crowd::new(&cluster.router, &cluster.realservers, &service).fill(Visit::Idle, 4096, 10_000);
+    TrafficGenerator::new(&cluster.router, &cluster.realservers, &service).fill(Visit::Idle, 4096, 10_000);
 }
 
 #[test]

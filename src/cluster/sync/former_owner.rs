@@ -21,7 +21,7 @@ const MAX_LISTED: u64 = 100_000;
 /// The inventory of a large table waits this long, since it would slow down the takeover on a director with few processors.
 const TAKEOVER_TIME: Duration = Duration::from_millis(250);
 
-pub(super) struct Departure {
+pub(super) struct FormerOwner {
     pub(super) vips: BTreeSet<VipId>,
     /// Whether the mirror had the last records of the master daemon at the handover.
     pub(super) is_flushed: bool,
@@ -40,7 +40,7 @@ pub(super) struct Expected {
     rescheduled_flows: u64,
 }
 
-impl Departure {
+impl FormerOwner {
     pub(super) async fn run(self, context: Arc<Context>) -> anyhow::Result<BTreeMap<VipId, Expected>> {
         let rescheduled: Vec<_> =
             self.vips.iter().map(|vip| (*vip, rescheduled_flows(&context, *vip))).collect();
@@ -58,7 +58,7 @@ impl Departure {
         }
         delivery::drain(&context).await?;
 
-        let entries = context.census.take().await?.entries;
+        let entries = context.counters.read().await?.entries;
         let is_small = entries <= SMALL_TABLE;
         let has_surplus = context.surplus(&self.vips).all > 0;
         if is_small && (has_surplus || !is_flushed) {

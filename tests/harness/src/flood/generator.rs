@@ -22,7 +22,7 @@ const CLIENTS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 64, 0, 0), 10);
 const MAX_BATCH: u32 = 50;
 const BATCHES_PER_SECOND: u32 = 50;
 
-/// What each client of a crowd does. The times are the kernel's default timeouts of the resulting entry.
+/// What each client of a generator does. The times are the kernel's default timeouts of the resulting entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visit {
     /// Sends only a SYN: 60 s.
@@ -37,13 +37,13 @@ pub enum Visit {
 
 /// Forged IPv4 clients of one service by direct routing or NAT. They repeat no lost packet.
 #[derive(Clone)]
-pub struct Crowd {
+pub struct TrafficGenerator {
     router: Node,
     service: SocketAddrV4,
     nat_realservers: Vec<SocketAddrV4>,
 }
 
-impl Crowd {
+impl TrafficGenerator {
     /// The packets to the service at `ADDRESS:PORT` start at the directors' router, whose ARP cache follows the VIP. Without a route to the
     /// clients, the realservers send no answer and keep no state.
     pub fn new<'a>(router: &'a Node, realservers: impl IntoIterator<Item = &'a Node>, service: &str) -> Self {
@@ -67,8 +67,10 @@ impl Crowd {
 
     /// Makes connections until the flood is stopped or dropped.
     pub fn start(&self, visit: Visit, per_second: u32) -> Flood {
-        let crowd = self.clone();
-        Flood(BackgroundThread::start(move |stopped| crowd.send(visit, u32::MAX, per_second, stopped).into()))
+        let generator = self.clone();
+        Flood(BackgroundThread::start(move |stopped| {
+            generator.send(visit, u32::MAX, per_second, stopped).into()
+        }))
     }
 
     /// Returns a client that no earlier connection of this process had. Addresses repeat after four million clients.

@@ -16,11 +16,11 @@ use super::{Context, schedule};
 use crate::kernel::is_path_check;
 use crate::support::threads;
 
-/// A census is taken every second, but less often if it would take more than 1/100 of the time.
+/// The counters are read every second, but less often if that would take more than 1/100 of the time.
 const INTERVAL_DIVISOR: u32 = 100;
 
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct Counters {
     /// The kernel's services with their counters.
     pub(super) listing: Listing,
     /// The entries in the kernel's connection table, except those of checks and of removed realservers.
@@ -36,7 +36,7 @@ struct Unclaimed {
     templates: u32,
 }
 
-impl Census {
+impl Counters {
     fn new(listing: Listing, mut mirrored: BTreeMap<Target, u32>) -> Self {
         let mut unclaimed = HashMap::new();
         let mut entries = 0;
@@ -78,21 +78,21 @@ impl Census {
     }
 }
 
-pub(super) struct CensusTaker {
+pub(super) struct CounterReader {
     connection: Arc<Mutex<Connection>>,
     feed: Arc<Feed>,
-    latest: Mutex<Arc<Census>>,
+    latest: Mutex<Arc<Counters>>,
 }
 
-impl CensusTaker {
+impl CounterReader {
     pub(super) async fn open(feed: Arc<Feed>) -> anyhow::Result<Self> {
         let connection = Arc::new(Mutex::new(Connection::open()?));
-        let taker = Self { connection, feed, latest: Mutex::default() };
-        taker.take().await?;
-        Ok(taker)
+        let reader = Self { connection, feed, latest: Mutex::default() };
+        reader.read().await?;
+        Ok(reader)
     }
 
-    pub(super) async fn take(&self) -> anyhow::Result<Arc<Census>> {
+    pub(super) async fn read(&self) -> anyhow::Result<Arc<Counters>> {
         let before = self.feed.mirror().targets();
         let connection = Arc::clone(&self.connection);
         let listing = tokio::task::spawn_blocking(move || threads::lock(&connection).list()).await??;
@@ -101,12 +101,12 @@ impl CensusTaker {
         for (target, count) in &mut mirrored {
             *count = before.get(target).copied().unwrap_or_default().min(*count);
         }
-        let census = Arc::new(Census::new(listing, mirrored));
-        *threads::lock(&self.latest) = Arc::clone(&census);
-        Ok(census)
+        let counters = Arc::new(Counters::new(listing, mirrored));
+        *threads::lock(&self.latest) = Arc::clone(&counters);
+        Ok(counters)
     }
 
-    pub(super) fn latest(&self) -> Arc<Census> {
+    pub(super) fn latest(&self) -> Arc<Counters> {
         Arc::clone(&threads::lock(&self.latest))
     }
 }
@@ -115,9 +115,9 @@ pub(super) async fn repeat(context: Arc<Context>) -> anyhow::Result<()> {
     let mut previous = Duration::ZERO;
     loop {
         let start = Instant::now();
-        context.census.take().await?;
+        context.counters.read().await?;
         let duration = start.elapsed();
-        // A single slow census has waited for other work, and says nothing about the number of services.
+        // A single slow reading has waited for other work, and says nothing about the number of services.
         let earliest = start + duration.min(previous) * INTERVAL_DIVISOR;
         previous = duration;
         tokio::time::sleep_until(schedule::next_read().max(earliest.into())).await;
@@ -139,9 +139,9 @@ mod tests {
             ("UDP C6336401 03E8 C0000201 0035 C000020A 0035 UDP 300", 4),
             ("TCP C6336401 03E8 C0000202 0050 C000020A 0050 ESTABLISHED 900", 5),
         ];
-        let census =
-            Census::new(listing(), mirrored.map(|(line, count)| (Target::of(&listed(line)), count)).into());
-        assert_eq!(census.lacks(&own(&["192.0.2.1"])), Tally { all: 3, active: 2, templates: 0 });
-        assert_eq!(census.lacks(&own(&["192.0.2.2"])), Tally::default());
+        let counters =
+            Counters::new(listing(), mirrored.map(|(line, count)| (Target::of(&listed(line)), count)).into());
+        assert_eq!(counters.lacks(&own(&["192.0.2.1"])), Tally { all: 3, active: 2, templates: 0 });
+        assert_eq!(counters.lacks(&own(&["192.0.2.2"])), Tally::default());
     }
 }
