@@ -170,12 +170,6 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Whether the record is a persistence template of a firewall-mark service. Such a template belongs to no virtual address.
-    #[must_use]
-    pub fn is_mark_template(self) -> bool {
-        self.protocol() == ANY_PROTOCOL
-    }
-
     #[inline]
     fn protocol(self) -> u8 {
         self.0.get(1).copied().unwrap_or_default()
@@ -267,14 +261,6 @@ impl ConnectionEntry<'_> {
     pub const fn local_datagrams(source: Endpoint, destination: Endpoint, expires: u32) -> Self {
         let (kind, state) = ("UDP", "UDP");
         Self { kind, source, virtual_: destination, destination, state, expires, engine: None }
-    }
-
-    /// Whether the kernel's master daemon does not send this connection yet, because it is not established.
-    #[must_use]
-    pub fn is_half_open(&self) -> bool {
-        const TCP: [&str; 3] = ["SYN_SENT", "SYN_RECV", "SYNACK"];
-        const SCTP: [&str; 7] = ["INIT1", "INIT", "C-SENT", "C-REPLIED", "C-WAIT", "COOKIE", "C-ECHOED"];
-        TCP.contains(&self.state) || SCTP.contains(&self.state)
     }
 
     /// Appends the sync record of this connection to `records`. `/proc/net/ip_vs_conn` shows neither the forwarding method nor

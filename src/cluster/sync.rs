@@ -13,7 +13,7 @@
 //! `counters` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
 //!
 //! Each director requests the connections of its peers. It gets a copy of the mirror, and the messages of the master daemon. If any are
-//! lost, the mirror is copied again (see `shortfall`).
+//! lost, the mirror is copied again (see `shortfall`). Connections with source NAT also need their `translations`.
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
 //! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `former_owner`), and until then the new
@@ -42,6 +42,7 @@ mod report;
 mod schedule;
 mod sender;
 mod shortfall;
+mod translations;
 mod unbound;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,12 +60,12 @@ use tokio::task::JoinSet;
 
 use super::peers::live::LiveSettings;
 use super::peers::message::Message;
-use super::peers::{Calls, PeerError, Settings, Summaries, listener};
+use super::peers::{Calls, Settings, Summaries, listener};
 use crate::config::Marks;
 use crate::kernel::lease_filter::{Lease, SynLog};
 use crate::kernel::mirror::{MirrorHandle, Request as MirrorRequest};
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
+use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
@@ -79,6 +80,7 @@ use daemons::{BackupSocket, Daemons};
 use feed::Feed;
 use mirror::{GroupId, Tally, Target};
 use report::Reporter;
+use translations::Translations;
 
 /// How long to wait after a failure of the IPVS sync daemons, of their sockets or of the listing of connections.
 const RETRY: Duration = Duration::from_secs(2);
@@ -127,6 +129,8 @@ pub struct Inputs {
     pub format_level: u8,
     /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
     pub has_source_nat: bool,
+    /// The source of each service, if any service needs NAT rules.
+    pub sources: Arc<Vec<ServiceSource>>,
     /// The services whose connections conntrack tracks, and whose source address no other program translates.
     pub tracked_services: Arc<Vec<ServiceSource>>,
     /// The firewall marks that lvsd sets, also for draining services.
@@ -307,6 +311,7 @@ struct Context {
     addresses: BTreeSet<IpAddr>,
     feed: Arc<Feed>,
     counters: CounterReader,
+    translations: Translations,
     /// The VIPs for whose connections this director asks its peers.
     recalled: watch::Sender<BTreeSet<VipId>>,
     /// The targets of the copies that have arrived without their realserver.
@@ -336,6 +341,8 @@ enum Update {
     Records(Arc<[u8]>),
     /// Connections that the master daemon has not reported. Their VIPs can have left this director.
     Found(Arc<[u8]>),
+    /// Conntrack entries of this director's connections.
+    Translations(Arc<[ServiceFlow]>),
     /// The kernel dropped this many messages of the master sync daemon.
     Lost(u64),
     Moved(Moved),
@@ -433,6 +440,7 @@ impl Worker {
             addresses,
             feed,
             counters,
+            translations: Translations::default(),
             recalled: watch::Sender::default(),
             unbound: Mutex::default(),
             streams: Mutex::default(),
@@ -449,6 +457,9 @@ impl Worker {
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
         tasks.spawn(counters::repeat(Arc::clone(&context)));
         tasks.spawn(conntrack::run(Arc::clone(&context)));
+        tasks.spawn(translations::owner::run(Arc::clone(&context)));
+        tasks.spawn(translations::ftp::run(Arc::clone(&context)));
+        tasks.spawn(translations::standby::verify(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
         tokio::select! {
@@ -536,35 +547,6 @@ impl Context {
         drop(self.updates.send(Update::Moved(moved)));
     }
 
-    /// Lists the conntrack entries of services with `source_nat` at these VIPs.
-    async fn service_flows(&self, vips: &BTreeSet<VipId>) -> Vec<ServiceFlow> {
-        if !self.inputs.borrow().has_source_nat {
-            return Vec::new();
-        }
-        let addresses = self.settings.addresses(vips);
-        let flows = tokio::task::spawn_blocking(move || transfer::list(&addresses)).await;
-        flows.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot transfer the conntrack entries of services with source_nat");
-            Vec::new()
-        })
-    }
-
-    /// Adds conntrack entries of another director to the kernel.
-    async fn add_service_flows(&self, mut flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
-        if !flows.iter().all(|flow| flow.is_valid(&self.addresses)) {
-            return Err(PeerError::Malformed);
-        }
-        // After a handover that timed out, a new connection may already use the port of a closed flow, and must keep its entry.
-        let served = self.settings.addresses(&self.owned());
-        let is_served = |it: &ServiceFlow| [it.service, it.source].iter().any(|it| served.contains(&it.ip()));
-        flows.retain(|it| !(it.is_closed && is_served(it)));
-        let added = tokio::task::spawn_blocking(move || transfer::add(&flows)).await;
-        if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
-            tracing::warn!(%error, "cannot add the conntrack entries of services with source_nat");
-        }
-        Ok(())
-    }
-
     /// Returns a filter that matches the IPVS connections of the given VIPs.
     fn own_connections(&self, vips: &BTreeSet<VipId>) -> OwnConnections {
         OwnConnections {
@@ -590,6 +572,19 @@ impl Context {
         let own = self.own_connections(vips);
         let mirrored = self.feed.mirror().tally(|group| own.contains(group));
         mirrored.saturating_sub(self.counters.latest().lacks(&own))
+    }
+
+    /// The connections of [`count`](Self::count) that have no conntrack entry with which they could change their director.
+    fn untranslated(&self, vips: &BTreeSet<VipId>) -> Tally {
+        let own = self.own_connections(vips);
+        let counters = self.counters.latest();
+        let untranslated = self.feed.mirror().untranslated(|group| own.contains(group));
+        let tallies = untranslated.into_iter().map(|(target, count)| {
+            // A connection that its realserver has reset lacks both entries.
+            let ended = counters.lacking.get(&target).copied().unwrap_or_default();
+            target.group.tally(count.saturating_sub(ended).into())
+        });
+        tallies.sum()
     }
 
     /// The connections that only the kernel counts.

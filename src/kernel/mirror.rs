@@ -1,6 +1,9 @@
 //! Lets the code that ends connections reach the mirror of the connection table, which the `sync` thread of a cluster owns.
 
+use std::net::SocketAddr;
+
 use ipvs::Endpoint;
+use ipvs::sync::Fields;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Destinations;
@@ -11,6 +14,18 @@ pub struct Established {
     pub client: Endpoint,
     pub virtual_: Endpoint,
     pub realserver: Endpoint,
+}
+
+impl Established {
+    #[must_use]
+    pub fn of(fields: &Fields<'_>) -> Option<Self> {
+        let endpoint = |address: SocketAddr| Endpoint::new(address.ip(), address.port()).ok();
+        Some(Self {
+            client: endpoint(fields.client)?,
+            virtual_: endpoint(fields.virtual_)?,
+            realserver: endpoint(fields.realserver)?,
+        })
+    }
 }
 
 #[derive(Debug, Default)]

@@ -60,10 +60,22 @@ pub(super) fn socket(vip: IpAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
+/// A segment that an established client answers with an ACK.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tickle {
+    Ack,
+    /// For a connection that IPVS still forwards (RFC 5961, section 4.2). For a plain ACK, conntrack would create an entry without NAT.
+    SynAck,
+}
+
 /// A TCP header with the flag ACK, in which both sequence numbers are 0 (RFC 9293, 3.1).
-pub(super) fn acknowledgement(from: Endpoint, to: Endpoint) -> Vec<u8> {
+pub(super) fn acknowledgement(kind: Tickle, from: Endpoint, to: Endpoint) -> Vec<u8> {
     const WINDOW: u16 = 1024;
-    let header = TcpHeader { ack: true, ..TcpHeader::new(from.port(), to.port(), 0, WINDOW) };
+    let header = TcpHeader {
+        ack: true,
+        syn: kind == Tickle::SynAck,
+        ..TcpHeader::new(from.port(), to.port(), 0, WINDOW)
+    };
     // With leading zeros, IPv4 addresses have the same sum in the pseudo-header of IPv6 as in their own.
     let [from, to] = [from, to].map(|endpoint| match endpoint.address() {
         IpAddr::V4(address) => address.to_ipv6_compatible().octets(),

@@ -101,6 +101,12 @@ impl Fields<'_> {
         }
     }
 
+    /// Whether a TCP connection was reset, or closed in both directions: `TIME_WAIT` and `CLOSE` in `STATES`.
+    #[must_use]
+    pub const fn has_ended(&self) -> bool {
+        self.is_tcp() && matches!(self.state, 5 | 6)
+    }
+
     #[must_use]
     pub const fn is_tcp(&self) -> bool {
         matches!(self.protocol, Some(Protocol::Tcp))

@@ -43,7 +43,7 @@ fn records_tell_their_virtual_address() {
         let bytes = record(line, Forward::Masquerade, 0);
         let record = records(&bytes).next().unwrap().unwrap();
         assert_eq!(
-            (record.virtual_address().to_string().as_str(), record.is_mark_template()),
+            (record.virtual_address().to_string().as_str(), record.fields().protocol.is_none()),
             (address, is_mark)
         );
     }
@@ -66,7 +66,8 @@ fn connections_that_cannot_be_synchronised_have_no_record() {
 
 #[test]
 fn connections_before_their_handshake_are_half_open() {
-    let is_half_open = |line| ConnectionEntry::parse(line).unwrap().is_half_open();
+    let is_half_open =
+        |line| records(&record(line, Forward::Route, 0)).next().unwrap().unwrap().fields().is_half_open();
     assert!(is_half_open("TCP C000020A E45A C0000201 0050 0A000001 1F90 SYN_RECV     59"));
     assert!(is_half_open("SCTP C000020A E45A C0000201 0050 0A000001 1F90 C-WAIT     59"));
     for line in [TCP, TCP6, TEMPLATE, MARK_TEMPLATE, SIP] {

@@ -33,6 +33,7 @@
 //! | 25   | `CopyIncomplete` |                                                             |
 //! | 26   | `Recall`       | VIPs (4 each)                                                 |
 //! | 27   | `Recalled`     | records                                                       |
+//! | 28   | `Translations` | as `DetailedFlows`                                            |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -51,7 +52,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 28;
+const KINDS: u8 = 29;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -92,6 +93,8 @@ pub(in crate::cluster) enum Message {
     Flows(Vec<ServiceFlow>),
     /// The same for entries that are closed, or have a role in FTP. Needs format level 4.
     DetailedFlows(Vec<ServiceFlow>),
+    /// Conntrack entries of the sending director's connections, also those whose source cannot move. Needs format level 5.
+    Translations(Vec<ServiceFlow>),
     /// Requests summaries of the other director's status instead of its IPVS connections.
     SubscribeSummaries,
     /// Follows `SubscribeSummaries`, and requests peer reports on the same stream. Earlier releases never read a second message.
@@ -125,10 +128,9 @@ impl Message {
             Self::Remaining(records) => [&[9], &records[..]].concat(),
             Self::Inventory(records) => [&[16], &records[..]].concat(),
             Self::Compare(vips) => [vec![17], vips.iter().flat_map(vip).collect()].concat(),
-            Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
-            Self::DetailedFlows(flows) => {
-                [vec![19], flows.iter().flat_map(encode_detailed_flow).collect()].concat()
-            }
+            Self::Flows(flows) => encode_flows(10, flows, append_flow),
+            Self::DetailedFlows(flows) => encode_flows(19, flows, append_detailed_flow),
+            Self::Translations(flows) => encode_flows(28, flows, append_detailed_flow),
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
             Self::UsageCall => vec![20],
@@ -220,48 +222,65 @@ impl Message {
             14 => Self::SubscribeReports,
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
-            19 => {
-                let count = reader.0.len() / (FLOW_BYTES + DETAIL_BYTES);
-                Self::DetailedFlows((0..count).map(|_| reader.detailed_flow()).collect::<Option<_>>()?)
-            }
+            19 => Self::DetailedFlows(reader.detailed_flows()?),
+            28 => Self::Translations(reader.detailed_flows()?),
             _ => return None,
         };
         let is_list = matches!(
             message,
-            Self::Owned { .. } | Self::Flows(_) | Self::DetailedFlows(_) | Self::Compare(_) | Self::Recall(_)
+            Self::Owned { .. }
+                | Self::Flows(_)
+                | Self::DetailedFlows(_)
+                | Self::Translations(_)
+                | Self::Compare(_)
+                | Self::Recall(_)
         );
         (reader.0.is_empty() || !is_list).then_some(message)
     }
 }
 
-fn encode_flow(flow: &ServiceFlow) -> Vec<u8> {
-    let addresses =
-        [flow.client, flow.service, flow.realserver, flow.source].into_iter().flat_map(encode_address);
-    [flow.protocol].into_iter().chain(addresses).chain(flow.timeout.to_be_bytes()).collect()
-}
-
-fn encode_detailed_flow(flow: &ServiceFlow) -> Vec<u8> {
-    let mut bytes = encode_flow(flow);
-    bytes.push(flow.is_closed.into());
-    match flow.ftp {
-        Some(FtpFlow::Control(offsets)) => {
-            bytes.extend([1].into_iter().chain(offsets.into_iter().flatten().flat_map(u32::to_be_bytes)))
-        }
-        Some(FtpFlow::Data { client, service }) => {
-            bytes.extend([2].into_iter().chain(encode_address(client)).chain(encode_address(service)))
-        }
-        None => {}
+fn encode_flows(kind: u8, flows: &[ServiceFlow], append: fn(&mut Vec<u8>, &ServiceFlow)) -> Vec<u8> {
+    let mut bytes = vec![kind];
+    for flow in flows {
+        append(&mut bytes, flow);
     }
-    bytes.resize(FLOW_BYTES + DETAIL_BYTES, 0);
     bytes
 }
 
-fn encode_address(address: SocketAddr) -> impl Iterator<Item = u8> {
+fn append_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
+    bytes.push(flow.protocol);
+    for address in [flow.client, flow.service, flow.realserver, flow.source] {
+        append_address(bytes, address);
+    }
+    bytes.extend(flow.timeout.to_be_bytes());
+}
+
+fn append_detailed_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
+    append_flow(bytes, flow);
+    let end = bytes.len() + DETAIL_BYTES;
+    bytes.push(flow.is_closed.into());
+    match flow.ftp {
+        Some(FtpFlow::Control(offsets)) => {
+            bytes.push(1);
+            bytes.extend(offsets.into_iter().flatten().flat_map(u32::to_be_bytes));
+        }
+        Some(FtpFlow::Data { client, service }) => {
+            bytes.push(2);
+            append_address(bytes, client);
+            append_address(bytes, service);
+        }
+        None => {}
+    }
+    bytes.resize(end, 0);
+}
+
+fn append_address(bytes: &mut Vec<u8>, address: SocketAddr) {
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
     };
-    ip.octets().into_iter().chain(address.port().to_be_bytes())
+    bytes.extend(ip.octets());
+    bytes.extend(address.port().to_be_bytes());
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -289,6 +308,11 @@ impl Reader<'_> {
             is_closed: false,
             ftp: None,
         })
+    }
+
+    fn detailed_flows(&mut self) -> Option<Vec<ServiceFlow>> {
+        let count = self.0.len() / (FLOW_BYTES + DETAIL_BYTES);
+        (0..count).map(|_| self.detailed_flow()).collect()
     }
 
     fn detailed_flow(&mut self) -> Option<ServiceFlow> {
@@ -380,6 +404,7 @@ mod tests {
                     ..flows[1]
                 },
             ]),
+            Message::Translations(flows.clone()),
             Message::Flows(flows),
             Message::SubscribeSummaries,
             Message::Call,
@@ -410,6 +435,7 @@ mod tests {
                     Message::Owned { .. }
                         | Message::Flows(_)
                         | Message::DetailedFlows(_)
+                        | Message::Translations(_)
                         | Message::Compare(_)
                         | Message::Recall(_)
                 );

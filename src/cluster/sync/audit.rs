@@ -13,10 +13,10 @@ use anyhow::Context as _;
 use failover::VipId;
 use tokio::time::{sleep, sleep_until};
 
-use super::listing::{self, Purpose, SMALL_TABLE};
+use super::listing::{self, Purpose};
 use super::mirror::Tally;
 use super::{Context, RETRY, schedule};
-use crate::kernel::connection_table::{self, CONNECTIONS};
+use crate::kernel::connection_table::{self, CONNECTIONS, SMALL_TABLE};
 
 /// A surplus is listed when it has lasted this many times as long as the listing would take, and at least `MIN_PAUSE`.
 const PAUSE_FACTOR: u32 = 100;

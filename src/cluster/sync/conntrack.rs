@@ -16,6 +16,7 @@ use ipvs::{Protocol, ServiceId};
 use super::Context;
 use super::connections::OwnConnections;
 use super::mirror::{Cursor, Entry, Target};
+use super::translations::takeover;
 use crate::config::IpProtocol;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 use crate::kernel::{KernelState, tables};
@@ -36,11 +37,13 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
         let doubtful = context.doubtful();
         done.retain(|vip| vips.contains(vip) && (doubtful.contains(vip) || !partial.contains(vip)));
         let pending = &vips - &done;
+        let inherit =
+            async { tokio::join!(add_entries(&context, &pending), takeover::inherit(&context, &pending)) };
         // A change begins the work again, so that a VIP which has left gets no more entries.
         tokio::select! {
             changed = owned.changed() => changed?,
             changed = confirmed.changed(), if pending.is_empty() => changed?,
-            result = add_entries(&context, &pending), if !pending.is_empty() => {
+            (result, ()) = inherit, if !pending.is_empty() => {
                 if let Err(error) = result {
                     context.reporter.untracked(&error);
                 }

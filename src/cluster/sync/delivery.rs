@@ -7,7 +7,9 @@ use failover::BootTime;
 use ipvs::sync::{Fields, Record, records};
 
 use super::Context;
-use super::mirror::Target;
+use super::mirror::{Replaced, Target};
+use super::translations::may_be_translated;
+use super::translations::standby::{self, Ended};
 use crate::cluster::peers::PeerError;
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Fields<'_>>, PeerError> {
@@ -21,12 +23,14 @@ pub(super) async fn deliver(
     connections: &[Fields<'_>],
     observed: BootTime,
 ) -> io::Result<()> {
-    let bytes = store(context, connections, observed);
+    let mut ended = Ended::default();
+    let bytes = store(context, connections, observed, &mut ended);
+    ended.close(context);
     context.backup.lock().await.deliver(records(&bytes).flatten()).await
 }
 
 /// Updates the mirror, and returns the records for the kernel.
-fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime) -> Vec<u8> {
+fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ended: &mut Ended) -> Vec<u8> {
     let inputs = context.inputs.borrow();
     let mut mirror = context.feed.mirror();
     let now = BootTime::now();
@@ -34,8 +38,14 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime) -> V
     let mut targets = BTreeSet::new();
     for fields in connections {
         let target = Target::of(fields);
-        let is_rescheduled =
-            context.is_mirrored(&target.group) && mirror.insert(&fields.into_inherited(), observed, now);
+        let Replaced { is_rescheduled, translation } = if context.is_mirrored(&target.group) {
+            mirror.insert(&fields.into_inherited(), observed, now)
+        } else {
+            Replaced::default()
+        };
+        if may_be_translated(&inputs, fields) {
+            standby::on_record(context, &inputs, &mut mirror, fields, translation, ended);
+        }
         if targets.insert(target) && target.destination(&inputs.kernel).is_none() {
             context.unbound().insert(target);
         }

@@ -1,12 +1,11 @@
 //! Names the clients of dead realservers, and removes their connections from the mirror when the kernel ends them.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use failover::BootTime;
-use ipvs::sync::Fields;
-use ipvs::{Endpoint, Protocol, ServiceId};
+use ipvs::{Protocol, ServiceId};
 
 use super::Context;
 use super::mirror::{Entry, Target};
@@ -65,24 +64,12 @@ async fn find(context: &Context, destinations: &Destinations) -> Vec<Established
         context.feed.mirror().cursor(|group| group.protocol == Some(Protocol::Tcp) && groups.contains(group));
     let mut found = Vec::new();
     let mut collect = |entry: Entry<'_>| {
-        if targets.contains(entry.target()) {
-            found.extend(established(&entry.fields()));
+        if entry.fields().is_open() && targets.contains(entry.target()) {
+            found.extend(Established::of(&entry.fields()));
         }
     };
     while context.feed.visit(&mut cursor, &mut collect).await {}
     found
-}
-
-fn established(fields: &Fields<'_>) -> Option<Established> {
-    if !fields.is_open() {
-        return None;
-    }
-    let endpoint = |address: SocketAddr| Endpoint::new(address.ip(), address.port()).ok();
-    Some(Established {
-        client: endpoint(fields.client)?,
-        virtual_: endpoint(fields.virtual_)?,
-        realserver: endpoint(fields.realserver)?,
-    })
 }
 
 async fn forget(context: &Context, destinations: &Destinations) {

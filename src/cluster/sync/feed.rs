@@ -13,6 +13,7 @@ use tokio::task::yield_now;
 
 use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
 use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
+use super::translations::{self, may_be_translated};
 use super::{Context, Update, schedule};
 use crate::support::threads;
 
@@ -74,10 +75,15 @@ impl Feed {
 /// Passes the records of the master daemon to the mirror, and those of owned VIPs to the sender tasks of all peers.
 pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
     let mut master = context.feed.master.lock().await;
+    let mut previous = BootTime::default();
     loop {
         let mut messages = Vec::new();
         master.receive(|message| messages.push(message.to_vec())).await?;
-        process(&context, &messages);
+        let now = BootTime::now();
+        process(&context, &messages, previous, now);
+        if !messages.is_empty() {
+            previous = now;
+        }
         let lost = master.lost()?;
         if lost > 0 {
             let owned = context.settings.addresses(&context.owned());
@@ -87,9 +93,10 @@ pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
     }
 }
 
-fn process(context: &Context, messages: &[Vec<u8>]) {
+/// The records can have waited in the master daemon since its `previous` message.
+fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: BootTime) {
     let own = context.own_connections(&context.owned());
-    let now = BootTime::now();
+    let inputs = context.inputs.borrow();
     let mut selected = Vec::with_capacity(messages.iter().map(Vec::len).sum());
     let mut flushed = None;
     let mut mirror = context.feed.mirror();
@@ -106,7 +113,10 @@ fn process(context: &Context, messages: &[Vec<u8>]) {
             append(&mut selected, record);
         }
         if is_own || context.is_mirrored(&group) {
-            mirror.insert(&fields, now, now);
+            let known = mirror.insert(&fields, now, now).translation;
+            if is_own && may_be_translated(&inputs, &fields) {
+                translations::owner::on_record(context, &inputs, &mut mirror, &fields, known, previous);
+            }
         } else if FLUSH_ADDRESSES.contains(&group.address) {
             flushed = Some(fields.virtual_.port());
         }

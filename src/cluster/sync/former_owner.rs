@@ -9,15 +9,16 @@ use failover::{NodeId, VipId};
 use tokio::time::{sleep, timeout};
 
 use super::daemons::MASTER_DELAY;
-use super::listing::{Purpose, SMALL_TABLE};
+use super::listing::Purpose;
 use super::report::Moved;
 use super::{Context, audit, delivery, handshakes};
+use crate::kernel::connection_table::SMALL_TABLE;
 use crate::kernel::lease_filter::SynLog;
 
 /// The cluster thread releases a VIP within two seconds, unless the move is cancelled.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// With more entries, a listing would find the connections that the mirror lacks too late for their clients.
-const MAX_LISTED: u64 = 100_000;
+/// After this time, the kernel has ended the half-open connections that a listing could find.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The inventory of a large table waits this long, since it would slow down the takeover on a director with few processors.
 const TAKEOVER_TIME: Duration = Duration::from_millis(250);
 
@@ -35,6 +36,8 @@ pub(super) struct Expected {
     known: u64,
     /// With an incomplete mirror, also the further connections that the kernel counts.
     total: u64,
+    /// The known connections whose source address does not move.
+    untranslated: u64,
     is_verified: bool,
     /// The mirror's counter at the handover.
     rescheduled_flows: u64,
@@ -63,7 +66,7 @@ impl FormerOwner {
         let has_surplus = context.surplus(&self.vips).all > 0;
         if is_small && (has_surplus || !is_flushed) {
             audit::list(&context, &self.vips, Purpose::HandOver).await?;
-        } else if has_surplus && entries <= MAX_LISTED {
+        } else if has_surplus {
             tokio::spawn(list_later(Arc::clone(&context), self.vips));
         }
         if !is_small && !is_flushed {
@@ -73,10 +76,10 @@ impl FormerOwner {
             let vips = BTreeSet::from([vip]);
             let known = context.count(&vips).all;
             let total = context.total(&vips).all;
-            // Further active connections are half-open. Further flows can be streams in which only the realserver sends.
-            let surplus = context.surplus(&vips);
-            let is_verified = known == total && (is_small || surplus.all <= surplus.active);
-            (vip, Expected { known, total, is_verified, rescheduled_flows })
+            // A surplus can be handshakes that were not found, or streams in which only the realserver sends.
+            let is_verified = known == total && (is_small || context.surplus(&vips).all == 0);
+            let untranslated = context.untranslated(&vips).all;
+            (vip, Expected { known, total, untranslated, is_verified, rescheduled_flows })
         });
         let expected = expected.collect();
         if !is_small {
@@ -88,7 +91,7 @@ impl FormerOwner {
 
 async fn list_later(context: Arc<Context>, vips: BTreeSet<VipId>) {
     sleep(TAKEOVER_TIME).await;
-    if let Err(error) = audit::list(&context, &vips, Purpose::HandOver).await {
+    if let Ok(Err(error)) = timeout(LISTING_TIMEOUT, audit::list(&context, &vips, Purpose::HandOver)).await {
         tracing::warn!(%error, "cannot list the connections of a VIP that has moved");
     }
 }
@@ -98,6 +101,7 @@ impl Expected {
     pub(super) fn result(self, context: &Context, vip: VipId, to: NodeId, lost: u64) -> Moved {
         // The next owner's record of a rescheduled flow can arrive before the inventory is sent, which then hides the difference.
         let lost = lost.max(rescheduled_flows(context, vip) - self.rescheduled_flows);
+        let lost = lost.max(self.untranslated);
         Moved {
             vip,
             to,

@@ -4,9 +4,7 @@
 //! chooses their realserver. This director therefore passes an ACK through its own IPVS for each SYN that the mirror cannot explain. IPVS
 //! takes the connection for established, and the master daemon reports it with its realserver, for every way of forwarding.
 
-use std::collections::HashSet;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use failover::BootTime;
@@ -15,11 +13,9 @@ use ipvs::sync::Fields;
 
 use super::connections::OwnConnections;
 use super::daemons::MASTER_DELAY;
-use super::mirror::{Mirror, STEP};
+use super::mirror::{self, Mirror, STEP};
 use super::{Context, Update, delivery};
-use crate::config::IpProtocol;
 use crate::kernel::lease_filter::{Syn, SynLog};
-use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 use crate::kernel::segments;
 
 /// A client that has no answer repeats its SYN, and needs no entry. A client that has the answer sends its ACK at once, and repeats it.
@@ -74,40 +70,5 @@ fn is_unexplained(mirror: &Mirror, syn: &Syn, now: BootTime) -> bool {
 
 /// A record by which the mirror finds the connection of a SYN.
 const fn key(syn: &Syn) -> Fields<'static> {
-    Fields {
-        protocol: Some(Protocol::Tcp),
-        flags: 0,
-        state: 0,
-        client: syn.client,
-        virtual_: syn.service,
-        realserver: syn.service,
-        mark: 0,
-        timeout: 0,
-        options: &[],
-    }
-}
-
-/// The client and the service of each TCP flow with source NAT that the next owner has got.
-///
-/// Conntrack entries move with the VIP, but half-open IPVS connections follow. If the client repeats its SYN in between, the next owner can
-/// choose web2 while conntrack expects the answer from web1, and the client would wait until it gives up. The kernel can delete the
-/// conntrack entry together with the overruled connection. The client's next SYN then creates a new entry.
-#[derive(Default)]
-pub(super) struct TransferredFlows(HashSet<(SocketAddr, SocketAddr)>);
-
-impl TransferredFlows {
-    pub(super) fn add(&mut self, open: &[ServiceFlow]) {
-        let tcp = open.iter().filter(|it| it.protocol == IpProtocol::Tcp.number());
-        self.0.extend(tcp.filter(|it| it.source != it.client).map(|it| (it.client, it.service)));
-    }
-
-    /// Makes the handshake of a transferred flow overrule the next owner's choice. Other handshakes can have completed with that choice.
-    pub(super) fn pin<'a>(&self, fields: Fields<'a>) -> Fields<'a> {
-        let is_handshake = fields.is_tcp() && fields.is_half_open();
-        if is_handshake && self.0.contains(&(fields.client, fields.virtual_)) {
-            fields.into_active()
-        } else {
-            fields
-        }
-    }
+    mirror::key(Some(Protocol::Tcp), syn.client, syn.service)
 }

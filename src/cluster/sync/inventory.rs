@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use failover::{BootTime, VipId};
 use ipvs::sync::Fields;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::mirror::Target;
+use super::mirror::{Target, Translation};
 use super::report::Moved;
 use super::{Context, conntrack, delivery};
 use crate::cluster::peers::PeerError;
@@ -68,6 +69,8 @@ pub(super) struct Inventory {
     lacking: BTreeMap<Target, u32>,
     /// The tasks that extend the time without resets. They end with the inventory.
     renewals: JoinSet<()>,
+    /// Postpones the tickles for clients without a conntrack entry.
+    tickle_guard: Option<watch::Receiver<()>>,
 }
 
 impl Inventory {
@@ -75,6 +78,7 @@ impl Inventory {
     pub(super) fn begin(&mut self, context: &Context, vip: VipId) {
         // The former owner begins again, with all VIPs that are not compared yet.
         self.survivors.clear();
+        self.tickle_guard = Some(context.translations.inventories.subscribe());
         let own = context.own_connections(&[vip].into());
         let kernel = Arc::clone(&context.inputs.borrow().kernel);
         let is_lost = |target: &Target| own.contains(&target.group) && target.destination(&kernel).is_some();
@@ -105,7 +109,9 @@ impl Inventory {
         let now = BootTime::now();
         for fields in part.iter().filter(|fields| fields.is_open()) {
             let survives = match mirror.get(fields, now) {
-                Some(entry) if entry.target().realserver == fields.realserver => true,
+                Some(entry) if entry.target().realserver == fields.realserver => {
+                    entry.translation() != Translation::Missing
+                }
                 // The connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
                 Some(entry) if entry.observed() > arrivals.of(fields) => false,
                 _ => !late.contains(&fields.virtual_.ip()),

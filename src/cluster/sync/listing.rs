@@ -17,8 +17,6 @@ use super::mirror::{GroupId, LIFETIME_TOLERANCE, STEP};
 use super::{Context, Update};
 use crate::kernel::connection_table;
 
-/// Up to this number of entries, a pass takes about a tenth of a second at most.
-pub(super) const SMALL_TABLE: u64 = 10_000;
 /// With this many discoveries, they are not just the connections whose records the master daemon was about to send.
 const MANY_DISCOVERIES: usize = 1024;
 

@@ -11,13 +11,15 @@ mod group;
 mod target;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 
 use failover::BootTime;
+use ipvs::Protocol;
 use ipvs::sync::Fields;
 
 use group::{Group, Key};
 
-pub(super) use group::Entry;
+pub(super) use group::{Entry, Replaced, Translation};
 pub(super) use target::{GroupId, Tally, Target};
 
 /// The limit of the mirror, at which it takes 250 to 350 MB. The kernel needs 1.3 GB for as many entries.
@@ -72,18 +74,30 @@ impl Mirror {
         std::mem::take(&mut self.has_overflowed)
     }
 
-    /// Stores the state that a connection had at `observed`. Returns whether the connection had another realserver before.
-    pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> bool {
+    /// Stores the state that a connection had at `observed`.
+    pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> Replaced {
         let id = GroupId::of(fields);
         let group = self.groups.entry(id).or_insert_with(|| Group::new(id));
         if self.len >= self.limit && group.get(fields, now).is_none() {
             self.has_overflowed = true;
-            return false;
+            return Replaced::default();
         }
         self.len -= group.len();
-        let is_rescheduled = group.insert(fields, observed, now);
+        let replaced = group.insert(fields, observed, now);
         self.len += group.len();
-        is_rescheduled
+        replaced
+    }
+
+    /// Changes the entry that the kernel would find for this record, if there is one.
+    pub(super) fn set_translation(&mut self, fields: &Fields<'_>, translation: Translation) {
+        if let Some(group) = self.groups.get_mut(&GroupId::of(fields)) {
+            group.set_translation(fields, translation);
+        }
+    }
+
+    /// The number of open connections whose translation is missing, for each target that has any.
+    pub(super) fn untranslated(&self, is_selected: impl Fn(&GroupId) -> bool) -> Vec<(Target, u32)> {
+        self.selected(is_selected).flat_map(Group::untranslated).collect()
     }
 
     /// The unexpired entry that the kernel would find for this record.
@@ -149,6 +163,25 @@ impl Mirror {
 
     fn selected(&self, is_selected: impl Fn(&GroupId) -> bool) -> impl Iterator<Item = &Group> {
         self.groups.iter().filter(move |(id, _)| is_selected(id)).map(|(_, group)| group)
+    }
+}
+
+/// A record by which the mirror finds a connection.
+pub(super) const fn key(
+    protocol: Option<Protocol>,
+    client: SocketAddr,
+    virtual_: SocketAddr,
+) -> Fields<'static> {
+    Fields {
+        protocol,
+        flags: 0,
+        state: 0,
+        client,
+        virtual_,
+        realserver: virtual_,
+        mark: 0,
+        timeout: 0,
+        options: &[],
     }
 }
 

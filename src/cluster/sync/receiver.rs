@@ -13,6 +13,7 @@ use super::inventory::{Arrivals, Inventory};
 use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
 use super::sender::{COMPARE_LEVEL, MIRROR_LEVEL};
+use super::translations::{dump, standby};
 use super::{Context, Update, delivery};
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
@@ -177,7 +178,11 @@ impl Receiver<'_> {
                 delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
             Message::Recalled(records) => self.on_recalled(&records).await?,
-            Message::Flows(flows) | Message::DetailedFlows(flows) => context.add_service_flows(flows).await?,
+            Message::Flows(flows) | Message::DetailedFlows(flows) => dump::receive(context, flows).await?,
+            Message::Translations(flows) => {
+                standby::receive(context, flows).await.map_err(PeerError::Backup)?;
+                tokio::task::yield_now().await;
+            }
             Message::Remaining(records) => {
                 self.arrivals.deliver_news(context, delivery::parse(&records)?).await?
             }
@@ -244,7 +249,7 @@ impl Receiver<'_> {
         if self.context.inputs.borrow().format_level < MIRROR_LEVEL {
             return self.context.own_connections(vips).tally(&self.context.counters.latest().listing);
         }
-        self.context.count(vips)
+        self.context.count(vips).saturating_sub(self.context.untranslated(vips))
     }
 
     async fn report(&mut self, total: u64) -> Result<(), PeerError> {

@@ -1,6 +1,7 @@
 //! Sends the connections of this director to another one.
 
 mod handover;
+mod translations;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -19,6 +20,7 @@ use super::counters::Counters;
 use super::mirror::{Cursor, Tally, Target};
 use super::report::{Moved, State};
 use super::shortfall::{Copied, Counts, Shortfall};
+use super::translations::ftp;
 use super::{Context, Handover, Stream, Update, schedule};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::Message;
@@ -26,6 +28,7 @@ use crate::cluster::peers::stream::{Reader, Writer};
 use crate::kernel::is_path_check;
 
 use handover::Moves;
+use translations::Transfer;
 
 /// The silence after which a sync stream counts as dead. The receiving director answers every second, but only after processing all earlier
 /// messages.
@@ -35,7 +38,7 @@ const COPY_PAUSE: Duration = Duration::from_secs(10);
 /// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`, and
 /// peers send `Active` and `OfferPoly1305`.
 pub const COMPARE_LEVEL: u8 = 4;
-/// The lowest format level with the messages `CopyIncomplete` and `Recall`.
+/// The lowest format level with the messages `CopyIncomplete`, `Recall` and `Translations`.
 pub(super) const MIRROR_LEVEL: u8 = 5;
 
 /// Sends the connections of this director to another one, until the stream ends.
@@ -52,6 +55,7 @@ pub(super) async fn serve(context: &Arc<Context>, peer: NodeId, reader: Reader, 
         updates,
         handovers,
         moves: Moves::default(),
+        transfer: Transfer::Continuous,
         copy: None,
         recall: None,
         last_copy: Copied { start: now, end: now, is_repair: false },
@@ -84,6 +88,8 @@ struct Reported {
     total: u64,
     /// The connections that a repair can copy: fewer than `total` with an incomplete mirror.
     mirrored: Tally,
+    /// The connections that no move can keep. An earlier release counts their copies.
+    untranslated: u64,
 }
 
 struct Sender<'a> {
@@ -94,6 +100,7 @@ struct Sender<'a> {
     /// The channel for VIP handovers to this peer. It also identifies this stream in `Context::streams`.
     handovers: mpsc::Sender<Handover>,
     moves: Moves,
+    transfer: Transfer,
     /// The position of a running copy of the mirror.
     copy: Option<Cursor>,
     /// The position in the copies that the peer has recalled.
@@ -211,11 +218,12 @@ impl Sender<'_> {
         } else {
             self.read(&mut cursor, |_| true)
         };
-        self.send_records(records, Message::Records).await?;
+        self.send_copies(records).await?;
         if !cursor.is_at_end() {
             self.copy = Some(cursor);
             return Ok(());
         }
+        ftp::send_all_next(self.context);
         self.last_copy.end = Instant::now();
         self.shortfall.on_copied(self.last_copy);
         self.active_shortfall.on_copied(self.last_copy);
@@ -243,9 +251,11 @@ impl Sender<'_> {
     }
 
     fn on_synced(&mut self, synced: u64, now: Instant) {
-        let Some(Reported { total, mirrored }) = self.totals.pop_front() else { return };
+        let Some(Reported { total, mirrored, untranslated }) = self.totals.pop_front() else { return };
         let synced_active = self.synced_active.take().unwrap_or(synced);
-        self.context.reporter.sending(self.peer, |direction| direction.set_counts(synced, total, now));
+        let surviving =
+            if untranslated > 0 { synced.min(total.saturating_sub(untranslated)) } else { synced };
+        self.context.reporter.sending(self.peer, |direction| direction.set_counts(surviving, total, now));
         let counters = self.context.counters.latest();
         // A repair helps only a peer that has got the whole mirror before.
         if self.copy.is_some() || self.needs_copy || self.compared.as_ptr() == Arc::as_ptr(&counters) {
@@ -299,6 +309,7 @@ impl Sender<'_> {
         match update {
             Ok(Update::Records(records)) => self.writer.send(&Message::Records(records.to_vec())).await,
             Ok(Update::Found(records)) => self.on_found(&records).await,
+            Ok(Update::Translations(flows)) => self.send_translations(&flows).await,
             Ok(Update::Moved(Moved { vip, to, synced, total, is_verified, .. })) => {
                 let is_lower_bound =
                     !is_verified && self.context.inputs.borrow().format_level >= MIRROR_LEVEL;
@@ -337,6 +348,7 @@ impl Sender<'_> {
         if self.last_message.elapsed() > SILENCE_TIMEOUT {
             return Err(PeerError::Silent(SILENCE_TIMEOUT));
         }
+        self.follow_format_level();
         let is_due = if self.needs_copy {
             self.last_copy.end.elapsed() >= COPY_PAUSE
         } else {
@@ -348,9 +360,10 @@ impl Sender<'_> {
         self.announce_state().await?;
         let vips = self.context.owned();
         let total = self.context.total(&vips).all;
-        let mirrored = self.context.count(&vips);
+        let untranslated = self.context.untranslated(&vips);
+        let mirrored = self.context.count(&vips).saturating_sub(untranslated);
         self.send_updates().await?;
-        self.totals.push_back(Reported { total, mirrored });
+        self.totals.push_back(Reported { total, mirrored, untranslated: untranslated.all });
         self.writer.send(&Message::Owned { total, vips: vips.into_iter().collect() }).await
     }
 }

@@ -13,7 +13,7 @@ use nix::libc::{EAGAIN, ENOBUFS};
 use socket2::Socket;
 
 use crate::kernel::mirror::Established;
-use crate::kernel::segments::{acknowledgement, socket};
+use crate::kernel::segments::{Tickle, acknowledgement, socket};
 use crate::support::threads;
 
 /// One batch in each `INTERVAL` makes 50,000 segments per second, or 34 Mbit/s with IPv4 on Ethernet.
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(2);
 const MAX_STALL: Duration = Duration::from_secs(5);
 
 /// Blocks until the segments are sent. Returns whether all clients of this director's VIPs, and of its `former` addresses, were sent one.
-pub(super) fn send_all(connections: &[Established], former: &BTreeSet<IpAddr>) -> bool {
+pub(crate) fn send_all(kind: Tickle, connections: &[Established], former: &BTreeSet<IpAddr>) -> bool {
     let mut sockets = HashMap::new();
     let mut is_complete = true;
     let mut attempts = 0_usize;
@@ -35,7 +35,7 @@ pub(super) fn send_all(connections: &[Established], former: &BTreeSet<IpAddr>) -
                     thread::sleep(reserve_batch());
                 }
                 attempts += 1;
-                match send(socket, connection) {
+                match send(kind, socket, connection) {
                     Err(error) if is_buffer_full(&error) => return false,
                     result => is_complete &= result.is_ok(),
                 }
@@ -62,8 +62,8 @@ fn reserve_batch() -> Duration {
 }
 
 /// Even a blocking raw socket would not wait for room in its buffer (`__ip_append_data`).
-fn send(socket: &Socket, connection: &Established) -> io::Result<usize> {
-    let segment = acknowledgement(connection.virtual_, connection.client);
+fn send(kind: Tickle, socket: &Socket, connection: &Established) -> io::Result<usize> {
+    let segment = acknowledgement(kind, connection.virtual_, connection.client);
     let client = SocketAddr::new(connection.client.address(), 0);
     let start = Instant::now();
     loop {

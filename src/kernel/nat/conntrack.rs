@@ -8,6 +8,7 @@
 
 pub mod ftp;
 pub(super) mod liberal;
+mod service_flow;
 pub mod transfer;
 
 use std::collections::BTreeSet;

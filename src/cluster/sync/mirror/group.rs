@@ -32,12 +32,56 @@ struct Value {
     /// The boot time in milliseconds, little-endian. Five bytes last 34 years.
     observed: [u8; 5],
     state: u8,
-    /// The flags that a backup daemon reads, and `COUNTED`.
+    /// The flags that a backup daemon reads, `COUNTED` and `TRANSLATION`.
     flags: u16,
+}
+
+/// What is known about the conntrack entry of a connection with source NAT or FTP in this director's kernel.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::cluster::sync) enum Translation {
+    /// The connection is new, or needs no translation.
+    #[default]
+    Unknown = 0,
+    /// As `Unknown`, after an earlier connection from the same port to another realserver.
+    Rescheduled = 0x2000,
+    Present = 0x4000,
+    /// The kernel has no entry with which the connection could change its director.
+    Missing = 0x6000,
+}
+
+/// The entry that a record has replaced.
+#[derive(Clone, Copy, Default)]
+pub(in crate::cluster::sync) struct Replaced {
+    /// Whether the entry had another realserver.
+    pub is_rescheduled: bool,
+    /// `Unknown` if the entry was an earlier connection.
+    pub translation: Translation,
+}
+
+impl Value {
+    const fn translation(self) -> Translation {
+        match self.flags & TRANSLATION {
+            0 => Translation::Unknown,
+            0x2000 => Translation::Rescheduled,
+            0x4000 => Translation::Present,
+            _ => Translation::Missing,
+        }
+    }
+
+    const fn set_translation(&mut self, translation: Translation) {
+        self.flags = self.flags & !TRANSLATION | translation as u16;
+    }
+
+    fn is_untranslated(self) -> bool {
+        self.flags & COUNTED != 0 && self.translation() == Translation::Missing
+    }
 }
 
 /// Marks open connections and templates. The kernel's flags do not use this bit.
 const COUNTED: u16 = 0x8000;
+/// The bits of a [`Translation`]. No valid record has them.
+const TRANSLATION: u16 = 0x6000;
+const KERNEL_FLAGS: u16 = !(COUNTED | TRANSLATION);
 
 const _: () = assert!(size_of::<Key>() + size_of::<Value>() == 36);
 
@@ -51,6 +95,8 @@ struct SharedTarget {
     target: Target,
     entries: u32,
     counted: u32,
+    /// The open connections whose translation is missing.
+    untranslated: u32,
 }
 
 pub(super) struct Group {
@@ -111,8 +157,21 @@ impl Group {
         Some(Entry { group: self, key, value, now: seconds(now) })
     }
 
-    /// Returns whether the replaced entry had another realserver.
-    pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> bool {
+    pub(super) fn untranslated(&self) -> impl Iterator<Item = (Target, u32)> {
+        let affected = self.targets.iter().filter(|(_, shared)| shared.untranslated > 0);
+        affected.map(|(_, shared)| (shared.target, shared.untranslated))
+    }
+
+    pub(super) fn set_translation(&mut self, fields: &Fields<'_>, translation: Translation) {
+        let key = self.key(fields);
+        let Some(value) = self.entries.get_mut(&key) else { return };
+        let shared = &mut self.targets[value.target as usize];
+        shared.untranslated -= u32::from(value.is_untranslated());
+        value.set_translation(translation);
+        shared.untranslated += u32::from(value.is_untranslated());
+    }
+
+    pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> Replaced {
         let key = self.key(fields);
         if fields.options.is_empty() {
             self.options.remove(&key);
@@ -120,7 +179,7 @@ impl Group {
             self.options.insert(key, Options { client: fields.client.ip(), bytes: fields.options.into() });
         }
         let is_counted = fields.is_open() || fields.is_template();
-        let flags = u16::try_from(fields.flags % u32::from(COUNTED)).unwrap_or_default();
+        let flags = u16::try_from(fields.flags & u32::from(KERNEL_FLAGS)).unwrap_or_default();
         let milliseconds = observed.since_origin().as_millis().to_le_bytes();
         let value = Value {
             target: self.acquire(Target::of(fields), is_counted),
@@ -129,13 +188,21 @@ impl Group {
             state: u8::try_from(fields.state).unwrap_or_default(),
             flags: if is_counted { flags | COUNTED } else { flags },
         };
-        let Some(former) = self.entries.insert(key, value) else { return false };
+        let Some(former) = self.entries.insert(key, value) else { return Replaced::default() };
         let is_rescheduled = self.target(&former).realserver != fields.realserver;
         if is_rescheduled && fields.is_udp() && fields.is_open() && former.expires > seconds(now) {
             self.rescheduled_flows += 1;
         }
         self.release(&former);
-        is_rescheduled
+        let is_reopened = Fields { state: former.state.into(), ..*fields }.has_ended() && !fields.has_ended();
+        let is_same = !is_rescheduled && !is_reopened && former.expires >= seconds(now);
+        let translation = if is_same { former.translation() } else { Translation::Unknown };
+        if is_rescheduled && fields.is_nat() {
+            self.set_translation(fields, Translation::Rescheduled);
+        } else if translation != Translation::Unknown {
+            self.set_translation(fields, translation);
+        }
+        Replaced { is_rescheduled, translation }
     }
 
     /// Visits one step of entries. Returns the last key if more can follow.
@@ -201,7 +268,7 @@ impl Group {
 
     /// Counts a new entry of a target, and returns the target's index.
     fn acquire(&mut self, target: Target, is_counted: bool) -> u32 {
-        let add = || self.targets.insert(SharedTarget { target, entries: 0, counted: 0 });
+        let add = || self.targets.insert(SharedTarget { target, entries: 0, counted: 0, untranslated: 0 });
         let index = *self.target_indices.entry(target).or_insert_with(add);
         let shared = &mut self.targets[index];
         shared.entries += 1;
@@ -214,6 +281,7 @@ impl Group {
         let is_counted = value.flags & COUNTED != 0;
         let shared = &mut self.targets[value.target as usize];
         shared.entries -= 1;
+        shared.untranslated -= u32::from(value.is_untranslated());
         shared.counted -= u32::from(is_counted);
         self.counted -= u64::from(is_counted);
         if shared.entries == 0 {
@@ -233,6 +301,10 @@ impl<'a> Entry<'a> {
         self.value.flags & COUNTED != 0
     }
 
+    pub(in crate::cluster::sync) const fn translation(self) -> Translation {
+        self.value.translation()
+    }
+
     /// When the connection had this state.
     pub(in crate::cluster::sync) const fn observed(self) -> BootTime {
         let bytes = self.value.observed;
@@ -250,7 +322,7 @@ impl<'a> Entry<'a> {
         let client = options.map_or_else(|| self.client(), |options| options.client);
         Fields {
             protocol: target.group.protocol,
-            flags: (self.value.flags & !COUNTED).into(),
+            flags: (self.value.flags & KERNEL_FLAGS).into(),
             state: self.value.state.into(),
             client: SocketAddr::new(client, self.key.client_port),
             virtual_: SocketAddr::new(target.group.address, target.port),

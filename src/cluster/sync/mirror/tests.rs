@@ -174,3 +174,20 @@ fn a_flow_that_changes_its_realserver_is_counted_unless_it_had_expired() {
         assert_eq!(mirror.rescheduled_flows(|_| true), expected);
     }
 }
+
+#[test]
+fn a_missing_translation_counts_until_its_connection_ends() {
+    let open = listed(OPEN);
+    let ended = listed(&OPEN.replace("ESTABLISHED", "TIME_WAIT"));
+    let rescheduled = listed(&OPEN.replace("C000020A", "C000020B"));
+    for (later, expected) in [(&[open][..], 1), (&[ended], 0), (&[ended, open], 0), (&[rescheduled], 0)] {
+        let mut mirror = Mirror::default();
+        mirror.insert(&open, at(0), at(0));
+        mirror.set_translation(&open, Translation::Missing);
+        for fields in later {
+            mirror.insert(fields, at(1), at(1));
+            assert_eq!(mirror.get(fields, at(1)).map(Entry::fields), Some(*fields));
+        }
+        assert_eq!(mirror.untranslated(|_| true).len(), expected, "{later:?}");
+    }
+}

@@ -10,15 +10,16 @@ use ipvs::sync::records;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::translations::Transfer;
 use super::{COMPARE_LEVEL, Sender};
 use crate::cluster::peers::PeerError;
-use crate::cluster::peers::message::{MAX_FLOWS, Message};
+use crate::cluster::peers::message::Message;
 use crate::cluster::sync::Handover;
 use crate::cluster::sync::former_owner::{Expected, FormerOwner};
-use crate::cluster::sync::handshakes::TransferredFlows;
 use crate::cluster::sync::mirror::{Cursor, GroupId};
 use crate::cluster::sync::report::Moved;
-use crate::kernel::nat::conntrack::transfer::ServiceFlow;
+use crate::cluster::sync::translations::dump::{self, TransferredFlows};
+use crate::cluster::sync::translations::{ftp, owner};
 
 /// The moves of VIPs to one peer.
 #[derive(Default)]
@@ -36,33 +37,10 @@ pub(super) struct Moves {
     /// The conntrack entries that were sent for the running searches.
     transferred: TransferredFlows,
     /// Whether the peer compares the connections of moved VIPs with its own.
-    can_compare: bool,
+    pub(super) can_compare: bool,
 }
 
 impl Sender<'_> {
-    async fn send_flows(&mut self, flows: &[ServiceFlow], vips: &BTreeSet<VipId>) -> Result<(), PeerError> {
-        let (detailed, mut plain): (Vec<ServiceFlow>, Vec<_>) =
-            flows.iter().partition(|it| it.is_closed || it.ftp.is_some());
-        if self.moves.can_compare {
-            for flows in detailed.chunks(MAX_FLOWS) {
-                self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
-            }
-        } else {
-            // Earlier releases get the flows without details. A firewall may have assigned the helper for FTP.
-            let addresses = self.context.settings.addresses(vips);
-            plain.extend(
-                detailed
-                    .into_iter()
-                    .map(|it| ServiceFlow { ftp: None, ..it })
-                    .filter(|it| it.is_valid(&addresses)),
-            );
-        }
-        for flows in plain.chunks(MAX_FLOWS) {
-            self.writer.send(&Message::Flows(flows.to_vec())).await?;
-        }
-        Ok(())
-    }
-
     /// Sends the connections of VIPs that this node does not serve any more.
     pub(super) async fn hand_over(
         &mut self,
@@ -73,23 +51,32 @@ impl Sender<'_> {
         let syn_log = first.syn_log;
         let mut handovers = Vec::new();
         let (mut closed, mut is_flushed, mut next) = (Vec::new(), true, Some(first));
-        // Closed flows outnumber the others, and only reserve ports. They go last, so that open connections survive a handover that times
-        // out. They also wait for the open flows of VIPs that have begun to move meanwhile.
+        // The closed flows of a dump outnumber the others, and only reserve ports. They go last, so that open connections survive a
+        // handover that times out. They also wait for the open flows of VIPs that have begun to move meanwhile.
         while let Some(handover) = next {
             let batch: Vec<_> =
                 iter::once(handover).chain(iter::from_fn(|| requests.try_recv().ok())).collect();
             let new = batch.iter().map(|it| it.vip).collect();
             handovers.extend(batch);
-            let (flushed, mut flows) = tokio::join!(self.context.flush(), self.context.service_flows(&new));
+            let context = self.context;
+            let needs_dump = self.transfer != Transfer::Continuous;
+            let dumped = async { if needs_dump { dump::list(context, &new).await } else { Vec::new() } };
+            let (flushed, mut flows) = tokio::join!(context.flush(), dumped);
             is_flushed &= flushed.map_err(PeerError::Backup)?;
             closed.extend(flows.extract_if(.., |it| it.is_closed));
-            self.send_flows(&flows, &new).await?;
+            self.send_dump(&flows, &new).await?;
             self.moves.transferred.add(&flows);
             next = if closed.is_empty() { None } else { requests.try_recv().ok() };
         }
+        if self.transfer != Transfer::Dump {
+            owner::flush(self.context);
+            self.send_updates().await?;
+            ftp::send_all_next(self.context);
+            ftp::publish(self.context).await;
+        }
         self.send_updates().await?;
         let vips = handovers.iter().map(|it| it.vip).collect();
-        self.send_flows(&closed, &vips).await?;
+        self.send_dump(&closed, &vips).await?;
         for handover in handovers {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
             self.moves.pending.insert(handover.vip, handover);
@@ -120,8 +107,8 @@ impl Sender<'_> {
                 self.moves.transferred.pin(fields).append(&mut remaining);
             }
         }
-        self.send_records(current, Message::Records).await?;
-        self.send_records(remaining, Message::Remaining).await
+        self.send_copies(current).await?;
+        self.send_late(remaining, Message::Remaining).await
     }
 
     pub(super) async fn on_searched(
@@ -149,7 +136,7 @@ impl Sender<'_> {
     pub(super) async fn continue_inventory(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
         let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
         let records = self.read(&mut cursor, |target| !target.lacks_realserver(&kernel));
-        self.send_records(records, Message::Inventory).await?;
+        self.send_late(records, Message::Inventory).await?;
         self.context.reporter.sending(self.peer, |direction| direction.last_inventory = Some(Instant::now()));
         if cursor.is_at_end() {
             let vips = std::mem::take(&mut self.moves.unsent).into_iter().collect();
@@ -175,7 +162,7 @@ impl Sender<'_> {
     pub(super) fn on_received(&self, vip: VipId, connections: u64) {
         if !self.moves.can_compare {
             let total = self.context.total(&[vip].into()).all;
-            let synced = connections.min(total);
+            let synced = connections.min(total.saturating_sub(self.context.untranslated(&[vip].into()).all));
             self.context.report_moved(Moved {
                 vip,
                 to: self.peer,

@@ -12,7 +12,8 @@ use std::ops::ControlFlow;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
-use super::transfer::{ACKNOWLEDGE, NEW, header, liberal_tcp};
+use super::service_flow::{header, liberal_tcp};
+use super::transfer::{ACKNOWLEDGE, NEW};
 use super::{Flow, GET, flow_identifier, parse_flow};
 use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, is};

@@ -1,0 +1,86 @@
+//! Lists the conntrack entries of FTP while sessions exist. Neither a transfer nor a rewritten command causes a record of the master daemon.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex;
+use tokio::time::sleep_until;
+
+use crate::cluster::sync::{Context, Update, schedule};
+use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
+
+/// How often unchanged entries are sent again.
+const RENEWAL: Duration = Duration::from_secs(60);
+/// The longest lifetime of a copy in seconds. No IPVS connection ends the copy of a transfer.
+const MAX_TIMEOUT: u32 = 3600;
+/// The pause after a listing is this many times as long as the listing.
+const PAUSE_FACTOR: u32 = 10;
+
+#[derive(Default)]
+pub(super) struct Sessions {
+    may_exist: AtomicBool,
+    needs_all: AtomicBool,
+    /// The entries that the peers have, without timeouts. The lock keeps listings in their order.
+    sent: Mutex<HashMap<FlowKey, ServiceFlow>>,
+}
+
+impl Sessions {
+    /// The entries decide instead of the configuration, because a firewall can also assign the helper.
+    pub(super) fn notice(&self, flow: &ServiceFlow) {
+        if flow.ftp.is_some() {
+            self.may_exist.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut renewed = Instant::now();
+    loop {
+        let start = Instant::now();
+        if start - renewed >= RENEWAL {
+            send_all_next(&context);
+            renewed = start;
+        }
+        publish(&context).await;
+        let earliest = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+        sleep_until(schedule::next_read().max(earliest.into())).await;
+    }
+}
+
+/// Makes the next listing pass unchanged entries on too.
+pub(in crate::cluster::sync) fn send_all_next(context: &Context) {
+    context.translations.ftp.needs_all.store(true, Ordering::Relaxed);
+}
+
+/// Passes the changed entries of the owned VIPs to the sender tasks.
+pub(in crate::cluster::sync) async fn publish(context: &Context) {
+    let sessions = &context.translations.ftp;
+    let mut sent = sessions.sent.lock().await;
+    if context.owned().is_empty() || !sessions.may_exist.swap(false, Ordering::Relaxed) {
+        sent.clear();
+        return;
+    }
+    let addresses = context.addresses.clone();
+    let listed = tokio::task::spawn_blocking(move || transfer::list_ftp(&addresses)).await;
+    let listed = listed.unwrap_or_else(|error| Err(error.into()));
+    let mut flows = context.translations.ok(listed).unwrap_or_default();
+    sessions.may_exist.fetch_or(!flows.is_empty(), Ordering::Relaxed);
+
+    let served = context.settings.addresses(&context.owned());
+    let needs_all = sessions.needs_all.swap(false, Ordering::Relaxed);
+    let former = std::mem::take(&mut *sent);
+    flows.retain_mut(|flow| {
+        if !served.contains(&flow.virtual_address()) {
+            return false;
+        }
+        let state = ServiceFlow { timeout: 0, ..*flow };
+        sent.insert(flow.key(), state);
+        flow.timeout = flow.timeout.min(MAX_TIMEOUT);
+        former.get(&flow.key()) != Some(&state) || needs_all && !flow.is_closed
+    });
+    if !flows.is_empty() {
+        drop(context.updates.send(Update::Translations(flows.into())));
+    }
+}

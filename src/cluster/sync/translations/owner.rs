@@ -1,0 +1,177 @@
+//! Looks up the conntrack entries of this director's connections, and passes them to the sender tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::BootTime;
+use ipvs::sync::{Fields, Record, records};
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use super::services::SourceKind;
+use super::{BATCH, flow_key, may_be_translated, mirror_key};
+use crate::cluster::sync::mirror::{Entry, LIFETIME_TOLERANCE, Mirror, Translation};
+use crate::cluster::sync::{Context, Inputs, Update};
+use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
+
+/// A TCP connection that ends within this time costs no lookup. No record tells the end of a UDP flow, which is looked up at once.
+const MIN_AGE: Duration = Duration::from_secs(1);
+/// The seconds by which the copy of a UDP entry outlasts its renewal. A longer time would hold too many ports after a takeover.
+const UDP_MARGIN: u32 = 3;
+/// The seconds by which the copy of a TCP entry outlasts its IPVS connection. Usually, IPVS deletes the entry together with the connection.
+const TCP_MARGIN: u32 = 60;
+
+/// Queues the connection of a record that the master daemon has sent, and that is not older than `not_before`.
+pub(in crate::cluster::sync) fn on_record(
+    context: &Context,
+    inputs: &Inputs,
+    mirror: &mut Mirror,
+    fields: &Fields<'_>,
+    known: Translation,
+    not_before: BootTime,
+) {
+    if fields.has_ended() {
+        return;
+    }
+    let translations = &context.translations;
+    let due = if fields.is_udp() { not_before } else { not_before + MIN_AGE };
+    let mut queue = translations.queue();
+    if queue.next_due().is_none_or(|next| due < next) {
+        translations.queued.notify_one();
+    }
+    let will_be_copied = if matches!(known, Translation::Present | Translation::Missing) {
+        queue.push_renewal(flow_key(fields), due)
+    } else {
+        let Some(kind) = translations.source_kind(inputs, fields) else { return };
+        queue.push_first(flow_key(fields), due) && kind == SourceKind::Fixed
+    };
+    if !will_be_copied {
+        mirror.set_translation(fields, Translation::Missing);
+    }
+}
+
+pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
+    let translations = &context.translations;
+    loop {
+        let now = BootTime::now();
+        let batch = translations.queue().take(now);
+        let next_due = translations.queue().next_due();
+        if let Some(keys) = batch {
+            publish(&context, &keys);
+            yield_now().await;
+        } else if let Some(due) = next_due {
+            let _ = timeout(due.since(now), translations.queued.notified()).await;
+        } else {
+            translations.queued.notified().await;
+        }
+    }
+}
+
+/// Passes the entries of the latest connections to the sender tasks at once, for a handover.
+pub(in crate::cluster::sync) fn flush(context: &Context) {
+    let keys = context.translations.queue().take_first();
+    publish(context, &keys);
+}
+
+/// The entries of the connections in some records. Ended connections only reserve their ports.
+pub(in crate::cluster::sync) fn flows_of(
+    context: &Context,
+    bytes: &[u8],
+    is_wanted: fn(&Fields<'_>) -> bool,
+) -> Vec<ServiceFlow> {
+    let inputs = context.inputs.borrow();
+    if !inputs.has_source_nat {
+        return Vec::new();
+    }
+    let now = BootTime::now();
+    // A connection keeps its translation when a reload removes `source_nat` from its service.
+    let is_translated = |fields: &Fields<'_>| {
+        context.translations.source_kind(&inputs, fields).is_some()
+            || context.feed.mirror().get(fields, now).map(Entry::translation) == Some(Translation::Present)
+    };
+    let all = records(bytes).flatten().map(Record::fields);
+    let connections: Vec<_> = all
+        .filter(|fields| may_be_translated(&inputs, fields) && is_wanted(fields) && is_translated(fields))
+        .collect();
+    drop(inputs);
+    look_up(context, &connections)
+}
+
+fn publish(context: &Context, keys: &[FlowKey]) {
+    let served = context.settings.addresses(&context.owned());
+    let now = BootTime::now();
+    let mirror = context.feed.mirror();
+    let keys = keys.iter().filter(|key| served.contains(&key.service.ip()));
+    let entries = keys.filter_map(|key| mirror.get(&mirror_key(*key), now));
+    let connections = entries.map(|entry| Fields { options: &[], ..entry.fields() });
+    let connections: Vec<_> = connections.filter(|fields| !fields.has_ended()).collect();
+    drop(mirror);
+    let flows: Vec<_> = connections.chunks(BATCH).flat_map(|batch| look_up(context, batch)).collect();
+    follow_udp(context, &flows, now);
+    if !flows.is_empty() {
+        drop(context.updates.send(Update::Translations(flows.into())));
+    }
+}
+
+/// Queues UDP flows for the end of their timeout, and renews their records: the master daemon ignores the packets of realservers.
+fn follow_udp(context: &Context, flows: &[ServiceFlow], now: BootTime) {
+    let mut mirror = context.feed.mirror();
+    let mut renewed = Vec::new();
+    for flow in flows.iter().filter(|flow| mirror_key(flow.key()).is_udp()) {
+        // The kernel rounds the remaining time down.
+        let remaining = Duration::from_secs(u64::from(flow.timeout.saturating_sub(UDP_MARGIN)) + 1);
+        context.translations.queue().push_renewal(flow.key(), now + remaining);
+        let Some(entry) = mirror.get(&mirror_key(flow.key()), now) else { continue };
+        let is_client_silent = now.since(entry.observed()).as_secs() > LIFETIME_TOLERANCE.into();
+        if is_client_silent && entry.fields().timeout < flow.timeout {
+            Fields { timeout: flow.timeout, ..entry.fields() }.append(&mut renewed);
+        }
+    }
+    for record in records(&renewed).flatten() {
+        mirror.insert(&record.fields(), now, now);
+    }
+    context.broadcast(renewed, Update::Records);
+}
+
+/// Returns the entries with the lifetimes of their copies, and notes in the mirror which entries can move.
+fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
+    let keys: Vec<_> = connections.iter().map(flow_key).collect();
+    let entries = context.translations.ok(transfer::look_up(&keys));
+    let mut mirror = context.feed.mirror();
+    let Some(entries) = entries else {
+        for fields in connections {
+            mirror.set_translation(fields, Translation::Missing);
+        }
+        return Vec::new();
+    };
+    let mut flows = Vec::new();
+    for (fields, entry) in connections.iter().zip(entries) {
+        let Some(mut flow) = entry.filter(|flow| !flow.is_untranslated()) else {
+            on_absent(context, &mut mirror, fields);
+            continue;
+        };
+        let can_move = flow.is_valid(&context.addresses);
+        mirror.set_translation(fields, if can_move { Translation::Present } else { Translation::Missing });
+        context.translations.ftp.notice(&flow);
+        if fields.is_udp() {
+            flow.timeout = flow.timeout.saturating_add(UDP_MARGIN);
+        } else if !flow.is_closed {
+            // The timers of IPVS are late by up to an eighth.
+            flow.timeout = fields.timeout.saturating_add(fields.timeout / 8 + TCP_MARGIN);
+        }
+        flows.push(flow);
+    }
+    flows
+}
+
+/// IPVS keeps a UDP flow longer than conntrack does. The client's next packet then gets a new entry on any director.
+fn on_absent(context: &Context, mirror: &mut Mirror, fields: &Fields<'_>) {
+    if context.translations.source_kind(&context.inputs.borrow(), fields) == Some(SourceKind::Masqueraded) {
+        mirror.set_translation(fields, Translation::Missing);
+    } else if mirror.get(fields, BootTime::now()).map(Entry::translation) == Some(Translation::Present) {
+        mirror.set_translation(
+            fields,
+            if fields.is_udp() { Translation::Unknown } else { Translation::Missing },
+        );
+    }
+}

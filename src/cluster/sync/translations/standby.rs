@@ -1,0 +1,205 @@
+//! Keeps the conntrack entries of other directors' connections in this kernel.
+//!
+//! The copies leave a tenth of the table free, and a full table evicts them for this director's own flows. The counts of connections
+//! then fall, which causes a repair.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::BootTime;
+use ipvs::Protocol;
+use ipvs::sync::Fields;
+use tokio::time::{sleep, sleep_until};
+
+use super::services::SourceKind;
+use super::{flow_key, mirror_key};
+use crate::cluster::sync::mirror::{Entry, Mirror, Translation};
+use crate::cluster::sync::{Context, Inputs, schedule};
+use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
+use crate::kernel::tables;
+
+/// The seconds for which a realserver with Linux keeps the port of a closed connection.
+const TIME_WAIT: u32 = 60;
+/// Two ticks of the slowest kernel. IPVS ends a rescheduled connection with a timer, and deletes any entry with the same tuple.
+const RESCHEDULE_TIME: Duration = Duration::from_millis(20);
+/// The backup daemon has processed a record that is older than this.
+const DELIVERY_TIME: Duration = Duration::from_millis(200);
+const MIN_VERIFY_PAUSE: Duration = Duration::from_secs(4);
+/// The copies are verified in 1 % of the time, or in 10 % if the size of the table suggests a loss.
+const PAUSE_FACTOR: u32 = 100;
+const URGENT_PAUSE_FACTOR: u32 = 10;
+
+/// The connections in a batch of records that have ended, with the remaining seconds of their entries.
+#[derive(Default)]
+pub(in crate::cluster::sync) struct Ended(Vec<(FlowKey, u32)>);
+
+impl Ended {
+    /// An established entry would make IPVS drop the first SYN of a client that uses its port again.
+    pub(in crate::cluster::sync) fn close(self, context: &Context) {
+        context.translations.ok(transfer::close(&self.0));
+    }
+}
+
+/// Follows the record of a peer, which the mirror has just got.
+pub(in crate::cluster::sync) fn on_record(
+    context: &Context,
+    inputs: &Inputs,
+    mirror: &mut Mirror,
+    fields: &Fields<'_>,
+    known: Translation,
+    ended: &mut Ended,
+) {
+    if known == Translation::Present {
+        if fields.has_ended() {
+            ended.0.push((flow_key(fields), fields.timeout.min(TIME_WAIT)));
+            mirror.set_translation(fields, Translation::Unknown);
+        }
+    } else if fields.is_open()
+        && context.translations.source_kind(inputs, fields) == Some(SourceKind::Masqueraded)
+    {
+        mirror.set_translation(fields, Translation::Missing);
+    }
+}
+
+/// The flows of a peer, by what may be done with them.
+#[derive(Default)]
+struct Received {
+    copies: Vec<ServiceFlow>,
+    /// The open flows of VIPs that this director serves already.
+    late: Vec<ServiceFlow>,
+    /// The late flows whose client has sent here without an entry. They have survived only if they got the same port.
+    used: Vec<ServiceFlow>,
+    closed: Vec<ServiceFlow>,
+}
+
+impl Received {
+    fn new(context: &Context, flows: Vec<ServiceFlow>) -> Self {
+        let served = served(context);
+        let own_addresses = context.inputs.borrow().kernel.own_addresses();
+        let now = BootTime::now();
+        let mut mirror = context.feed.mirror();
+        let mut received = Self::default();
+        for flow in flows {
+            let key = mirror_key(flow.key());
+            let is_transfer = flow.control_connection().is_some();
+            let since = served.get(&flow.virtual_address());
+            let entry = mirror.get(&key, now);
+            let used = entry.filter(|entry| since.is_some_and(|since| entry.observed() > *since));
+            if !flow.is_valid(&context.addresses) {
+                mirror.set_translation(&key, Translation::Missing);
+            } else if own_addresses.contains(&flow.client.ip()) {
+                // A program on this director has an entry with the same tuple.
+            } else if flow.is_closed && (since.is_some() || !is_transfer) {
+                received.closed.push(flow);
+            } else if since.is_none() {
+                received.copies.push(flow);
+            } else if used.map(Entry::translation) == Some(Translation::Missing) {
+                received.used.push(flow);
+            } else if used.is_none_or(|entry| !entry.fields().has_ended()) {
+                received.late.push(flow);
+            }
+        }
+        received
+    }
+}
+
+/// The addresses that this director serves, each with the time of its arrival.
+fn served(context: &Context) -> BTreeMap<IpAddr, BootTime> {
+    let mut served = BTreeMap::new();
+    for vip in &context.settings.vips {
+        if let Some(ownership) = context.owned.borrow().get(&vip.id) {
+            served.extend(vip.addresses.iter().map(|address| (*address, ownership.since)));
+        }
+    }
+    served
+}
+
+/// Creates or renews the entries of a peer.
+pub(in crate::cluster::sync) async fn receive(context: &Context, flows: Vec<ServiceFlow>) -> io::Result<()> {
+    let now = BootTime::now();
+    let is_ending = |entry: Entry<'_>| {
+        entry.translation() == Translation::Rescheduled && now.since(entry.observed()) < DELIVERY_TIME
+    };
+    let is_at_risk =
+        |flow: &ServiceFlow| context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending);
+    if flows.iter().any(is_at_risk) {
+        context.backup.lock().await.drain().await?;
+        sleep(RESCHEDULE_TIME).await;
+    }
+    let Received { copies, late, used, closed } = Received::new(context, flows);
+    let room = room();
+    install(context, &copies, Existing::Replace, room);
+    install(context, &late, Existing::Keep, usize::MAX);
+    install(context, &used, Existing::Keep, 0);
+    context.translations.ok(transfer::install(&closed, Existing::Keep, room.saturating_sub(copies.len())));
+    Ok(())
+}
+
+fn install(context: &Context, flows: &[ServiceFlow], existing: Existing, room: usize) {
+    let installed = context.translations.ok(transfer::install(flows, existing, room));
+    let installed = installed.unwrap_or_else(|| vec![false; flows.len()]);
+    let mut mirror = context.feed.mirror();
+    for (flow, is_installed) in flows.iter().zip(installed) {
+        let translation = if is_installed { Translation::Present } else { Translation::Missing };
+        mirror.set_translation(&mirror_key(flow.key()), translation);
+        context.translations.ftp.notice(flow);
+    }
+}
+
+fn room() -> usize {
+    let Some(usage) = tables::conntrack().filter(|usage| usage.limit > 0) else { return usize::MAX };
+    (usage.limit - usage.limit / 10).saturating_sub(usage.entries) as usize
+}
+
+/// Notices copies that the kernel has evicted, or that another program has deleted. The owner renews the copies of UDP anyway.
+pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut end = Instant::now();
+    let mut duration = Duration::ZERO;
+    let mut present = 0;
+    loop {
+        sleep_until(schedule::next_read()).await;
+        let pause = end.elapsed();
+        if !context.inputs.borrow().has_source_nat
+            || pause < MIN_VERIFY_PAUSE.max(duration * URGENT_PAUSE_FACTOR)
+        {
+            continue;
+        }
+        let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
+        if pause >= duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
+            let start = Instant::now();
+            present = count_present(&context).await;
+            end = Instant::now();
+            duration = end - start;
+        }
+    }
+}
+
+async fn count_present(context: &Context) -> u32 {
+    let served = served(context);
+    let mut cursor = context.feed.mirror().cursor(|group| {
+        group.is_connection && group.protocol == Some(Protocol::Tcp) && !served.contains_key(&group.address)
+    });
+    let mut present = 0;
+    loop {
+        let mut keys = Vec::new();
+        let step = context.feed.visit(&mut cursor, |entry| {
+            if entry.is_counted() && entry.translation() == Translation::Present {
+                keys.push(flow_key(&entry.fields()));
+            }
+        });
+        if !step.await {
+            return present;
+        }
+        let found = context.translations.ok(transfer::exist(&keys)).unwrap_or_default();
+        for (key, exists) in keys.into_iter().zip(found) {
+            if exists {
+                present += 1;
+            } else {
+                context.feed.mirror().set_translation(&mirror_key(key), Translation::Missing);
+            }
+        }
+    }
+}

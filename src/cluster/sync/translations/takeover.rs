@@ -1,0 +1,95 @@
+//! Makes the copies of a VIP's conntrack entries this director's own, and prompts the clients that have none.
+//!
+//! Such a client can wait for ever for data that no longer reaches it. Its answer to a tickle passes the rules like a new flow. With the
+//! former source and port, the connection continues. Otherwise, the realserver resets it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use failover::{BootTime, VipId};
+use tokio::time::{sleep, timeout};
+
+use super::flow_key;
+use crate::cluster::sync::Context;
+use crate::cluster::sync::mirror::{STEP, Translation};
+use crate::kernel::mirror::Established;
+use crate::kernel::nat::conntrack::transfer::{self, FlowKey};
+use crate::kernel::segments::Tickle;
+use crate::kernel::tickle;
+
+/// The pause before each round of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
+const PAUSE: Duration = Duration::from_secs(1);
+const ROUNDS: usize = 3;
+/// How long the tickles wait for a former owner that can still send the missing entries.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct Client {
+    key: FlowKey,
+    connection: Established,
+}
+
+pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet<VipId>) {
+    sleep(PAUSE).await;
+    if !context.inputs.borrow().has_source_nat {
+        return;
+    }
+    let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
+    let mut waiting = adopt(context, vips).await;
+    for _ in 0..ROUNDS {
+        if waiting.is_empty() {
+            return;
+        }
+        let connections: Vec<_> = waiting.iter().map(|client| client.connection).collect();
+        let send = move || tickle::send_all(Tickle::SynAck, &connections, &BTreeSet::new());
+        drop(tokio::task::spawn_blocking(send).await);
+        sleep(PAUSE).await;
+        let mut prompted = std::mem::take(&mut waiting);
+        while !prompted.is_empty() {
+            let step = prompted.split_off(prompted.len().saturating_sub(STEP));
+            waiting.extend(assure(context, step));
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Queues the lookups that the former owner would have made. Returns the TCP clients without an entry.
+async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
+    let translations = &context.translations;
+    let own = context.own_connections(vips);
+    let mut cursor = context.feed.mirror().cursor(|group| group.is_connection && own.contains(group));
+    let mut waiting = Vec::new();
+    loop {
+        let now = BootTime::now();
+        let mut clients = Vec::new();
+        let step = context.feed.visit(&mut cursor, |entry| {
+            let fields = entry.fields();
+            let is_present = entry.translation() == Translation::Present;
+            if fields.has_ended() || fields.is_half_open() {
+                return;
+            }
+            if !is_present && translations.source_kind(&context.inputs.borrow(), &fields).is_none() {
+                return;
+            }
+            let key = flow_key(&fields);
+            if fields.is_udp() || !is_present {
+                translations.queue().push_renewal(key, now);
+            }
+            if fields.is_tcp() {
+                clients.extend(Established::of(&fields).map(|connection| Client { key, connection }));
+            }
+        });
+        if !step.await {
+            return waiting;
+        }
+        translations.queued.notify_one();
+        waiting.extend(assure(context, clients));
+        context.until_peers_keep_up().await;
+    }
+}
+
+/// Protects the entries of idle connections from eviction. Returns the clients without an entry.
+fn assure(context: &Context, clients: Vec<Client>) -> impl Iterator<Item = Client> {
+    let keys: Vec<_> = clients.iter().map(|client| client.key).collect();
+    let found = context.translations.ok(transfer::assure(&keys)).unwrap_or_default();
+    clients.into_iter().zip(found).filter(|(_, exists)| !exists).map(|(client, _)| client)
+}
