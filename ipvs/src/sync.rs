@@ -236,23 +236,49 @@ pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
 /// Packs IPVS sync records into as few messages to a backup daemon as possible.
 #[must_use]
 pub fn messages<'a>(sync_id: u8, records: impl IntoIterator<Item = Record<'a>>) -> Vec<Vec<u8>> {
-    let mut messages = Vec::new();
-    let mut records = records.into_iter().peekable();
-    while let Some(first) = records.next() {
-        let (mut body, mut count) = (first.bytes().to_vec(), 1);
-        while count < u8::MAX {
-            let start = body.len().next_multiple_of(4);
-            let Some(record) = records.next_if(|it| HEADER + start + it.0.len() <= MAX_MESSAGE) else {
-                break;
-            };
-            body.resize(start, 0);
-            body.extend(record.bytes());
-            count += 1;
+    Messages::from_iter(records).finish(sync_id)
+}
+
+/// Messages to a backup daemon that are being filled.
+#[derive(Debug, Default)]
+pub struct Messages(Vec<Vec<u8>>);
+
+impl<'a> FromIterator<Record<'a>> for Messages {
+    fn from_iter<I: IntoIterator<Item = Record<'a>>>(records: I) -> Self {
+        let mut messages = Self::default();
+        for record in records {
+            messages.push(&record.fields());
         }
-        let [high, low] = u16::try_from(HEADER + body.len()).unwrap_or(u16::MAX).to_be_bytes();
-        messages.push([&[0, sync_id, high, low, count, VERSION, 0, 0], body.as_slice()].concat());
+        messages
     }
-    messages
+}
+
+impl Messages {
+    /// A message has room for at most 40 records, so that their count fits into its byte.
+    #[inline]
+    pub fn push(&mut self, fields: &Fields<'_>) {
+        if self.0.last().is_none_or(|message| message.len() + fields.size() > MAX_MESSAGE) {
+            let mut message = Vec::with_capacity(MAX_MESSAGE);
+            message.resize(HEADER, 0);
+            self.0.push(message);
+        }
+        let Some(message) = self.0.last_mut() else { return };
+        fields.append(message);
+        if let [_, _, _, _, count, ..] = &mut message[..] {
+            *count += 1;
+        }
+    }
+
+    #[must_use]
+    pub fn finish(mut self, sync_id: u8) -> Vec<Vec<u8>> {
+        for message in &mut self.0 {
+            let [high, low] = u16::try_from(message.len()).unwrap_or(u16::MAX).to_be_bytes();
+            if let Some(header) = message.first_chunk_mut::<HEADER>() {
+                *header = [0, sync_id, high, low, header[4], VERSION, 0, 0];
+            }
+        }
+        self.0
+    }
 }
 
 impl ConnectionEntry<'_> {

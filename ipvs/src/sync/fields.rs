@@ -50,31 +50,38 @@ impl<'a> Record<'a> {
 }
 
 impl Fields<'_> {
+    /// The size of the record in bytes, without padding.
+    pub(super) const fn size(&self) -> usize {
+        let address_size = if self.client.is_ipv6() { 16 } else { 4 };
+        FIXED + 3 * address_size + self.options.len()
+    }
+
     /// Appends the record to a buffer of records, padded to 4 bytes.
+    #[inline]
     pub fn append(&self, records: &mut Vec<u8>) {
-        let is_ipv6 = self.client.is_ipv6();
-        let address_size = if is_ipv6 { 16 } else { 4 };
-        let size = FIXED + 3 * address_size + self.options.len();
-        let [_, protocol] = self.protocol.map_or(0, Protocol::number).to_be_bytes();
-        let endpoints = [self.client, self.virtual_, self.realserver];
-        records.extend([u8::from(is_ipv6), protocol]);
-        records.extend(u16::try_from(size).unwrap_or(u16::MAX).to_be_bytes());
-        records.extend(self.flags.to_be_bytes());
-        records.extend(self.state.to_be_bytes());
-        for endpoint in endpoints {
-            records.extend(endpoint.port().to_be_bytes());
-        }
-        records.extend(self.mark.to_be_bytes());
+        let mut fixed = [0; FIXED];
+        fixed[0] = self.client.is_ipv6().into();
+        fixed[1] = self.protocol.map_or(0, Protocol::number).to_be_bytes()[1];
+        fixed[2..4].copy_from_slice(&u16::try_from(self.size()).unwrap_or(u16::MAX).to_be_bytes());
+        fixed[4..8].copy_from_slice(&self.flags.to_be_bytes());
+        fixed[8..10].copy_from_slice(&self.state.to_be_bytes());
+        fixed[10..12].copy_from_slice(&self.client.port().to_be_bytes());
+        fixed[12..14].copy_from_slice(&self.virtual_.port().to_be_bytes());
+        fixed[14..16].copy_from_slice(&self.realserver.port().to_be_bytes());
+        fixed[16..20].copy_from_slice(&self.mark.to_be_bytes());
         // With 0, the kernel would use the whole timeout of the state.
-        records.extend(self.timeout.max(1).to_be_bytes());
-        for endpoint in endpoints {
-            match endpoint.ip() {
-                IpAddr::V4(address) => records.extend(address.octets()),
-                IpAddr::V6(address) => records.extend(address.octets()),
+        fixed[20..].copy_from_slice(&self.timeout.max(1).to_be_bytes());
+        records.extend_from_slice(&fixed);
+        for endpoint in [&self.client, &self.virtual_, &self.realserver] {
+            match endpoint {
+                SocketAddr::V4(endpoint) => records.extend_from_slice(&endpoint.ip().octets()),
+                SocketAddr::V6(endpoint) => records.extend_from_slice(&endpoint.ip().octets()),
             }
         }
-        records.extend(self.options);
-        records.resize(records.len().next_multiple_of(4), 0);
+        if !self.options.is_empty() {
+            records.extend(self.options);
+            records.resize(records.len().next_multiple_of(4), 0);
+        }
     }
 
     #[must_use]

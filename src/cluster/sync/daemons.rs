@@ -12,7 +12,7 @@ use std::time::Duration;
 use etherparse::{Ethernet2Header, SlicedPacket, TransportSlice};
 use failover::packet::PacketListener;
 use ipnet::IpNet;
-use ipvs::sync::{Record, messages, records};
+use ipvs::sync::{Messages, records};
 use ipvs::{Connection, ConnectionEntry, Endpoint, Family, Forward, Listing, Role, SyncDaemon};
 use nix::sys::socket::sockopt::RcvBufForce;
 use nix::sys::socket::{getsockopt, setsockopt};
@@ -58,8 +58,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 const FLUSH_EXPIRY: u32 = 1;
 
 /// How many messages are delivered before the backup daemon has to process them. More would not fit into its receive buffer, whose default
-/// size is 208 KiB.
-const MAX_QUEUED: usize = 32;
+/// size is 208 KiB: each takes about 2,300 bytes there.
+const MAX_QUEUED: usize = 64;
 /// How long the backup sync daemon may take to empty its receive queue.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the length of that queue is read without a sleep.
@@ -244,8 +244,8 @@ impl BackupSocket {
         Ok(Self { socket: socket?, observer: observer?, queued: 0, flush_port: FLUSH_PORTS.start })
     }
 
-    pub(super) async fn deliver(&mut self, records: impl Iterator<Item = Record<'_>>) -> io::Result<()> {
-        for message in messages(SYNC_ID, records) {
+    pub(super) async fn deliver(&mut self, messages: Messages) -> io::Result<()> {
+        for message in messages.finish(SYNC_ID) {
             if self.queued >= MAX_QUEUED {
                 self.drain().await?;
             }
@@ -277,7 +277,7 @@ impl BackupSocket {
             let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
             connection.append_record(Forward::Local, 0, &mut connections);
         }
-        let all = || records(&connections).map_while(Result::ok);
+        let all = || records(&connections).map_while(Result::ok).collect();
         self.deliver(all()).await?;
         self.drain().await?;
         for port in ports.clone() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use failover::BootTime;
-use ipvs::sync::{Fields, Record, records};
+use ipvs::sync::{Fields, Messages, records};
 
 use super::Context;
 use super::mirror::{Replaced, Target};
@@ -12,9 +12,15 @@ use super::translations::may_be_translated;
 use super::translations::standby::{self, Ended};
 use crate::cluster::peers::PeerError;
 
+/// The size in bytes of a record for IPv4.
+const MIN_RECORD: usize = 36;
+
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Fields<'_>>, PeerError> {
-    let all = records(bytes).map(|record| record.map(Record::fields));
-    all.collect::<Result<_, _>>().map_err(|_| PeerError::Malformed)
+    let mut all = Vec::with_capacity(bytes.len() / MIN_RECORD);
+    for record in records(bytes) {
+        all.push(record.map_err(|_| PeerError::Malformed)?.fields());
+    }
+    Ok(all)
 }
 
 /// Delivers connections whose state is from the time `observed`.
@@ -24,17 +30,17 @@ pub(super) async fn deliver(
     observed: BootTime,
 ) -> io::Result<()> {
     let mut ended = Ended::default();
-    let bytes = store(context, connections, observed, &mut ended);
+    let messages = store(context, connections, observed, &mut ended);
     ended.close(context);
-    context.backup.lock().await.deliver(records(&bytes).flatten()).await
+    context.backup.lock().await.deliver(messages).await
 }
 
 /// Updates the mirror, and returns the records for the kernel.
-fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ended: &mut Ended) -> Vec<u8> {
+fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ended: &mut Ended) -> Messages {
     let inputs = context.inputs.borrow();
     let mut mirror = context.feed.mirror();
     let now = BootTime::now();
-    let mut bytes = Vec::new();
+    let mut messages = Messages::default();
     let mut targets = BTreeSet::new();
     for fields in connections {
         let target = Target::of(fields);
@@ -46,7 +52,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
         if may_be_translated(&inputs, fields) {
             standby::on_record(context, &inputs, &mut mirror, fields, translation, ended);
         }
-        if targets.insert(target) && target.destination(&inputs.kernel).is_none() {
+        if targets.insert(target.key()) && target.destination(&inputs.kernel).is_none() {
             context.unbound().insert(target);
         }
         // The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves. After a takeover, the entry
@@ -55,11 +61,11 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
             continue;
         }
         if is_rescheduled && (fields.is_open() || fields.is_half_open()) {
-            fields.into_active().append(&mut bytes);
+            messages.push(&fields.into_active());
         }
-        fields.append(&mut bytes);
+        messages.push(fields);
     }
-    bytes
+    messages
 }
 
 /// Waits until the kernel has all delivered connections.
@@ -76,15 +82,15 @@ pub(super) async fn restore(
     let groups: BTreeSet<_> = targets.iter().map(|target| target.group).collect();
     let mut cursor = context.feed.mirror().cursor(|group| groups.contains(group));
     loop {
-        let mut bytes = Vec::new();
+        let mut messages = Messages::default();
         let step = context.feed.visit(&mut cursor, |entry| {
             if entry.is_counted() && entry.observed() <= before && targets.contains(entry.target()) {
-                entry.fields().append(&mut bytes);
+                messages.push(&entry.fields());
             }
         });
         if !step.await {
             return drain(context).await;
         }
-        context.backup.lock().await.deliver(records(&bytes).flatten()).await?;
+        context.backup.lock().await.deliver(messages).await?;
     }
 }

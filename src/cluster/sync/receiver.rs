@@ -174,7 +174,9 @@ impl Receiver<'_> {
                 // This director knows the connections of its own VIPs better.
                 let own = context.settings.addresses(&context.owned());
                 let mut connections = delivery::parse(&records)?;
-                connections.retain(|fields| !own.contains(&fields.virtual_.ip()));
+                if !own.is_empty() {
+                    connections.retain(|fields| !own.contains(&fields.virtual_.ip()));
+                }
                 delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
             Message::Recalled(records) => self.on_recalled(&records).await?,

@@ -11,7 +11,7 @@ use ipvs::sync::Fields;
 use slab::Slab;
 
 use super::STEP;
-use super::target::{GroupId, Tally, Target};
+use super::target::{GroupId, Tally, Target, TargetKey};
 
 /// The fields by which the kernel finds an entry. The first two decide almost all comparisons.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,7 +104,7 @@ pub(super) struct Group {
     entries: BTreeMap<Key, Value>,
     options: BTreeMap<Key, Options>,
     targets: Slab<SharedTarget>,
-    target_indices: BTreeMap<Target, usize>,
+    target_indices: BTreeMap<TargetKey, usize>,
     hasher: RandomState,
     counted: u64,
     rescheduled_flows: u64,
@@ -206,6 +206,8 @@ impl Group {
     }
 
     /// Visits one step of entries. Returns the last key if more can follow.
+    ///
+    /// The order is descending: a B-tree searches each node from its lowest key, and a peer thus inserts a copy with few comparisons.
     pub(super) fn visit(
         &self,
         after: Option<Key>,
@@ -214,7 +216,7 @@ impl Group {
     ) -> Option<Key> {
         let now = seconds(now);
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (number, (key, value)) in (1..).zip(self.entries.range((start, Bound::Unbounded))) {
+        for (number, (key, value)) in (1..).zip(self.entries.range((Bound::Unbounded, start)).rev()) {
             visit(Entry { group: self, key, value, now });
             if number == STEP {
                 return Some(*key);
@@ -269,7 +271,7 @@ impl Group {
     /// Counts a new entry of a target, and returns the target's index.
     fn acquire(&mut self, target: Target, is_counted: bool) -> u32 {
         let add = || self.targets.insert(SharedTarget { target, entries: 0, counted: 0, untranslated: 0 });
-        let index = *self.target_indices.entry(target).or_insert_with(add);
+        let index = *self.target_indices.entry(target.key()).or_insert_with(add);
         let shared = &mut self.targets[index];
         shared.entries += 1;
         shared.counted += u32::from(is_counted);
@@ -285,7 +287,7 @@ impl Group {
         shared.counted -= u32::from(is_counted);
         self.counted -= u64::from(is_counted);
         if shared.entries == 0 {
-            self.target_indices.remove(&shared.target);
+            self.target_indices.remove(&shared.target.key());
             self.targets.remove(value.target as usize);
         }
     }
@@ -316,6 +318,7 @@ impl<'a> Entry<'a> {
         self.group.target(self.value)
     }
 
+    #[inline]
     pub(in crate::cluster::sync) fn fields(self) -> Fields<'a> {
         let target = self.target();
         let options = self.group.options.get(self.key);

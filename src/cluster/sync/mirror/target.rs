@@ -48,7 +48,28 @@ pub(in crate::cluster::sync) struct Target {
     pub group: GroupId,
 }
 
+/// A target as numbers, which are several times cheaper to compare.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cluster::sync) struct TargetKey {
+    realserver: u128,
+    address: u128,
+    rest: u128,
+}
+
 impl Target {
+    #[inline]
+    pub(in crate::cluster::sync) fn key(&self) -> TargetKey {
+        let bits = |address| match address {
+            IpAddr::V4(address) => address.to_bits().into(),
+            IpAddr::V6(address) => address.to_bits(),
+        };
+        let GroupId { is_connection, protocol, address } = self.group;
+        let kind = u16::from(is_connection) << 1 | u16::from(address.is_ipv6());
+        let parts = [self.port, self.realserver.port(), protocol.map_or(0, Protocol::number), kind];
+        let rest = parts.into_iter().fold(u128::from(self.mark), |rest, part| rest << 16 | u128::from(part));
+        TargetKey { realserver: bits(self.realserver.ip()), address: bits(address), rest }
+    }
+
     pub(in crate::cluster::sync) const fn of(fields: &Fields<'_>) -> Self {
         Self {
             realserver: fields.realserver,

@@ -136,6 +136,7 @@ proptest! {
             retain(&mut mirror, now, |_| true);
         }
         visited.retain(|port| port % 2 == 0);
+        visited.reverse();
         prop_assert_eq!(visited, lasting);
     }
 }
