@@ -19,8 +19,8 @@ const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
 const MAX_TIME: Duration = Duration::from_secs(10);
 /// The time limit of a [`search`] in a large table. The clients of a dead realserver wait meanwhile.
 const MAX_SEARCH: Duration = Duration::from_secs(2);
-/// A [`search`] reads a table with this number of entries completely, however long that takes.
-const SMALL_TABLE: usize = 15_000;
+/// Up to this number of entries, a pass takes a quarter of a second at most on Linux 6.1, so that a reader can wait for all of it.
+pub const SMALL_TABLE: u64 = 15_000;
 /// The time limit of a sample.
 const MAX_SAMPLING: Duration = Duration::from_millis(300);
 
@@ -36,30 +36,22 @@ pub fn open(read_size: usize) -> io::Result<impl BufRead> {
 }
 
 /// Passes each entry to `is_new`, once in each pass. Returns whether a repeated pass has found nothing new.
-pub fn read(mut is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> io::Result<bool> {
-    for (pass, size) in passes().enumerate() {
-        let mut has_new = false;
-        for line in open(size)?.split(b'\n') {
-            has_new |= ConnectionEntry::parse_bytes(&line?).is_some_and(|entry| is_new(&entry));
-        }
-        if pass > 0 && !has_new {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+pub fn read(is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> io::Result<bool> {
+    read_passes(open, Duration::MAX, || false, is_new)
 }
 
 /// Like [`read`], but gives a large table up after `MAX_SEARCH`. Returns whether `is_new` has seen all entries.
 ///
 /// Once `must_end` is true, only the first pass over a small table continues.
 pub(super) fn search(must_end: impl Fn() -> bool, is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> bool {
-    search_in(open, MAX_SEARCH, must_end, is_new).unwrap_or_else(|error| {
+    read_passes(open, MAX_SEARCH, must_end, is_new).unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot read {CONNECTIONS}");
         false
     })
 }
 
-fn search_in<R: BufRead>(
+/// `limit` applies only to a large table.
+fn read_passes<R: BufRead>(
     mut open: impl FnMut(usize) -> io::Result<R>,
     limit: Duration,
     must_end: impl Fn() -> bool,
@@ -68,7 +60,7 @@ fn search_in<R: BufRead>(
     let start = Instant::now();
     let mut former_entries = None;
     let mut is_confirmed = false;
-    for size in READ_SIZES {
+    for size in passes() {
         let mut entries = 0;
         let mut has_new = false;
         for line in open(size)?.split(b'\n') {
@@ -133,7 +125,7 @@ mod tests {
         let mut clients = BTreeSet::new();
         let next_table = |_| Ok(io::Cursor::new(tables.next().unwrap()));
         let is_complete =
-            search_in(next_table, Duration::ZERO, || false, |entry| clients.insert(entry.source));
+            read_passes(next_table, Duration::ZERO, || false, |entry| clients.insert(entry.source));
         is_complete.unwrap().then_some(clients.len())
     }
 
@@ -151,7 +143,7 @@ mod tests {
     #[test]
     fn a_search_that_must_end_makes_no_second_pass() {
         let line = "TCP C0000264 0001 C0000201 0050 0A000001 0050 ESTABLISHED 899";
-        assert!(!search_in(|_| Ok(line.as_bytes()), MAX_SEARCH, || true, |_| false).unwrap());
+        assert!(!read_passes(|_| Ok(line.as_bytes()), MAX_SEARCH, || true, |_| false).unwrap());
     }
 
     #[test]
