@@ -2,10 +2,10 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex};
+use std::task::Context;
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
@@ -15,74 +15,78 @@ use crate::support::threads;
 /// The time between two attempts to write to a disk that returns errors.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
-/// A lookup or a disk access that runs in a thread of its own, with a deadline. After the deadline, the thread ends whenever it can.
+/// Blocking work that runs in a thread of its own, with a deadline. After the deadline, the thread ends whenever it can.
 ///
 /// Tokio's blocking pool would run out of threads while a disk hangs.
 pub(crate) struct Pending<T> {
-    result: mpsc::Receiver<T>,
-    finished: oneshot::Receiver<()>,
+    /// The mutex only keeps the owner of this value `Sync`.
+    result: Mutex<mpsc::Receiver<T>>,
+    progress: Progress,
     start: Instant,
     limit: Duration,
 }
 
+enum Progress {
+    /// The channel closes when the work ends.
+    Running(oneshot::Receiver<()>),
+    Finished(Instant),
+}
+
 impl<T: Send + 'static> Pending<T> {
     pub(crate) fn start(name: &str, limit: Duration, work: impl FnOnce() -> T + Send + 'static) -> Self {
-        let ((sender, result), (finish, finished)) = (mpsc::channel(), oneshot::channel());
+        let (sender, result) = mpsc::channel();
+        let (finish, finished) = oneshot::channel();
         // If the thread cannot start, both channels close, and there is no result.
         drop(threads::spawn(name, move || drop((sender.send(work()), finish))));
-        Self { result, finished, start: Instant::now(), limit }
+        Self {
+            result: Mutex::new(result),
+            progress: Progress::Running(finished),
+            start: Instant::now(),
+            limit,
+        }
+    }
+
+    /// A result that needs no work.
+    pub(crate) fn ready(value: T) -> Self {
+        let (sender, result) = mpsc::channel();
+        drop(sender.send(value));
+        let start = Instant::now();
+        Self { result: Mutex::new(result), progress: Progress::Finished(start), start, limit: Duration::ZERO }
     }
 
     /// Blocks until the background work has a result. Returns `None` at the deadline.
     pub(crate) fn wait(self) -> Option<T> {
-        self.result.recv_timeout(self.limit.saturating_sub(self.start.elapsed())).ok()
+        self.result.into_inner().ok()?.recv_timeout(self.limit.saturating_sub(self.start.elapsed())).ok()
     }
 
     /// Awaits the result of the background work. Returns `None` at the deadline.
     pub(crate) async fn result(self) -> Option<T> {
-        drop(tokio::time::timeout(self.limit.saturating_sub(self.start.elapsed()), self.finished).await);
-        self.result.try_recv().ok()
-    }
-}
-
-/// Work that limits its own time, in a thread of its own. An event loop keeps the task while it handles other events.
-pub(crate) enum Task<T> {
-    Running(oneshot::Receiver<T>),
-    Finished { result: T, at: Instant },
-}
-
-impl<T: Default + Send + 'static> Task<T> {
-    /// If the thread cannot start or panics, the result is the default value.
-    pub(crate) fn start(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Self {
-        let (sender, result) = oneshot::channel();
-        drop(threads::spawn(name, move || drop(sender.send(work()))));
-        Self::Running(result)
-    }
-
-    pub(crate) fn finished(result: T) -> Self {
-        Self::Finished { result, at: Instant::now() }
-    }
-
-    /// Returns whether this call has received the result.
-    pub(crate) fn receive(&mut self, context: &mut Context<'_>) -> bool {
-        let Self::Running(receiver) = self else { return false };
-        let Poll::Ready(result) = Pin::new(receiver).poll(context) else { return false };
-        *self = Self::finished(result.unwrap_or_default());
-        true
-    }
-
-    pub(crate) const fn finished_at(&self) -> Option<Instant> {
-        match self {
-            Self::Running(_) => None,
-            Self::Finished { at, .. } => Some(*at),
+        if let Progress::Running(finished) = self.progress {
+            drop(tokio::time::timeout(self.limit.saturating_sub(self.start.elapsed()), finished).await);
         }
+        self.result.into_inner().ok()?.try_recv().ok()
     }
 
-    /// Returns the default value if the result was not received yet.
-    pub(crate) fn into_result(self) -> T {
-        match self {
-            Self::Running(_) => T::default(),
-            Self::Finished { result, .. } => result,
+    /// Returns the result if the work has one by now.
+    pub(crate) fn try_result(self) -> Option<T> {
+        self.result.into_inner().ok()?.try_recv().ok()
+    }
+
+    /// Lets an event loop watch the work, regardless of the deadline. Returns whether this call has noticed its end.
+    pub(crate) fn poll_end(&mut self, context: &mut Context<'_>) -> bool {
+        let Progress::Running(finished) = &mut self.progress else { return false };
+        let has_ended = Pin::new(finished).poll(context).is_ready();
+        if has_ended {
+            self.progress = Progress::Finished(Instant::now());
+        }
+        has_ended
+    }
+
+    /// When the end of the work was noticed.
+    pub(crate) const fn finished_at(&self) -> Option<Instant> {
+        match self.progress {
+            Progress::Running(_) => None,
+            Progress::Finished(at) => Some(at),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::kernel::{Clients, Destinations, KernelChange, KernelError, KernelStat
 use crate::reconcile::desired::Desired;
 use crate::reconcile::state::HashWeights;
 use crate::reconcile::{RETRY, Reconciler};
-use crate::support::background::Task;
+use crate::support::background::Pending;
 use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
@@ -32,13 +32,13 @@ const MAX_SEARCH_TIME: Duration = Duration::from_secs(5);
 /// The limits while UDP flows, or connections with an `expire_after` of 0, wait for the flush. The time also limits each listing.
 const URGENT_SEARCHES: u32 = 2;
 const URGENT_SEARCH_TIME: Duration = Duration::from_millis(300);
-/// How long a stop waits for a search, and for the resets. It always waits for the end of a flush.
+/// How long a stop waits for the search and the resets together. It always waits for the end of a flush.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Search {
     /// The destinations that have been pending since the thread started.
     pub(super) covered: Destinations,
-    clients: Task<Clients>,
+    clients: Pending<Clients>,
     number: u32,
     first_start: Instant,
 }
@@ -56,7 +56,7 @@ pub(super) struct Resets {
     ended: Destinations,
     /// The ended destinations that have failed. Deletions for other reasons have their own events.
     dead: Destinations,
-    are_all_told: Task<bool>,
+    are_all_told: Pending<bool>,
 }
 
 impl Expiry {
@@ -88,8 +88,8 @@ impl Expiry {
     /// Waits until a thread finishes, which makes the timeout due.
     pub(in crate::reconcile) async fn progress(&mut self) {
         poll_fn(|context| {
-            let has_result = self.search.as_mut().is_some_and(|search| search.clients.receive(context))
-                || self.resets.iter_mut().any(|resets| resets.are_all_told.receive(context));
+            let has_result = self.search.as_mut().is_some_and(|search| search.clients.poll_end(context))
+                || self.resets.iter_mut().any(|resets| resets.are_all_told.poll_end(context));
             if has_result { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
@@ -120,17 +120,18 @@ impl Reconciler {
     /// Finishes a running expiry before a stop, while the VIPs are still here, and begins no other.
     /// The next daemon would neither know the clients, nor that the kernel's flush still runs.
     pub async fn finish_expiry(&mut self, watchdog: &Watchdog) {
-        let mut deadline = Instant::now() + STOP_TIMEOUT;
-        while self.expiry.is_running() && Instant::now() < deadline {
+        let mut remaining = STOP_TIMEOUT;
+        while self.expiry.flush.is_some() || (self.expiry.is_running() && !remaining.is_zero()) {
             watchdog.report(Component::Director);
             self.renew_routes();
-            let latest = deadline.min(Instant::now() + REPORT_INTERVAL);
+            let start = Instant::now();
+            let latest = start + REPORT_INTERVAL;
             let timeout = self.expiry.next_step().unwrap_or(latest).min(latest);
             let _ = tokio::time::timeout_at(timeout.into(), self.expiry.progress()).await;
-            self.continue_expiry(Instant::now());
-            if let Some(flush) = &self.expiry.flush {
-                deadline = flush.end + STOP_TIMEOUT;
+            if self.expiry.flush.is_none() {
+                remaining = remaining.saturating_sub(start.elapsed());
             }
+            self.continue_expiry(Instant::now());
         }
         for resets in mem::take(&mut self.expiry.resets) {
             self.report_resets(resets);
@@ -176,9 +177,11 @@ impl Reconciler {
             let is_urgent = Arc::clone(&self.expiry.is_urgent);
             let start = Instant::now();
             let must_end = move || is_urgent.load(Ordering::Relaxed) && start.elapsed() >= URGENT_SEARCH_TIME;
-            Task::start("expiry", move || Clients::find(destinations, mirror, &observed, must_end))
+            Pending::start("expiry", Duration::MAX, move || {
+                Clients::find(destinations, mirror, &observed, must_end)
+            })
         } else {
-            Task::finished(Clients::default())
+            Pending::ready(Clients::default())
         };
         self.expiry.search = Some(Search { covered, clients, number, first_start });
     }
@@ -199,7 +202,8 @@ impl Reconciler {
             return false;
         }
         let mut observed = Arc::clone(&self.observed);
-        let result = self.start_flush(search.clients.into_result(), is_covered, &mut observed);
+        let clients = search.clients.try_result().unwrap_or_default();
+        let result = self.start_flush(clients, is_covered, &mut observed);
         let had_failed = mem::replace(&mut self.expiry.has_failed, result.is_err());
         let end = self.expiry.flush.as_ref().map_or_else(Instant::now, |flush| flush.end);
         self.expiry.earliest = Some(end + if result.is_ok() { PAUSE } else { RETRY });
@@ -251,16 +255,16 @@ impl Reconciler {
             self.expiry.mirror.doubt(returned);
         }
         let are_all_told = if self.may_have_clients(&guard.ending) {
-            Task::start("expiry", move || clients.reset(&observed) && is_covered)
+            Pending::start("expiry", Duration::MAX, move || clients.reset(&observed) && is_covered)
         } else {
-            Task::finished(true)
+            Pending::ready(true)
         };
         self.expiry.resets.push(Resets { ended: guard.ending, dead, are_all_told });
     }
 
     fn report_resets(&self, resets: Resets) {
         let Resets { ended: mut untold, dead, are_all_told } = resets;
-        if are_all_told.into_result() {
+        if are_all_told.try_result() == Some(true) {
             untold.clear();
         }
         untold.retain(|(service, _)| Clients::can_use(*service));
