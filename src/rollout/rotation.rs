@@ -86,11 +86,11 @@ pub(super) async fn await_copies(node: &Node) -> anyhow::Result<Option<Unfinishe
 }
 
 /// Whether a copy is worth another wait. The counts show no progress if the director has the connections from the former stream. Such a
-/// copy gets a millisecond for each connection, unless its stream has failed lately, as a silent stream does.
+/// copy may run to its end, unless its stream has failed lately, as it does after seconds of silence.
 fn may_finish(copy: &sync::Direction) -> bool {
     let is_advancing = copy.advanced().is_some_and(|advanced| now().since(advanced) < COPY_TIMEOUT);
-    let plausible_age = COPY_TIMEOUT / 2..Duration::from_millis(copy.total);
-    copy.state == sync::State::Copying && (is_advancing || plausible_age.contains(&copy.since.elapsed()))
+    let is_arriving = copy.is_in_first_copy && copy.since.elapsed() >= COPY_TIMEOUT / 2;
+    copy.state == sync::State::Copying && (is_advancing || is_arriving)
 }
 
 /// All nodes, in an order that is the same on each director.
@@ -157,13 +157,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_large_copy_on_a_lasting_stream_gets_more_than_a_minute() {
-        let mut copy = sync::PeerProgress::copying(NodeId::new(1).unwrap(), 1_000_000, 1_000_000).receiving;
+    fn only_a_running_copy_on_a_lasting_stream_gets_more_than_a_minute() {
+        let mut copy = sync::PeerProgress::copying(NodeId::new(1).unwrap(), 1_000, 1_000).receiving;
+        copy.is_in_first_copy = true;
         assert!(!may_finish(&copy), "the stream has just begun again");
         copy.since -= COPY_TIMEOUT;
         assert!(may_finish(&copy));
-        copy.total = 1_000;
-        assert!(!may_finish(&copy));
+        copy.is_in_first_copy = false;
+        assert!(!may_finish(&copy), "the peer has sent all of its incomplete mirror");
     }
 
     #[test]

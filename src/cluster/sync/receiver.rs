@@ -207,10 +207,10 @@ impl Receiver<'_> {
             Message::CopyComplete => {
                 delivery::drain(context).await.map_err(PeerError::Backup)?;
                 context.feed.confirm(&context.settings.addresses(&(&self.vips - &context.owned())));
-                context.reporter.receiving(self.peer, |direction| direction.set_state(State::Complete));
+                context.reporter.receiving(self.peer, |direction| direction.end_copy(State::Complete));
             }
             Message::CopyIncomplete => {
-                context.reporter.receiving(self.peer, |direction| direction.set_state(State::Copying));
+                context.reporter.receiving(self.peer, |direction| direction.end_copy(State::Copying));
             }
             Message::Owned { total, vips } => {
                 self.vips = vips.into_iter().collect();

@@ -84,6 +84,8 @@ pub struct Direction {
     pub since: Instant,
     /// The keys of the latest stream. Only the receiving director records them.
     keys: Option<KeyRing>,
+    /// Whether the first copy of the latest stream has not reached its end. Only the receiving director knows this, from format level 5 on.
+    pub is_in_first_copy: bool,
     /// How many connections the receiving director has.
     pub synced: u64,
     /// How many connections the sending director has.
@@ -169,6 +171,7 @@ impl Direction {
             state: State::Connecting,
             since,
             keys: None,
+            is_in_first_copy: false,
             synced: 0,
             total: 0,
             last_message: None,
@@ -214,7 +217,13 @@ impl Direction {
 
     pub(super) fn begin_stream(&mut self, keys: KeyRing) {
         self.keys = Some(keys);
+        self.is_in_first_copy = true;
         self.set_state(State::Copying);
+    }
+
+    pub(super) fn end_copy(&mut self, state: State) {
+        self.is_in_first_copy = false;
+        self.set_state(state);
     }
 
     pub(super) fn set_state(&mut self, state: State) {

@@ -227,7 +227,12 @@ impl Sender<'_> {
         self.last_copy.end = Instant::now();
         self.shortfall.on_copied(self.last_copy);
         self.active_shortfall.on_copied(self.last_copy);
-        self.announce_state().await
+        self.announce_state().await?;
+        // A rotation of the key waits for the end of this copy, even if the mirror is incomplete.
+        if !self.is_complete && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+            self.writer.send(&Message::CopyIncomplete).await?;
+        }
+        Ok(())
     }
 
     /// Sends the queued updates, and tells the peer when it has all connections, or no longer has them.
