@@ -150,9 +150,11 @@ impl Director {
         // The `kernel` thread can read the table between these two lines, which must not make the counters look newer.
         let counters_at = now.checked_sub(self.reconciler.counters_age()).unwrap_or(now);
         let counters = self.reconciler.counters();
-        let services = self.config.services.iter().flat_map(|service| {
-            service.ids.iter().filter_map(|id| Some((*id, PortGroup::of(*id, &service.marks)?)))
-        });
+        let services = self
+            .config
+            .services
+            .iter()
+            .flat_map(|service| service.ids.iter().map(|id| (*id, PortGroup::of(*id, &service.marks))));
         self.status.handshakes.update(Instant::now(), services, &counters, || {
             self.reconciler.sample_connections(|reconciler| {
                 self.realservers.apply_queued(&self.config, reconciler);

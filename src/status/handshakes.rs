@@ -72,10 +72,11 @@ enum Packets {
 
 impl Handshakes {
     /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected, failing, or has a burst.
+    /// A service with an operator's firewall mark has no ports.
     pub(crate) fn update(
         &mut self,
         now: Instant,
-        services: impl Iterator<Item = (ServiceId, PortGroup)>,
+        services: impl Iterator<Item = (ServiceId, Option<PortGroup>)>,
         counters: &Counters,
         sample: impl FnOnce() -> ConnectionSample,
     ) {
@@ -87,16 +88,22 @@ impl Handshakes {
         let sample = LazyCell::new(sample);
         let windows = mem::take(&mut self.windows);
         let bursts = mem::take(&mut self.bursts);
-        for (id, ports) in services {
+        let services: BTreeMap<_, _> = services.collect();
+        let unclaimed = LazyCell::new(|| without_known_ports(&sample, &services));
+        for (&id, ports) in &services {
             let Some(totals) = counters.get(&id).map(Totals::of) else { continue };
             let mut burst = bursts.get(&id).copied().unwrap_or_default();
             burst.observe(totals, elapsed);
             if burst.needs_sample() && !is_paused {
-                burst.judge(&ports, &sample);
+                match ports {
+                    Some(ports) => burst.judge(&sample, |endpoint| ports.contains(Protocol::Tcp, endpoint)),
+                    None => burst.judge(&unclaimed, |endpoint| endpoint.family() == id.family()),
+                }
                 self.sampled_for_burst = Some(now);
             }
             self.bursts.insert(id, burst);
 
+            let Some(ports) = ports else { continue };
             let Some(endpoint) = ports.starts().next().and_then(tcp_endpoint) else { continue };
             let window = match windows.get(&id) {
                 None => Window { start: now, at_start: totals, is_failing: false },
@@ -137,6 +144,18 @@ impl Window {
         };
         Self { start: now, at_start: totals, is_failing }
     }
+}
+
+/// The connection table shows no marks. The connections at the ports of no service stand for those with an operator's firewall mark.
+fn without_known_ports(
+    sample: &ConnectionSample,
+    services: &BTreeMap<ServiceId, Option<PortGroup>>,
+) -> ConnectionSample {
+    let mut rest = sample.clone();
+    rest.retain(|endpoint, _| {
+        !services.values().flatten().any(|ports| ports.contains(Protocol::Tcp, *endpoint))
+    });
+    rest
 }
 
 /// The address of a TCP service with one port. The connection table does not show which entries belong to other kinds of services.

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use ipvs::Protocol;
+use ipvs::Endpoint;
 
 use super::{MIN_CONNECTIONS, Totals};
-use crate::config::PortGroup;
 use crate::kernel::ConnectionSample;
 
 /// The minimum number of half-open connections in a burst.
@@ -48,10 +47,10 @@ impl Burst {
         self.half_open.is_some() || growth.min(new) >= self.threshold()
     }
 
-    pub(super) fn judge(&mut self, ports: &PortGroup, sample: &ConnectionSample) {
+    pub(super) fn judge(&mut self, sample: &ConnectionSample, is_of_service: impl Fn(Endpoint) -> bool) {
         let mut half_open: u64 = 0;
         let mut active = 0;
-        for (_, sampled) in sample.iter().filter(|(endpoint, _)| ports.contains(Protocol::Tcp, **endpoint)) {
+        for (_, sampled) in sample.iter().filter(|(endpoint, _)| is_of_service(**endpoint)) {
             half_open += sampled.half_open;
             active += sampled.half_open + sampled.established;
         }

@@ -1,4 +1,6 @@
-use ipvs::Statistics;
+use std::num::NonZeroU32;
+
+use ipvs::{Family, Statistics};
 
 use super::*;
 use crate::kernel::DestinationCounters;
@@ -40,7 +42,7 @@ fn only_repeated_syns_cause_a_sample_which_then_decides() {
             let counters = ServiceCounters { statistics, destinations: [(endpoint, destination)].into() };
             handshakes.update(
                 start + step * INTERVAL,
-                [(id, PortGroup::single(Protocol::Tcp, endpoint))].into_iter(),
+                [(id, Some(PortGroup::single(Protocol::Tcp, endpoint)))].into_iter(),
                 &[(id, counters)].into(),
                 || {
                     is_sampled = true;
@@ -81,7 +83,7 @@ fn assert_burst(loads: &[Load], burst: Option<u64>, samples: usize) {
         let destination =
             DestinationCounters { active: load.half_open + load.established, ..Default::default() };
         let counters = ServiceCounters { statistics, destinations: [(endpoint, destination)].into() };
-        handshakes.update(now, [(id, ports.clone())].into_iter(), &[(id, counters)].into(), || {
+        handshakes.update(now, [(id, Some(ports.clone()))].into_iter(), &[(id, counters)].into(), || {
             taken += 1;
             let half_open = u64::from(load.half_open / 100);
             let established = u64::from(load.established / 100);
@@ -107,4 +109,24 @@ fn neither_a_busy_service_nor_copies_are_a_burst() {
     assert_burst(&[Load { new: 6000, half_open: 100, established: 50_000 }; 24], None, 1);
     assert_burst(&[Load { new: 250_000, half_open: 2000, established: 6000 }; 24], None, 0);
     assert_burst(&[Load { established: 50_000, ..Load::default() }; 24], None, 0);
+}
+
+#[test]
+fn a_firewall_mark_has_the_bursts_at_the_ports_of_no_other_service() {
+    let at = |port| Endpoint::new([192, 0, 2, 1].into(), port).unwrap();
+    let web = ServiceId::Address { protocol: Protocol::Tcp, endpoint: at(80) };
+    for (family, port, expected) in
+        [(Family::V4, 81, Some(5000)), (Family::V4, 80, None), (Family::V6, 81, None)]
+    {
+        let marked = ServiceId::Mark { mark: NonZeroU32::MIN, family };
+        let services = [(marked, None), (web, Some(PortGroup::single(Protocol::Tcp, at(80))))];
+        let statistics = Statistics { connections: 5000, ..Statistics::default() };
+        let destination = DestinationCounters { active: 5000, ..Default::default() };
+        let counters = ServiceCounters { statistics, destinations: [(at(0), destination)].into() };
+        let mut handshakes = Handshakes::default();
+        handshakes.update(Instant::now(), services.into_iter(), &[(marked, counters)].into(), || {
+            [(at(port), SampledConnections { half_open: 100, established: 0, idle: None })].into()
+        });
+        assert_eq!(handshakes.burst_at(marked), expected, "{family:?}, port {port}");
+    }
 }
