@@ -1,19 +1,19 @@
 //! Copies, counts and handshakes need no listing of the kernel's table. A listing that shows nothing stands for that of a large table.
 
-use std::io::{ErrorKind, Read as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use harness::client::{Connection, Load};
 use harness::director::Director;
-use harness::flood::{TrafficGenerator, Visit};
-use harness::is_long_run;
+use harness::flood::{Flood, TrafficGenerator, Visit};
 use harness::responder::Responder;
 use harness::three_directors::{
     NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
 };
 use harness::topology::named_service;
 use harness::wait::{TIMEOUT, throughout, until};
+use harness::{firewall, is_long_run};
 use lvsd::status::cluster::{SyncDirection, SyncState};
 use nix::sys::signal::Signal;
 
@@ -21,13 +21,18 @@ use super::next_owner::{network, service};
 use super::sync::{SyncedCluster, VIP6, established};
 use crate::realservers::dead_realservers::connection_to;
 
-/// Runs a program for which `/proc/net/ip_vs_conn` is empty.
-const WITHOUT_LISTING: &str = r#"net=/proc/$$/net; mount -t tmpfs none $net && ln -s /proc/$$/task/$$/net/* $net &&
-                                 ln -sf /dev/null $net/ip_vs_conn && exec "$@""#;
+/// Runs a program for which `ip_vs_conn` is empty, in `/proc/net` and in `/proc/thread-self/net`. Needs a mount namespace of its own.
+const WITHOUT_LISTING: &str = r#"
+    mount -t tmpfs none /proc; mkdir /proc/real; mount -t proc none /proc/real
+    ln -s /proc/real/* /proc; ln -sfn self /proc/thread-self
+    net=/proc/$$/net; mount -t tmpfs none $net; ln -s /proc/$$/task/$$/net/* $net
+    ln -sf /dev/null $net/ip_vs_conn; exec "$@""#;
+/// The client's address, as the kernel lists it.
+const LISTED_CLIENT: &str = "C0A80464";
 
 fn start(cluster: &mut ThreeDirectors, file: &str) {
     cluster.prepare(3, file);
-    cluster.directors[0].start_through(&["sh", "-c", WITHOUT_LISTING, "sh"]);
+    cluster.directors[0].start_through(&["unshare", "--mount", "sh", "-ec", WITHOUT_LISTING, "sh"]);
     cluster.launch();
     cluster.until_settled();
 }
@@ -84,6 +89,53 @@ fn a_starting_director_gets_the_open_connections_and_none_that_lvsd_has_ended() 
     assert_eq!(idle.iter_mut().filter_map(|connection| connection.request().ok()).count(), 6);
 }
 
+/// Makes short connections, and returns when their entries expire as fast as they appear.
+fn start_churn(cluster: &ThreeDirectors) -> Flood {
+    let churn = generator(cluster).start(Visit::Reset, 100);
+    throughout(Duration::from_secs(11), "the VIP stays", || cluster.has_vip(0));
+    churn
+}
+
+fn assert_survive_a_crash(cluster: &ThreeDirectors, connections: impl IntoIterator<Item = Connection>) {
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    for mut connection in connections {
+        connection.request().unwrap();
+    }
+}
+
+#[test]
+fn a_standby_that_reboots_under_churn_has_all_connections_when_it_says_so() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let file = with_witness() + VIPS + &service("http", "port = 80");
+    start(&mut cluster, &file);
+    let idle = open(&cluster);
+    let _churn = start_churn(&cluster);
+
+    reboot_standby(&mut cluster, &file);
+    until("the copy is complete", || received(&cluster).state == SyncState::Complete);
+    assert_survive_a_crash(&cluster, idle);
+}
+
+#[test]
+fn an_owner_that_is_killed_under_churn_copies_what_its_kernel_has_forwarded_meanwhile() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    // Only a listing finds those connections.
+    cluster.start_with(&(with_witness().replace("\"1s\"", "'5s'") + VIPS + &service("http", "port = 80")));
+    cluster.until_settled();
+    let earlier = open(&cluster);
+    let _churn = start_churn(&cluster);
+
+    cluster.stop(0, Signal::SIGKILL);
+    let meanwhile = open(&cluster);
+    cluster.start_again(0);
+    until("the standby has all connections", || {
+        let copies = established(&cluster, 1).iter().filter(|line| line.contains(LISTED_CLIENT)).count();
+        copies == earlier.len() + meanwhile.len() && received(&cluster).state == SyncState::Complete
+    });
+    assert_survive_a_crash(&cluster, earlier.into_iter().chain(meanwhile));
+}
+
 #[test]
 fn all_waiting_clients_of_a_dead_realserver_get_a_reset() {
     let mut cluster = ThreeDirectors::with_realservers(2);
@@ -118,7 +170,7 @@ fn a_burst_of_syns_counts_neither_as_connections_nor_as_losses() {
 #[test]
 fn a_restarted_owner_is_complete_only_when_the_counts_of_its_kernel_agree() {
     // A smaller table would only be listed.
-    const COUNT: u32 = 10_100;
+    const COUNT: u32 = 15_100;
     let mut cluster = ThreeDirectors::new();
     start(&mut cluster, &config(&with_witness().replace("\"1s\"", "'5s'"), VIPS));
     let generator = generator(&cluster);
@@ -137,9 +189,8 @@ fn a_restarted_owner_is_complete_only_when_the_counts_of_its_kernel_agree() {
     until_complete_with(&cluster, COUNT.into());
 }
 
-#[test]
-fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
-    let mut synced = SyncedCluster::new();
+/// Moves the VIP during handshakes with each way of forwarding, and passes each connection to `check`. `host` is a table of the file.
+fn move_during_handshakes(synced: &mut SyncedCluster, host: &str, check: impl Fn(&mut TcpStream)) {
     let cluster = &mut synced.cluster;
     let realserver = &cluster.realservers[0];
     realserver.add_address("eth0", "fd00:71::220/64");
@@ -149,7 +200,7 @@ fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
     let file = SyncedCluster::config()
         .replace("/24\"]", &format!("/24\", \"{VIP6}/64\"]"))
         .replace("vip = \"web\"", &format!("address = '{VIP}'"));
-    start(cluster, &(file + &named_service("ipv6", &keys, ["'fd00:71::220'".to_owned()])));
+    start(cluster, &(file + host + &named_service("ipv6", &keys, ["'fd00:71::220'".to_owned()])));
 
     drop_packets(&cluster.router, "forward", "tcp dport 1080-1083 tcp flags & syn == 0");
     let services = [(VIP, 1080), (VIP, 1081), (VIP, 1082), (VIP6, 1083)].repeat(3);
@@ -159,10 +210,33 @@ fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
     accept_all(&cluster.router);
     for mut stream in half_open {
         stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-        stream.shutdown(Shutdown::Write).unwrap();
-        let end = stream.read_to_end(&mut Vec::new());
-        assert!(end.is_ok(), "{stream:?}: {end:?}");
+        check(&mut stream);
     }
+}
+
+fn assert_closes(stream: &mut TcpStream) {
+    stream.shutdown(Shutdown::Write).unwrap();
+    let end = stream.read_to_end(&mut Vec::new());
+    assert!(end.is_ok(), "{stream:?}: {end:?}");
+}
+
+#[test]
+fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
+    move_during_handshakes(&mut SyncedCluster::new(), "", assert_closes);
+}
+
+#[test]
+fn a_request_completes_its_handshake_through_the_firewall_of_the_next_owner() {
+    let mut synced = SyncedCluster::new();
+    for node in &synced.cluster.nodes {
+        firewall::stateful(node, "meta l4proto { tcp, udp }");
+    }
+    move_during_handshakes(&mut synced, "[host]\nconntrack = true\n", |stream| {
+        // Conntrack picks a connection up at an ACK or at data, but not at a FIN.
+        stream.write_all(b"GET").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        assert_closes(stream);
+    });
 }
 
 #[test]

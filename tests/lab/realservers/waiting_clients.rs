@@ -23,10 +23,8 @@ fn all_are_told_among_ten_thousand_entries_and_through_a_slow_link() {
     let waiting: Vec<_> = (0..100).map(|_| connection_to(&topology.client, SERVER, "rs1")).collect();
     let generator = TrafficGenerator::new(&topology.router, realservers.iter().map(Realserver::node), SERVER);
     generator.fill(Visit::Idle, 10_000, 5_000);
-    // The queue fills the buffer of lvsd's socket.
-    topology
-        .director
-        .run(["tc", "qdisc", "replace", "dev", "eth0", "root", "netem", "rate", "1mbit", "limit", "10000"]);
+    // The queue fills the buffer of lvsd's socket, unlike that of netem, which detaches packets from their socket.
+    topology.director.run("tc qdisc replace dev eth0 root tbf rate 1mbit burst 2kb limit 1mb".split(' '));
 
     realservers[0].node.eth(0).cut();
     for mut connection in waiting {
