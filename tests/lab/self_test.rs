@@ -125,6 +125,17 @@ fn a_deaf_arp_watcher_fails_its_test() {
 }
 
 #[test]
+fn the_arp_watcher_outlasts_a_full_queue() {
+    let lab = Lab::new();
+    let (client, _server) = pair(&lab);
+    let watcher = ArpWatcher::start(&client, "10.0.0.1", "10.0.0.2", INTERVAL);
+    client.run("tc qdisc add dev eth0 root pfifo limit 0".split(' '));
+    sleep(10 * INTERVAL);
+    client.run("tc qdisc del dev eth0 root".split(' '));
+    watcher.assert_one_owner();
+}
+
+#[test]
 fn the_arp_watcher_hears_two_owners_in_both_families() {
     for [own, vip] in [["10.0.0.1", "10.0.0.2"], ["fd00::1", "fd00::2"]] {
         let lab = Lab::new();

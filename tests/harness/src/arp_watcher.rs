@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use failover::packet::PacketSocket;
+use failover::packet::{PacketError, PacketSocket};
+use nix::libc::ENOBUFS;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket};
 
@@ -30,6 +31,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How long to wait for an owner at the end. A failover may still be in progress.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How often a request is offered to a full queue, which takes about a second.
+const SEND_ATTEMPTS: usize = 500;
 
 /// Returns the source MAC address of a request. Each request has its own, so a late reply still belongs to its request.
 fn mac(request: usize) -> [u8; 6] {
@@ -171,7 +175,7 @@ fn watch(
             (IpAddr::V6(own), IpAddr::V6(vip)) => neighbour_solicitation(mac, own, vip),
             _ => panic!("{own} and {vip} are of two families"),
         };
-        sender.send(index, &frame).expect("the ARP watcher can send");
+        send(&sender, index, &frame);
         requests.push(Request { at, interval, by: BTreeSet::new() });
         loop {
             let is_recent = announced.is_some_and(|announced| announced.elapsed() < AFTER_ANNOUNCEMENT);
@@ -191,6 +195,21 @@ fn watch(
     thread::sleep(REPLY_TIMEOUT);
     listen(&mut requests);
     Replies(requests)
+}
+
+/// A veth pair refuses frames while the processor's queue of received packets is full. All nodes share that queue, each request is
+/// broadcast to all of them, and a busy kernel empties the queue only when `ksoftirqd` runs. No request is left out.
+fn send(socket: &PacketSocket, interface: u32, frame: &[u8]) {
+    for _ in 0..SEND_ATTEMPTS {
+        match socket.send(interface, frame) {
+            Ok(()) => return,
+            Err(PacketError::Send { cause, .. }) if cause.raw_os_error() == Some(ENOBUFS) => {
+                thread::sleep(INTERVAL_AFTER_ANNOUNCEMENT);
+            }
+            Err(error) => panic!("the ARP watcher cannot send: {error:?}"),
+        }
+    }
+    panic!("the ARP watcher cannot send: its link is cut, or the kernel's queue stays full");
 }
 
 fn arp_request(mac: [u8; 6], own: Ipv4Addr, vip: Ipv4Addr) -> Vec<u8> {
