@@ -56,6 +56,8 @@ pub enum Source {
     Address(IpAddr),
     /// An address of [`NETWORKS`] and a port that no earlier connection had. Persistence and hashing schedulers then see a new client.
     Distinct,
+    /// Such an address with this port. Source NAT can keep the port for only one client of each source address and realserver.
+    Port(u16),
 }
 
 /// The networks of [`Source::Distinct`], which must be routed to the client's node.

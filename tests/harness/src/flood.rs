@@ -1,6 +1,7 @@
 //! Sends many datagrams or TCP connections, also with forged source addresses.
 
 mod generator;
+mod reflector;
 mod segment;
 
 use std::net::SocketAddr;

@@ -18,7 +18,7 @@ use lvsd::status::{ServiceState, Status};
 use nix::sys::signal::Signal;
 
 use crate::arp_watcher::{ArpWatcher, INTERVAL};
-use crate::client::{Load, PAUSE};
+use crate::client::{Load, NETWORKS, PAUSE};
 use crate::clock::ClockStep;
 use crate::director::Director;
 use crate::is_long_run;
@@ -103,6 +103,14 @@ impl ThreeDirectors {
             service,
             heartbeat,
             lab,
+        }
+    }
+
+    /// Gives the client all addresses of [`NETWORKS`].
+    pub fn route_distinct_clients(&self) {
+        for (clients, gateway) in NETWORKS.into_iter().zip(["192.168.4.100", "fd00:4::100"]) {
+            self.client.run(["ip", "route", "add", "local", clients, "dev", "lo"]);
+            self.router.namespace().rtnl.add_route(clients.parse().unwrap(), gateway.parse().unwrap());
         }
     }
 

@@ -130,11 +130,15 @@ fn next_source(client: &Client) -> Option<SocketAddr> {
     static NEXT_PORT: AtomicU16 = AtomicU16::new(10_000);
     let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
     let [high, low] = port.to_be_bytes();
-    let address: IpAddr = match client.source {
-        Source::Any => return None,
-        Source::Address(address) => address,
-        Source::Distinct if client.server.is_ipv4() => [10, 4, high, low].into(),
-        Source::Distinct => [0xfd00, 5, 0, 0, 0, 0, 0, port].into(),
+    let distinct: IpAddr = if client.server.is_ipv4() {
+        [10, 4, high, low].into()
+    } else {
+        [0xfd00, 5, 0, 0, 0, 0, 0, port].into()
     };
-    Some(SocketAddr::new(address, port))
+    match client.source {
+        Source::Any => None,
+        Source::Address(address) => Some(SocketAddr::new(address, port)),
+        Source::Distinct => Some(SocketAddr::new(distinct, port)),
+        Source::Port(shared) => Some(SocketAddr::new(distinct, shared)),
+    }
 }

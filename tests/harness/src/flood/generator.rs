@@ -12,8 +12,8 @@ use nix::libc;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, sendmmsg};
 use socket2::{Domain, Socket, Type};
 
-use super::Flood;
-use super::segment::{ACK, FIN, Packet, RST, SYN, packet};
+use super::segment::{ACK, FIN, Packet, RST, SYN, packet, with_identification};
+use super::{Flood, reflector};
 use crate::background::BackgroundThread;
 use crate::network::Node;
 
@@ -26,7 +26,7 @@ const BATCHES_PER_SECOND: u32 = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visit {
     /// Sends only a SYN: 60 s.
-    HalfOpen,
+    HalfOpen = 1,
     /// Completes the handshake: 900 s.
     Idle,
     /// Completes the handshake and closes the connection: 120 s.
@@ -35,12 +35,13 @@ pub enum Visit {
     Reset,
 }
 
-/// Forged IPv4 clients of one service by direct routing or NAT. They repeat no lost packet.
+/// Forged IPv4 clients of one service by direct routing, NAT or source NAT. They repeat no lost packet.
 #[derive(Clone)]
 pub struct TrafficGenerator {
     router: Node,
     service: SocketAddrV4,
     nat_realservers: Vec<SocketAddrV4>,
+    has_reflectors: bool,
 }
 
 impl TrafficGenerator {
@@ -50,13 +51,32 @@ impl TrafficGenerator {
         for node in realservers.into_iter().chain([router]) {
             node.run(["ip", "route", "replace", "blackhole", &CLIENTS.to_string()]);
         }
-        Self { router: router.clone(), service: endpoint(service), nat_realservers: Vec::new() }
+        Self {
+            router: router.clone(),
+            service: endpoint(service),
+            nat_realservers: Vec::new(),
+            has_reflectors: false,
+        }
     }
 
     /// Also forges the FINs of these realservers, each `ADDRESS:PORT`. Otherwise NAT leaves [`Visit::Closed`] in the state `CLOSE_WAIT`.
     pub fn by_nat<S: AsRef<str>>(mut self, realservers: impl IntoIterator<Item = S>) -> Self {
         self.nat_realservers =
             realservers.into_iter().map(|realserver| endpoint(realserver.as_ref())).collect();
+        self
+    }
+
+    /// Lets the router and these realservers, each with its `ADDRESS:PORT`, answer each other without sockets. A connection is then
+    /// established only if its translation works in both directions.
+    pub fn by_source_nat<'a>(
+        mut self,
+        realservers: impl IntoIterator<Item = (&'a Node, &'static str)>,
+    ) -> Self {
+        for (node, realserver) in realservers {
+            reflector::answer_as_realserver(node, endpoint(realserver));
+        }
+        reflector::answer_as_clients(&self.router, self.service);
+        self.has_reflectors = true;
         self
     }
 
@@ -107,7 +127,10 @@ impl TrafficGenerator {
     fn add_connection(&self, visit: Visit, packets: &mut Vec<Packet>) {
         let client = Self::next_client();
         let from_client = |flags| packet(client, self.service, flags);
-        packets.push(from_client(SYN));
+        packets.push(with_identification(from_client(SYN), visit as u8));
+        if self.has_reflectors {
+            return;
+        }
         match visit {
             Visit::HalfOpen => {}
             Visit::Idle => packets.push(from_client(ACK)),

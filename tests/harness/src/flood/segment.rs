@@ -30,6 +30,12 @@ pub(super) fn packet(from: SocketAddrV4, to: SocketAddrV4, flags: u8) -> Packet 
     packet
 }
 
+/// Sets the identification of the IP header. The kernel would replace 0.
+pub(super) fn with_identification(mut packet: Packet, identification: u8) -> Packet {
+    packet[5] = identification;
+    packet
+}
+
 fn tcp_checksum(packet: &Packet) -> u16 {
     let mut sum = u32::from(TCP) + TCP_LENGTH;
     for word in packet[12..].as_chunks().0 {
