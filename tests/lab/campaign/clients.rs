@@ -1,4 +1,4 @@
-//! The clients of a service. Each has an address and a port that no earlier client had.
+//! The clients of a service. Each has an address that no earlier client had.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -7,6 +7,7 @@ use harness::client::{self, Activity, Client, Load, Pace, Session, Source, Trans
 use harness::network::Node;
 use harness::realserver::endpoint;
 use harness::runtime;
+use harness::shared_host::Way;
 
 use super::scenario::{Scenario, Service, host_name};
 
@@ -18,6 +19,7 @@ const TIMEOUT: Duration = Duration::from_millis(3500);
 pub(super) struct Clients {
     client: Client,
     service: usize,
+    has_source_nat: bool,
     /// The realservers, each with the name of its host, with which it answers.
     names: Vec<(usize, String)>,
 }
@@ -85,7 +87,7 @@ impl Clients {
         };
         let names =
             scenario.servers(index).map(|it| (it, host_name(scenario.realservers[it].host))).collect();
-        Self { client, service: index, names }
+        Self { client, service: index, has_source_nat: service.way == Way::SourceNat, names }
     }
 
     /// Starts a new client after each [`PAUSE`].
@@ -96,14 +98,20 @@ impl Clients {
     /// Opens a session for each slot, as far as the scheduler selects the realservers within some attempts.
     pub(super) fn open_sessions(&self, mut missing: Vec<Slot>) -> Vec<(Slot, Session)> {
         let mut sessions = Vec::new();
+        let mut client = self.client.clone();
         for _ in 0..3 * missing.len() {
-            let Ok(opened) = self.client.open() else { break };
+            let Ok(opened) = client.open() else { break };
             let realserver = self.realserver(&opened.realserver);
             let Some(position) = missing.iter().position(|slot| slot.realserver == realserver) else {
                 continue;
             };
             let slot = missing.remove(position);
-            sessions.push((slot, opened.start(slot.kind.activity())));
+            let session = opened.start(slot.kind.activity());
+            if self.has_source_nat {
+                // The director must change the port of further sessions, so that the next owner cannot guess their translations.
+                client.source = Source::Port(session.source.port());
+            }
+            sessions.push((slot, session));
             if missing.is_empty() {
                 break;
             }

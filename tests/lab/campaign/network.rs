@@ -1,6 +1,5 @@
 //! Prepares the machines of a scenario. All realservers are in the service network of [`ThreeDirectors`].
 
-use harness::client::NETWORKS;
 use harness::firewall;
 use harness::network::Node;
 use harness::realserver::{Forward, tunnel6};
@@ -13,10 +12,7 @@ use super::scenario::{NODES, Scenario, address, host_name, host_number};
 pub(super) fn build(scenario: &Scenario) -> ThreeDirectors {
     let mut cluster = ThreeDirectors::with_realservers(0);
     // Each client has its own address, since persistence and hashing schedulers distinguish clients by it.
-    for (clients, gateway) in NETWORKS.into_iter().zip(["192.168.4.100", "fd00:4::100"]) {
-        cluster.client.run(["ip", "route", "add", "local", clients, "dev", "lo"]);
-        cluster.router.namespace().rtnl.add_route(clients.parse().unwrap(), gateway.parse().unwrap());
-    }
+    cluster.route_distinct_clients();
     // A retransmission would get a new flow label, for which the router can choose another director.
     cluster.client.set_sysctl("ipv6/auto_flowlabels", "0");
     cluster.realservers = (NODES..scenario.hosts).map(|host| add_host(&cluster, scenario, host)).collect();

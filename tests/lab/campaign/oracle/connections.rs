@@ -194,7 +194,7 @@ impl Tracked {
         let has_other_server = |it: &usize| !model.serving(*it, entry.service).is_empty();
         let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver));
         // The copy of a connection works without its realserver in the table. A template does not, and a deleted service has no rules.
-        let needs_drain = is_persistent || !service.is_in_file || service.way == Way::SourceNat;
+        let needs_drain = is_persistent || !service.is_in_file;
         let forgot_drain = |it: &usize| needs_drain && model.forgotten_drains.contains(&(*it, realserver));
         let cases = [
             (Exemption::DeadRealserver, model.is_dead(realserver)),
@@ -215,15 +215,9 @@ impl Tracked {
             let may_differ = history.has_moved(service.vip) && self.has_other_assignment(history);
             return may_differ.then_some(Exemption::OtherAssignment);
         }
-        if !history.has_lost_forwarder(service.vip) {
-            return None;
-        }
-        // With source NAT, a connection breaks if the realserver sends first, as it also does when its answer was lost.
-        let may_send_first = matches!(self.slot.kind, Kind::Busy | Kind::Download);
         // Without `[cluster]`, the source is the address of the director instead of the VIP.
-        let has_other_source = history.now().model.is_standalone;
-        (service.way == Way::SourceNat && (may_send_first || has_other_source))
-            .then_some(Exemption::SourceNatFailover)
+        let is_masqueraded = service.way == Way::SourceNat && history.now().model.is_standalone;
+        is_masqueraded.then_some(Exemption::MasqueradingWithoutCluster)
     }
 
     fn has_other_assignment(&self, history: &History) -> bool {

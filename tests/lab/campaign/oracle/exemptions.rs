@@ -18,7 +18,7 @@ pub(crate) enum Exemption {
     DeletedWhileDown,
     BootDuringDrain,
     // docs/directors.md, "Connections after a move".
-    SourceNatFailover,
+    MasqueradingWithoutCluster,
     /// docs/reference/status.md, "Different realservers".
     OtherAssignment,
     // These concern new clients.
