@@ -11,20 +11,23 @@ OPERATIONS="($FURTHER) & test(/^(cluster::(apply|cib_|members|deployment|drill|o
 CLUSTER="($FURTHER) & test(/^cluster::/) - ($OPERATIONS)"
 DIRECTOR="($FURTHER) - ($OPERATIONS) - ($CLUSTER)"
 
+# Kernels differ in the conntrack entries that they accept from a program.
+TRANSLATIONS='test(/^cluster::translations::a_power_loss_/)'
+
 run_part() {
     case $1 in
     upgrade)
         release_programs "${RELEASES[0]}"
         stage "upgrade" 3 300 'virtual_time_tests "$UPGRADE"'
         ;;
-    cluster) stage "cluster" 12 1300 'virtual_time_tests "$CLUSTER"' ;;
+    cluster) stage "cluster" 14 1700 'virtual_time_tests "$CLUSTER"' ;;
     operations)
         release_programs "$EARLIER_COMMIT"
-        stage "operations" 12 1300 'virtual_time_tests "$OPERATIONS"'
+        stage "operations" 14 1700 'virtual_time_tests "$OPERATIONS"'
         ;;
     director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
     races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
-    linux-6.12) stage "linux-6.12" 6 500 'LVSD_LAB_KERNEL=6.12 core_tests' ;;
+    linux-6.12) stage "linux-6.12" 6 550 'LVSD_LAB_KERNEL=6.12 virtual_time_tests "$CORE + $TRANSLATIONS"' ;;
     campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
     programs)
         other_programs

@@ -36,6 +36,7 @@ mod secrets;
 mod slow_copies;
 pub(crate) mod sync;
 mod tie_break;
+mod translations;
 mod upgrade;
 mod vip_monitors;
 mod vip_programs;

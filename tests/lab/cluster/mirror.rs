@@ -58,7 +58,7 @@ fn until_complete_with(cluster: &ThreeDirectors, count: u64) {
     });
 }
 
-fn reboot_standby(cluster: &mut ThreeDirectors, file: &str) {
+pub(super) fn reboot_standby(cluster: &mut ThreeDirectors, file: &str) {
     cluster.stop(1, Signal::SIGTERM);
     cluster.cut_off(1);
     cluster.replace_node(1);

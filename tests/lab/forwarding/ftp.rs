@@ -34,13 +34,19 @@ fn vsftpd(node: &Node) -> Process {
 }
 
 /// A client that can pause within a transfer.
-struct Session<'a> {
+pub(crate) struct Session<'a> {
     client: &'a Node,
     control: BufReader<TcpStream>,
     is_passive: bool,
 }
 
 impl<'a> Session<'a> {
+    /// Opens a passive and an active session to each service of [`start_cluster`].
+    pub(crate) fn open_each_kind(client: &'a Node) -> [Self; 4] {
+        let kinds = [(21, true), (21, false), (2121, true), (2121, false)];
+        kinds.map(|(port, is_passive)| Self::open(client, port, is_passive))
+    }
+
     fn open(client: &'a Node, port: u16, is_passive: bool) -> Self {
         let control = client.enter(|| TcpStream::connect((VIP, port))).unwrap();
         control.set_read_timeout(TIMEOUT).unwrap();
@@ -66,7 +72,7 @@ impl<'a> Session<'a> {
         self.reply(code)
     }
 
-    fn begin_download(&mut self) -> TcpStream {
+    pub(crate) fn begin_download(&mut self) -> TcpStream {
         let data = if self.is_passive {
             let reply = self.command("PASV", "227");
             let bytes: Vec<u8> = reply.split(['(', ',', ')']).filter_map(|it| it.parse().ok()).collect();
@@ -88,7 +94,7 @@ impl<'a> Session<'a> {
         data
     }
 
-    fn end_download(&mut self, mut data: TcpStream) {
+    pub(crate) fn end_download(&mut self, mut data: TcpStream) {
         data.set_read_timeout(TIMEOUT).unwrap();
         let size = io::copy(&mut data, &mut io::sink());
         assert!(matches!(size, Ok(SIZE)), "{size:?} from {data:?} of {:?}", self.control.get_ref());
@@ -106,12 +112,12 @@ fn download_in_all_modes(client: &Node, server: &str) {
     }
 }
 
-#[test]
-fn active_and_passive_transfers_survive_moves() {
+/// Starts the nodes of this `[cluster]`, and vsftpd. Port 21 has plain NAT, and port 2121 source NAT.
+pub(crate) fn start_cluster(nodes: &str) -> (ThreeDirectors, Process) {
     let mut cluster = ThreeDirectors::with_realservers(0);
     // This address is shorter than the VIP, and so is the client's: their replacement shifts sequence numbers.
     let server = cluster.add_host("ftp", 7).gateway(VIP);
-    let _vsftpd = vsftpd(&server);
+    let process = vsftpd(&server);
     server.run(["modprobe", "nf_nat_ftp"]);
     cluster.client.set_sysctl("ipv4/tcp_rmem", "4096 16384 16384");
     let services = [(21, false), (2121, true)].map(|(port, source_nat)| {
@@ -120,11 +126,15 @@ fn active_and_passive_transfers_survive_moves() {
              realservers = ['192.168.71.7:21']\nmonitor = 'ping'\n"
         )
     });
-    cluster.start_with(&format!("{CLUSTER}{VIPS}{}", services.concat()));
+    cluster.start_with(&format!("{nodes}{VIPS}{}", services.concat()));
     cluster.until_settled();
+    (cluster, process)
+}
 
-    let kinds = [(21, true), (21, false), (2121, true), (2121, false)];
-    let mut sessions = kinds.map(|(port, is_passive)| Session::open(&cluster.client, port, is_passive));
+#[test]
+fn active_and_passive_transfers_survive_moves() {
+    let (cluster, _vsftpd) = start_cluster(CLUSTER);
+    let mut sessions = Session::open_each_kind(&cluster.client);
     for owners in [&[1][..], &[2, 1], &[]] {
         let downloads = sessions.each_mut().map(Session::begin_download);
         for &owner in owners {
