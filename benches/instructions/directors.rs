@@ -54,10 +54,15 @@ impl Directors {
                 ipvsadm(node, &format!("--start-daemon {role} --mcast-interface eth0"));
             }
         }
-        if forward == Forward::SourceNat {
+        if matches!(forward, Forward::SourceNat | Forward::SourceNatFromVip) {
             owner.set_sysctl("ipv4/vs/conntrack", "1");
+            let action = if forward == Forward::SourceNat {
+                "masquerade".to_owned()
+            } else {
+                format!("snat to {VIP}")
+            };
             let chain =
-                format!("type nat hook postrouting priority 90; ct original ip daddr {VIP} masquerade;");
+                format!("type nat hook postrouting priority 90; ct original ip daddr {VIP} {action};");
             owner.run(["nft", &format!("table ip bare {{ chain out {{ {chain} }}; }}")]);
         }
         sleep(SETTLING);
@@ -77,6 +82,10 @@ impl Directors {
         });
         sleep(SETTLING);
         Ok(directors)
+    }
+
+    pub(crate) fn owner(&self) -> &Node {
+        &self.nodes[0]
     }
 
     pub(crate) fn wire(&self) -> &Wire {
@@ -116,7 +125,7 @@ pub(crate) fn service(port: u16, forward: Forward) -> String {
     let keys = match forward {
         Forward::Direct => "forward = 'dr'",
         Forward::Nat => "forward = 'nat'",
-        Forward::SourceNat => "forward = 'nat'\nsource_nat = true",
+        Forward::SourceNat | Forward::SourceNatFromVip => "forward = 'nat'\nsource_nat = true",
     };
     format!(
         "[[service]]\nname = 's{port}'\nvip = 'web'\nport = {port}\nscheduler = 'rr'\n{keys}\n\

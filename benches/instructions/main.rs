@@ -8,8 +8,10 @@
 mod checker;
 mod checks;
 mod directors;
+mod events;
 mod owner;
 mod packets;
+mod sustained;
 mod wire;
 
 use std::fs::File;
@@ -23,12 +25,15 @@ use wire::Forward;
 
 type Row = fn() -> Outcome<Vec<Line>>;
 
-const ROWS: [(&str, Row); 9] = [
+const ROWS: [(&str, Row); 12] = [
     ("dr", || packets::in_cluster("packet in a cluster, direct routing", Forward::Direct)),
     ("nat", || packets::in_cluster("packet in a cluster, NAT", Forward::Nat)),
     ("beside-snat", packets::beside_source_nat),
     ("flow", packets::synchronised_flow),
     ("snat-flow", packets::source_nat_flow),
+    ("flow-total", sustained::new_flow),
+    ("snat-short", sustained::short_connection),
+    ("snat-events", sustained::short_connection_with_events),
     ("check", checks::cost),
     ("failure", checks::failure),
     ("stop", owner::stop),

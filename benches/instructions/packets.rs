@@ -11,7 +11,7 @@ use crate::directors::{Directors, is_accepted, kernel_threads, service};
 use crate::wire::{DIRECTOR, Forward, Frames, OTHER_HOST, PORT, Segment};
 use crate::{Line, median};
 
-const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
+pub(crate) const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
 /// The flows that are established before a measurement.
 const ESTABLISHED: u16 = 200;
 /// The packets of each established flow, in each direction.

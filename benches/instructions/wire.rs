@@ -39,7 +39,9 @@ const BURST_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) enum Forward {
     Direct,
     Nat,
+    /// Source NAT without a cluster, from the address of the director.
     SourceNat,
+    SourceNatFromVip,
 }
 
 /// A TCP segment without payload.
@@ -49,6 +51,10 @@ pub(crate) enum Segment {
     SynAck,
     ClientAck,
     ServerAck,
+    ClientFin,
+    ServerFin,
+    /// The client acknowledges the realserver's FIN.
+    LastAck,
 }
 
 /// The frames of one flow.
@@ -61,16 +67,23 @@ impl Forward {
         let port = 1024 + flow;
         let frame = |segment: &Segment| {
             let (sender, from, to) = match segment {
-                Segment::Syn | Segment::ClientAck => (ROUTER, (client(flow), port), (VIP, PORT)),
+                Segment::Syn | Segment::ClientAck | Segment::ClientFin | Segment::LastAck => {
+                    (ROUTER, (client(flow), port), (VIP, PORT))
+                }
                 _ if self == Self::Direct => return None,
                 _ => (REALSERVER, (REALSERVER, PORT), (self.source(flow), port)),
             };
-            let is_syn = matches!(segment, Segment::Syn | Segment::SynAck);
             let ip =
                 PacketBuilder::ethernet2(mac(sender), mac(receiver)).ipv4(from.0.octets(), to.0.octets(), 64);
-            let tcp = ip.tcp(from.1, to.1, if is_syn { 1000 } else { 1001 }, u16::MAX);
-            let tcp = if is_syn { tcp.syn() } else { tcp };
-            let tcp = if *segment == Segment::Syn { tcp } else { tcp.ack(1001) };
+            let tcp = |sequence| ip.tcp(from.1, to.1, sequence, u16::MAX);
+            let tcp = match segment {
+                Segment::Syn => tcp(1000).syn(),
+                Segment::SynAck => tcp(1000).syn().ack(1001),
+                Segment::ClientAck | Segment::ServerAck => tcp(1001).ack(1001),
+                Segment::ClientFin => tcp(1001).fin().ack(1001),
+                Segment::ServerFin => tcp(1001).fin().ack(1002),
+                Segment::LastAck => tcp(1002).ack(1002),
+            };
             let mut frame = Vec::new();
             tcp.write(&mut frame, &[]).expect("a frame without payload");
             Some(frame)
@@ -80,7 +93,11 @@ impl Forward {
 
     /// Returns the address from which the realserver gets a flow.
     fn source(self, flow: u16) -> Ipv4Addr {
-        if self == Self::SourceNat { DIRECTOR } else { client(flow) }
+        match self {
+            Self::Direct | Self::Nat => client(flow),
+            Self::SourceNat => DIRECTOR,
+            Self::SourceNatFromVip => VIP,
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use common::Outcome;
 use common::failover::udp_probe::{EchoServer, UdpProbe};
 use common::rows::counts_instructions;
-use harness::client::{Activity, Client, Connection, Load, Report};
+use harness::client::{Activity, Client, Connection, Load, Report, Session};
 use harness::network::Node;
 use harness::three_directors::{ThreeDirectors, VIP};
 
@@ -19,6 +19,9 @@ const NEW_PER_SECOND: u32 = 50;
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// How long new connections continue after a step. TCP repeats a lost SYN after a second.
 const AFTERMATH: Duration = Duration::from_secs(3);
+/// For so long before a crash, downloads begin one after the other. Each takes two round trips to open.
+const RECENT: Duration = Duration::from_secs(4);
+const RECENT_TIMEOUT: Duration = Duration::from_secs(10);
 const WAITING: usize = 100;
 
 struct Group {
@@ -37,11 +40,10 @@ const GROUPS: [Group; 3] = [
 pub(crate) struct Sessions([Load; 3]);
 
 impl Sessions {
-    pub(crate) fn open(client: &Node) -> Self {
-        let open =
-            |group: Group| Load::new(Client::new(client, SERVICE)).with_sessions(group.count, group.activity);
+    pub(crate) fn open(client: &Client) -> Self {
+        let open = |group: Group| Load::new(client.clone()).with_sessions(group.count, group.activity);
         let sessions = Self(GROUPS.map(open));
-        client.eth(0).delay(ROUND_TRIP / 2);
+        client.node.eth(0).delay(ROUND_TRIP / 2);
         sessions
     }
 
@@ -56,6 +58,41 @@ impl Sessions {
             let Report { lost, longest_session_gap, .. } = thread.join().expect("the load stops");
             report(name, format!("lost {} of {count}; longest wait {longest_session_gap:.2?}", lost.len()));
         }
+    }
+}
+
+/// Downloads that show from which age on a connection survives a crash.
+pub(crate) struct Recent {
+    sessions: Vec<Session>,
+    crash: Instant,
+}
+
+impl Recent {
+    /// The crash must follow at once.
+    pub(crate) fn open(client: &Client) -> Outcome<Self> {
+        let begin = Instant::now();
+        let mut sessions = Vec::new();
+        while begin.elapsed() < RECENT {
+            sessions.push(client.open()?.start(Activity::Download));
+        }
+        Ok(Self { sessions, crash: Instant::now() })
+    }
+
+    pub(crate) fn finish(mut self) {
+        let count = self.sessions.len();
+        let asked = Instant::now();
+        self.sessions.iter().for_each(Session::send_request);
+        holds_within(RECENT_TIMEOUT, || {
+            self.sessions.retain(|session| !session.is_answered_since(asked));
+            self.sessions.iter().all(|session| session.end().is_some())
+        });
+        let mut parts = vec![format!("lost {} of {count}", self.sessions.len())];
+        if let Some(oldest) = self.sessions.first() {
+            parts.push(format!("the oldest was {:.2?} old", self.crash - oldest.opened + ROUND_TRIP));
+            let waiting = self.sessions.iter().filter(|session| session.end().is_none()).count();
+            parts.push(format!("{waiting} got no reset"));
+        }
+        report(&format!("downloads of the last {RECENT:?}"), parts.join("; "));
     }
 }
 

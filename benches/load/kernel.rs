@@ -39,6 +39,21 @@ pub(crate) fn prepare(row: &Row) -> Outcome<()> {
     }
     let bits: u32 = fs::read_to_string("/sys/module/ip_vs/parameters/conn_tab_bits")?.trim().parse()?;
     crate::report("buckets", 1_u32 << bits);
+    if row.forwarding == Forwarding::SourceNat {
+        prepare_conntrack(row)?;
+    }
+    Ok(())
+}
+
+/// Each director's table stays at most half full. All directors share the buckets.
+fn prepare_conntrack(row: &Row) -> Outcome<()> {
+    if !Command::new("modprobe").arg("nf_conntrack").status()?.success() {
+        return Err("the guest cannot load nf_conntrack".into());
+    }
+    let limit = 2 * (row.size + MAX_SHORT_ENTRIES);
+    for name in ["buckets", "max"] {
+        fs::write(format!("/proc/sys/net/netfilter/nf_conntrack_{name}"), limit.to_string())?;
+    }
     Ok(())
 }
 

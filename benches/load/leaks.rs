@@ -16,7 +16,7 @@ const RELOADS_PER_ROUND: usize = 5;
 const ROUNDS_PER_REPORT: usize = 10;
 
 pub(crate) fn run(site: &Site) -> Outcome<()> {
-    let sessions = Sessions::open(&site.network.client);
+    let sessions = Sessions::open(&site.client());
     report_usage(site, 0)?;
     for round in 1..=ROUNDS {
         for reload in 0..RELOADS_PER_ROUND {

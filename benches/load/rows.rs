@@ -24,6 +24,7 @@ pub(crate) struct Row {
 pub(crate) enum Forwarding {
     Dr,
     Nat,
+    SourceNat,
 }
 
 #[derive(Clone, Copy, PartialEq, Display, VariantArray)]
@@ -86,6 +87,7 @@ pub(crate) fn selected(words: &[String]) -> Outcome<Vec<Row>> {
     if !guests.is_empty() {
         rows = rows.iter().flat_map(|row| guests.iter().map(|&guest| Row { guest, ..*row })).collect();
     }
+    rows.retain(Row::is_possible);
     if rows.is_empty() {
         return Err("no row has all these words; name a size, and a step that the program has".into());
     }
@@ -115,7 +117,9 @@ fn all() -> Vec<Row> {
             for &forwarding in Forwarding::VARIANTS {
                 for &step in Step::VARIANTS {
                     let compares_gaps = step.has_goal_for_gap() && matches!(size, 1_000 | 100_000);
-                    let guest = if compares_gaps { Guest::Counted } else { Guest::UserMode };
+                    let needs_nftables = forwarding == Forwarding::SourceNat;
+                    let guest =
+                        if compares_gaps || needs_nftables { Guest::Counted } else { Guest::UserMode };
                     let row = |&program| Row { size, forwarding, program, step, buckets, guest };
                     rows.extend(step.programs().iter().map(row));
                 }
@@ -139,11 +143,25 @@ impl Step {
 }
 
 impl Row {
+    /// Source NAT needs nftables, which User-Mode Linux lacks, and a port for each connection.
+    fn is_possible(&self) -> bool {
+        if self.forwarding != Forwarding::SourceNat {
+            return true;
+        }
+        self.program == Program::Lvsd
+            && self.guest == Guest::Counted
+            && self.size <= 100_000
+            && matches!(self.step, Step::Move | Step::Stop | Step::Return | Step::Crash)
+    }
+
     fn is_usual(&self) -> bool {
         let is_lvsd = self.program == Program::Lvsd;
         let is_plain = is_lvsd && self.forwarding == Forwarding::Dr;
         if self.buckets == Buckets::Default {
             return is_plain && self.size == 100_000 && matches!(self.step, Step::Move | Step::Join);
+        }
+        if self.forwarding == Forwarding::SourceNat {
+            return matches!(self.size, 1_000 | 100_000);
         }
         match (self.size, self.step) {
             (size, Step::Leaks) => is_plain && size == 1_000,

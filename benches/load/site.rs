@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use common::failover::daemon::{Program, Services, Timing, add_sync_daemon};
 use common::{Outcome, process};
+use harness::client::{Client, Source};
 use harness::director::Director;
 use harness::flood::{Flood, TrafficGenerator, Visit};
 use harness::network::{Node, Process};
@@ -29,12 +30,17 @@ pub(crate) const DIRECTORS: [usize; 2] = [FIRST, SECOND];
 pub(crate) const SERVICE: &str = "192.168.71.205:80";
 pub(crate) const REALSERVERS: [&str; 2] = ["192.168.71.220:80", "192.168.71.221:80"];
 
+/// With these addresses, 100,000 idle connections and the short ones use less than half of the ports.
+const SOURCE_ADDRESSES: [&str; 4] = [VIP, "192.168.71.206", "192.168.71.207", "192.168.71.208"];
+
 /// The intervals of the harness's cluster, for keepalived.
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(200), deadtime: Duration::from_secs(1) };
 const NO_SERVICES: Services = Services { toml: String::new, write_table: |_| {}, prepare_director: |_| {} };
 
 const FILL_ATTEMPTS: usize = 3;
 const FILLED_PER_SECOND: u32 = 10_000;
+/// The one processor also answers and copies each of these connections.
+const TRANSLATED_PER_SECOND: u32 = 5000;
 const CLOSED_PER_SECOND: u32 = 900;
 /// With some resets, entries begin to expire after 10 s instead of 120 s.
 const RESET_PER_SECOND: u32 = 100;
@@ -59,6 +65,10 @@ impl Site {
         let mut generator = TrafficGenerator::new(&network.router, &network.realservers, SERVICE);
         match row.forwarding {
             Forwarding::Nat => generator = generator.by_nat(REALSERVERS),
+            Forwarding::SourceNat => {
+                network.route_distinct_clients();
+                generator = generator.by_source_nat(network.realservers.iter().zip(REALSERVERS));
+            }
             Forwarding::Dr => network.responders.extend(network.realservers.iter().map(serve_directly)),
         }
         network.prepare(NAMES.len(), &lvsd_file(&row));
@@ -83,10 +93,11 @@ impl Site {
 
     /// Repeats the connections that a stalled guest has lost.
     fn fill(&self) -> Outcome<()> {
+        let rate = if self.has_source_nat() { TRANSLATED_PER_SECOND } else { FILLED_PER_SECOND };
         let mut missing = self.row.size;
         for _ in 0..FILL_ATTEMPTS {
             self.until_owner(FIRST)?;
-            self.generator.fill(Visit::Idle, missing, FILLED_PER_SECOND);
+            self.generator.fill(Visit::Idle, missing, rate);
             missing = self.row.size.saturating_sub(self.entries(FIRST).established);
             if missing == 0 {
                 return Ok(());
@@ -94,6 +105,16 @@ impl Site {
             report("lost while filling", missing);
         }
         Err("the owner's table does not fill; is this machine busy?".into())
+    }
+
+    fn has_source_nat(&self) -> bool {
+        self.row.forwarding == Forwarding::SourceNat
+    }
+
+    /// The client of the real connections that stay open. Source NAT changes the port of all but eight of them.
+    pub(crate) fn client(&self) -> Client {
+        let source = if self.has_source_nat() { Source::Port(20_000) } else { Source::Any };
+        Client { source, ..Client::new(&self.network.client, SERVICE) }
     }
 
     pub(crate) fn start_short_connections(&self) -> [Flood; 2] {
@@ -201,6 +222,10 @@ impl Site {
     pub(crate) fn report_table(&self, what: &str, index: usize) -> Outcome<()> {
         let Entries { established, all } = self.entries(index);
         let mut parts = vec![format!("{all} entries, {established} established")];
+        if self.has_source_nat() {
+            let count = self.network.nodes[index].namespace().sysctl("netfilter/nf_conntrack_count");
+            parts.push(format!("{} in conntrack", count.ok_or("the guest has no conntrack")?));
+        }
         if let Some(lvsd) = self.lvsd(index) {
             let growth = process::anonymous(lvsd.id())?.saturating_sub(self.empty_memory);
             parts.push(format!("lvsd has {} bytes per entry", growth / u64::from(all.max(1))));
@@ -224,14 +249,20 @@ pub(crate) fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> 
 }
 
 pub(crate) fn lvsd_file(row: &Row) -> String {
-    let head = match row.step {
+    let mut head: String = match row.step {
         Step::DeadAlone => VIPS.split_inclusive('\n').filter(|line| !line.starts_with("prefer")).collect(),
         _ => with_witness() + VIPS,
     };
+    let keys = if row.forwarding == Forwarding::SourceNat {
+        let prefixes = SOURCE_ADDRESSES.map(|address| format!("{address}/24"));
+        head = head.replace(&format!("[\"{VIP}/24\"]"), &format!("{prefixes:?}"));
+        format!("forward = 'nat'\nsource_nat = true\nsource_addresses = {SOURCE_ADDRESSES:?}")
+    } else {
+        format!("forward = '{}'", row.forwarding)
+    };
     format!(
-        "{head}\n[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nscheduler = 'rr'\nforward = '{}'\n\
-         realservers = {REALSERVERS:?}\nmonitor = {{ type = 'tcp', interval = '2s', timeout = '1s' }}\n",
-        row.forwarding
+        "{head}\n[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nscheduler = 'rr'\n{keys}\n\
+         realservers = {REALSERVERS:?}\nmonitor = {{ type = 'tcp', interval = '2s', timeout = '1s' }}\n"
     )
 }
 

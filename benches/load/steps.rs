@@ -8,7 +8,7 @@ use common::failover::daemon::Program;
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
 
-use crate::clients::{Arrivals, Sessions, Waiting};
+use crate::clients::{Arrivals, Recent, Sessions, Waiting};
 use crate::rows::{Row, Step};
 use crate::site::{FIRST, PATIENCE, SECOND, Site, holds_within};
 use crate::{claims, kernel, leaks, report};
@@ -45,14 +45,16 @@ fn observe(site: &mut Site, action: impl FnOnce(&mut Site) -> Outcome<()>) -> Ou
     let step = site.row.step;
     let owner = if step == Step::Return { SECOND } else { FIRST };
     let next_owner = if step == Step::Return { FIRST } else { SECOND };
-    let sessions = Sessions::open(&site.network.client);
+    let sessions = Sessions::open(&site.client());
     let short_connections = site.start_short_connections();
     sleep(WARM_UP);
     site.report_table("owner before", owner)?;
     if matches!(step, Step::Move | Step::Stop | Step::Crash) {
         report_standby(site)?;
     }
-    let arrivals = Arrivals::start(&site.network)?;
+    let mut arrivals = Arrivals::start(&site.network)?;
+    let recent = (step == Step::Crash).then(|| Recent::open(&site.client())).transpose()?;
+    arrivals.step_began = Instant::now();
     if !site.network.has_vip(owner) {
         return Err("the VIP has moved before the step; is this machine busy?".into());
     }
@@ -63,6 +65,10 @@ fn observe(site: &mut Site, action: impl FnOnce(&mut Site) -> Outcome<()>) -> Ou
     site.report_table("owner afterwards", next_owner)?;
     arrivals.finish();
     sessions.finish();
+    if let Some(recent) = recent {
+        recent.finish();
+    }
+    site.report_table("owner at the end", next_owner)?;
     if let Some(lvsd) = site.lvsd(next_owner) {
         if step != Step::Crash {
             claims::await_event(lvsd, began, "connections_moved");
