@@ -115,13 +115,15 @@ impl DoctorRun {
         diagnosis.findings.extend(problems);
         diagnosis.notes.extend(self.exposure());
         diagnosis.notes.extend(self.small_connection_table());
-        diagnosis.notes.extend(self.syn_bursts());
+        diagnosis.notes.extend(self.load_warnings());
         Some(diagnosis)
     }
 
-    fn syn_bursts(&self) -> impl Iterator<Item = String> {
+    fn load_warnings(&self) -> impl Iterator<Item = String> {
         let bursts = self.status.services.iter().filter_map(services::syn_burst);
-        bursts.map(|burst| format!("{}: {}: {}", burst.code, burst.object, burst.what))
+        let ports =
+            self.status.services.iter().filter_map(|service| findings::ports::scarce(&self.config, service));
+        bursts.chain(ports).map(|finding| format!("{}: {}: {}", finding.code, finding.object, finding.what))
     }
 
     fn services(&self) -> impl Iterator<Item = &VirtualService> {

@@ -6,6 +6,7 @@
 //! - This file, `cluster`, `routed_vip`, `finding` and `code` define the data model. `former_names` adds the deprecated JSON fields.
 //! - `findings` has the tests of `lvsd doctor` that send no packets.
 //! - `handshakes` watches whether the clients of TCP services get connected.
+//! - `source_ports` watches the ports that source NAT uses.
 //! - `summary` is the part of the status that directors exchange.
 //! - `usage` is not part of the status: the figures of one realserver, read on demand for `lvsd realserver --wait`.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
@@ -38,6 +39,7 @@ mod routed_vip;
 pub mod runbooks;
 #[cfg(test)]
 pub(crate) mod sample;
+pub(crate) mod source_ports;
 pub mod summary;
 pub mod text;
 pub mod usage;
@@ -438,6 +440,10 @@ pub struct Realserver {
     pub inactive_everywhere: u32,
     /// Connections since the realserver was added to the IPVS table.
     pub connections_total: u64,
+    /// With source NAT: about how many of its 64,512 ports the fullest source address of this director uses towards the realserver.
+    /// Absent if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_ports_used: Option<u32>,
     /// The last health check, from the monitor that determines the realserver's state. Null before the first check.
     pub check: Option<Box<Check>>,
     /// The result of checking the realserver through the VIP. Null if this director runs no such check, or if other checks fail.

@@ -20,6 +20,7 @@ use crate::realservers::health::Key;
 use crate::reconcile::Reconciler;
 use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
 use crate::status::handshakes::Handshakes;
+use crate::status::source_ports::{self, SourcePorts};
 use crate::status::summary::Summary;
 use crate::status::{ActiveConfig, Finding, Status};
 
@@ -35,6 +36,7 @@ pub(super) struct StatusPublisher {
     status: watch::Sender<Arc<Status>>,
     problem_starts: ProblemStarts,
     handshakes: Handshakes,
+    source_ports: SourcePorts,
     is_outdated: bool,
     refresh: Refresh,
     /// The findings about past events, each with the time when it leaves the status.
@@ -50,6 +52,7 @@ impl StatusPublisher {
             status: watch::Sender::new(Arc::new(unknown)),
             problem_starts: ProblemStarts::default(),
             handshakes: Handshakes::default(),
+            source_ports: SourcePorts::default(),
             is_outdated: false,
             refresh: Refresh::default(),
             past_findings: Vec::new(),
@@ -160,6 +163,9 @@ impl Director {
                 self.realservers.apply_queued(&self.config, reconciler);
             })
         });
+        let sources = &self.reconciler.state().sources;
+        let loads = source_ports::loads(&self.config, sources, self.reconciler.observed(), &counters);
+        self.status.source_ports.update(Instant::now(), loads, &self.realservers.checks().runtime);
         let checked = self.realservers.checks().checker.overview().await;
         let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
         let readings = Readings { now, instant: Instant::now(), counters, counters_at, targets, checks };
@@ -239,6 +245,7 @@ impl Director {
             counters,
             counters_at,
             handshakes: &self.status.handshakes,
+            source_ports: &self.status.source_ports,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),
             conflicts: self

@@ -87,6 +87,8 @@ pub struct NextHop {
     /// The index of the egress interface.
     pub interface: u32,
     pub gateway: Option<IpAddr>,
+    /// The source address that the kernel selects.
+    pub source: Option<IpAddr>,
     /// The route's MTU. `None` if the interface's MTU applies.
     pub mtu: Option<u32>,
 }
@@ -97,6 +99,8 @@ pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
     let body = from.map_or_else(|| rtnetlink::route_body(to), |from| rtnetlink::route_from_body(to, from));
     let answer =
         NetlinkClient::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
-    let Route::Egress { interface, gateway, .. } = rtnetlink::parse_route(&answer).ok()? else { return None };
-    Some(NextHop { interface, gateway, mtu: rtnetlink::parse_mtu(&answer) })
+    let Route::Egress { interface, gateway, source } = rtnetlink::parse_route(&answer).ok()? else {
+        return None;
+    };
+    Some(NextHop { interface, gateway, source, mtu: rtnetlink::parse_mtu(&answer) })
 }

@@ -19,6 +19,7 @@ mod handle;
 pub mod nft;
 mod rules;
 mod thread;
+mod timeouts;
 pub(crate) mod trace;
 
 pub use chain::Branch;

@@ -168,6 +168,12 @@ impl KernelState {
             .any(|own| own.net.addr() == address && interface.is_none_or(|it| *it == own.interface))
     }
 
+    /// Whether the address belongs to a VIP that this director does not own, so that its connections are only copies.
+    pub(crate) fn is_standby_for(&self, config: &Config, address: IpAddr) -> bool {
+        let mut addresses = config.vips.iter().flat_map(|vip| &vip.addresses);
+        addresses.any(|net| net.addr() == address) && !self.owns(config, address)
+    }
+
     /// The addresses that were added to the loopback interface.
     pub fn on_loopback(&self) -> impl Iterator<Item = IpAddr> {
         let is_there =

@@ -86,12 +86,17 @@ pub struct Overflow {
 pub struct Overflows {
     usage: BTreeMap<Table, Usage>,
     pub latest: BTreeMap<Table, Overflow>,
+    /// When conntrack was last noticed to drop packets for any reason, such as the lack of a source port.
+    pub conntrack_dropped: Option<Instant>,
 }
 
 impl Overflows {
     pub fn record(&mut self, now: Instant, tables: &[Usage]) {
         for usage in tables {
             let before = self.usage.insert(usage.table, *usage).unwrap_or(*usage);
+            if usage.table == Table::Conntrack && usage.drops != before.drops {
+                self.conntrack_dropped = Some(now);
+            }
             if usage.has_overflowed_since(&before) {
                 self.latest
                     .insert(usage.table, Overflow { noticed: now, limit: before.limit.min(usage.limit) });

@@ -1,6 +1,7 @@
 //! Runs the checks in a thread of their own.
 
 mod local_drops;
+mod port_shortage;
 mod programs;
 pub mod trial;
 
@@ -80,7 +81,7 @@ impl Checks {
                     report();
                     let mut outcome = prober.check(address, &monitor, held).await;
                     outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
-                        && Box::pin(drops.occurred_during(&monitor, outcome.took, address.ip())).await;
+                        && Box::pin(drops.occurred_during(&monitor, &outcome, address)).await;
                     report();
                     if !outcome.is_inconclusive {
                         threads::lock(&passes).record(&configured, outcome.code.passed());
@@ -140,6 +141,7 @@ impl Checks {
     ) {
         self.replace_prober(Prober::with_same_authorities);
         threads::lock(&self.passes).configure(config, BootTime::now());
+        self.local_drops.ports.configure(config);
         let local = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {

@@ -44,6 +44,8 @@ pub(crate) enum Code {
     HandshakesFail,
     #[strum(message = "nothing, until the director or the realservers are overloaded")]
     SynBurst,
+    #[strum(message = "when no port is free, new connections hang")]
+    SourcePorts,
     #[strum(message = "either none is served, or they notice nothing")]
     PathsUnverified,
     #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]

@@ -60,6 +60,7 @@ pub enum Topic {
     Sync,
     Voters,
     Rules,
+    SourcePorts,
     LateChecks,
     #[default]
     Other,
@@ -95,6 +96,7 @@ impl Code {
             topic: match self {
                 Self::AddressConflict => Topic::Conflict,
                 Self::ChecksLimited => Topic::LateChecks,
+                Self::SourcePorts => Topic::SourcePorts,
                 _ => Topic::Other,
             },
         }

@@ -11,6 +11,7 @@
 pub(crate) mod host;
 pub(crate) mod limits;
 pub(crate) mod peers;
+pub(crate) mod ports;
 pub(crate) mod services;
 
 use super::{Finding, Status};
@@ -29,6 +30,7 @@ pub(crate) fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Fin
     findings.extend(config.services.iter().filter_map(|service| services::scheduler(config, service)));
     findings.extend(services::unverified_paths(config, status, host));
     findings.extend(status.services.iter().filter_map(services::syn_burst));
+    findings.extend(status.services.iter().filter_map(|service| ports::scarce(config, service)));
     findings.extend(peers::findings(status));
     findings
 }

@@ -11,6 +11,7 @@ use strum::VariantArray;
 
 use super::cluster::{Cluster, Link, LinkState, Node, Sync};
 use super::{Health, Realserver, RealserverState, RouteState, RoutedVip, Service, Status, Vip};
+use crate::kernel::nat::conntrack::ports::PORTS;
 use crate::support::events::Kind;
 
 use Type::{Counter, Gauge, Histogram};
@@ -344,7 +345,7 @@ const SERVICE: [Metric<Service>; 11] = [
 ];
 
 /// Metrics of each realserver, labelled with `service` and `realserver`.
-const REALSERVER: [Metric<Realserver>; 7] = [
+const REALSERVER: [Metric<Realserver>; 8] = [
     (Gauge, "lvsd_realserver_state", "State of a realserver: 1 for the current one", |out, realserver, _| {
         out.state(realserver.state)
     }),
@@ -366,6 +367,14 @@ const REALSERVER: [Metric<Realserver>; 7] = [
         "lvsd_realserver_connections_total",
         "Connections to a realserver since it was added",
         |out, realserver, _| out.add(&[], realserver.connections_total),
+    ),
+    (
+        Gauge,
+        "lvsd_realserver_source_ports_used_ratio",
+        "Share of the ports of source NAT that are in use towards a realserver",
+        |out, realserver, _| {
+            out.add_some(realserver.source_ports_used.map(|used| f64::from(used) / f64::from(PORTS)))
+        },
     ),
     (
         Gauge,

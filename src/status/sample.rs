@@ -63,6 +63,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         active_everywhere: if serves { 3 } else { 0 },
         inactive_everywhere: 12,
         connections_total: 4711,
+        source_ports_used: None,
         check: (state != Probing).then(|| check.into()),
         path: None,
         overrides: Vec::new(),

@@ -9,6 +9,7 @@
 pub mod ftp;
 pub(super) mod liberal;
 mod service_flow;
+pub(crate) mod ports;
 pub mod transfer;
 
 use std::collections::BTreeSet;

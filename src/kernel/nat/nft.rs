@@ -25,6 +25,7 @@ use strum::VariantArray as _;
 use super::chain::{Branch, Chain};
 use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
+use super::timeouts::{self, Timeouts};
 use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
 use crate::kernel::netlink::{Subscription, messages};
@@ -37,6 +38,8 @@ pub(super) const TABLE: &str = "lvsd";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether `nft` has ended. It usually runs for about ten times as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The time between two readings of the host's timeouts, whose changes the kernel does not announce.
+const HOST_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of characters of an error message of `nft` that are reported.
 const MAX_MESSAGE: usize = 500;
 /// The directories with administration programs, which are not in the `PATH` of every user.
@@ -97,6 +100,16 @@ pub trait Table: Send {
     /// The last change to lvsd's nftables table by any program, including this one, since the last call.
     fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
+    /// Whether the table must be replaced even if it has the right rules, because it does not fit the host's settings.
+    fn is_outdated(&self) -> bool {
+        false
+    }
+
+    /// When to call `take_change` even without a notification.
+    fn next_poll(&self) -> Option<Instant> {
+        None
+    }
+
     /// A file descriptor that becomes readable when lvsd's nftables table changes.
     fn change_fd(&self) -> Option<BorrowedFd<'_>>;
 }
@@ -106,9 +119,19 @@ pub trait Table: Send {
 pub struct Nft {
     /// The receiver of nftables notifications. `None` until the kernel has loaded nftables; there is no table before that.
     monitor: Option<Subscription>,
+    /// Whether the table has rules to which [`Timeouts`] apply.
+    needs_timeouts: bool,
+    /// The name of the table's timeouts.
+    timeouts: Option<String>,
+    /// Whether the latest replacement of the table has succeeded only without timeouts.
+    refuses_timeouts: bool,
 }
 
 impl Nft {
+    const fn follows_host(&self) -> bool {
+        self.needs_timeouts && !self.refuses_timeouts
+    }
+
     fn start_monitor(&mut self) {
         if self.monitor.is_none() {
             self.monitor = Subscription::open(NETLINK_NETFILTER, 1 << (GROUP - 1)).ok();
@@ -119,12 +142,48 @@ impl Nft {
 impl Table for Nft {
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
         self.start_monitor();
-        installed_rules()
+        let listing = listing()?;
+        let rules = parse_listing(&listing);
+        self.needs_timeouts = rules.iter().any(timeouts::apply_to);
+        self.timeouts = listing.lines().find_map(timeouts::defined_in).map(str::to_owned);
+        Ok(rules)
     }
 
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error> {
         self.start_monitor();
-        run(&["-f", "-"], &script(rules)).map(drop)
+        self.needs_timeouts = rules.iter().any(timeouts::apply_to);
+        let Some(timeouts) = self.needs_timeouts.then(Timeouts::for_host).flatten() else {
+            self.timeouts = None;
+            return load(&script(rules));
+        };
+        let timed: Vec<_> = rules.iter().map(|rule| timeouts.add_to(rule)).collect();
+        match load(&script_with(&timeouts.definition(), &timed)) {
+            Ok(()) => {
+                self.timeouts = Some(timeouts.name);
+                self.refuses_timeouts = false;
+            }
+            // The kernel may lack `CONFIG_NF_CONNTRACK_TIMEOUT`.
+            Err(Error::Failed(message)) => {
+                load(&script(rules))?;
+                if !self.refuses_timeouts {
+                    tracing::warn!(
+                        "closed connections keep their source ports for the host's timeout: nft: {message}"
+                    );
+                }
+                self.timeouts = None;
+                self.refuses_timeouts = true;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.follows_host() && self.timeouts != Timeouts::for_host().map(|timeouts| timeouts.name)
+    }
+
+    fn next_poll(&self) -> Option<Instant> {
+        self.follows_host().then(|| Instant::now() + HOST_INTERVAL)
     }
 
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
@@ -145,7 +204,7 @@ impl Table for Nft {
     }
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {
-        let mut change = TableChange::None;
+        let mut change = if self.is_outdated() { TableChange::Changed } else { TableChange::None };
         let note = |datagram: Option<&[u8]>| {
             change = datagram.map_or(Some(TableChange::Changed), last_change).unwrap_or(change);
         };
@@ -183,20 +242,33 @@ impl Table for NullKernel {
 
 /// The rules in lvsd's nftables table; none if the table does not exist.
 pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
+    Ok(parse_listing(&listing()?))
+}
+
+fn load(script: &str) -> Result<(), Error> {
+    run(&["-f", "-"], script).map(drop)
+}
+
+fn listing() -> Result<String, Error> {
     match run(&["list", "table", FAMILY, TABLE], "") {
-        Ok(listing) => Ok(parse_listing(&listing)),
-        Err(Error::Failed(message)) if message.contains("No such file or directory") => Ok(Vec::new()),
-        Err(error) => Err(error),
+        Err(Error::Failed(message)) if message.contains("No such file or directory") => Ok(String::new()),
+        result => result,
     }
 }
 
 /// An `nft` script that atomically replaces lvsd's table, or deletes it if there are no rules.
 pub(super) fn script(rules: &[InstalledRule]) -> String {
+    script_with("", rules)
+}
+
+/// Like [`script`], with the definitions of further objects.
+fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
     let mut script = deletion(TABLE);
     if rules.is_empty() {
         return script;
     }
     let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
+    script.push_str(objects);
     for &chain in Chain::VARIANTS {
         let rules: Vec<_> =
             rules.iter().filter(|rule| rule.branch.is_none() && rule.chain() == chain).collect();
@@ -253,6 +325,7 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
         let mut objects = Chain::VARIANTS.iter().flat_map(|chain| chain.objects());
         is_in_object =
             is_in_object && line != "}" || objects.any(|(name, _)| line.strip_suffix(" {") == Some(name));
+        is_in_object |= timeouts::defined_in(line).is_some();
         let is_declaration = ["table ", "chain ", "type "].iter().any(|keyword| line.starts_with(keyword));
         if line.is_empty() || line == "}" || is_declaration || is_in_object {
             continue;
@@ -261,6 +334,7 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
         let (text, tag) = parts.unwrap_or((line, ""));
         // nft 1.0.6 adds this remark to the sets of ports in the rules of lvsd 0.3.0. A failed start could not restore them with it.
         let text = text.replace(" [invalid type]", "");
+        let text = timeouts::remove_from(&text).unwrap_or(text);
         rules.push(InstalledRule { tag: tag.to_owned(), text, branch });
     }
     rules

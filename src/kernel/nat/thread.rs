@@ -201,7 +201,7 @@ impl<'a, T: Table> Worker<'a, T> {
         };
         self.former_sources.extend(installed.iter().filter_map(installed_source));
         let changes = changes(rules, &installed);
-        if changes.is_empty() {
+        if changes.is_empty() && !self.table.is_outdated() {
             self.installed = Some(installed);
             return Ok(changes);
         }
@@ -248,7 +248,7 @@ impl<'a, T: Table> Worker<'a, T> {
         if self.check_flows {
             return;
         }
-        let next_read = self.installed.is_none().then_some(self.next_read);
+        let next_read = self.installed.is_none().then_some(self.next_read).or_else(|| self.table.next_poll());
         let timeout = self.next_retry.or(next_read).map_or(PollTimeout::NONE, |at| {
             // Round the timeout up, since `poll` has a resolution of a millisecond.
             let timeout = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);

@@ -1,13 +1,14 @@
-//! Finds out whether a full table of this machine's kernel may have caused the failure of a check.
+//! Finds out whether a full table of this machine's kernel, or a lack of source ports, may have caused the failure of a check.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use healthcheck::{Check, Hosts, Monitor};
+use healthcheck::{Check, Hosts, Monitor, Outcome};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep_until, timeout};
 
+use super::port_shortage::PortShortage;
 use crate::kernel::tables::{self, Overflows, Usage};
 use crate::support::threads;
 
@@ -23,6 +24,7 @@ const MARGIN: Duration = Duration::from_millis(10);
 pub(crate) struct LocalDrops {
     overflows: Mutex<Overflows>,
     reading: tokio::sync::Mutex<Reading>,
+    pub(super) ports: PortShortage,
 }
 
 /// The latest reading of the kernel's tables for failed checks.
@@ -41,18 +43,25 @@ impl LocalDrops {
         overflows.clone()
     }
 
-    /// Whether a full table may have dropped packets of a check that has just ended.
-    pub(super) async fn occurred_during(&self, monitor: &Monitor, took: Duration, to: IpAddr) -> bool {
-        let (end, period) = (Instant::now(), look_back(monitor, took));
+    /// Whether the kernel may have dropped packets of a check that has just ended.
+    pub(super) async fn occurred_during(&self, monitor: &Monitor, outcome: &Outcome, to: SocketAddr) -> bool {
+        let end = Instant::now();
+        let period = look_back(monitor, outcome.took);
         let mut reading = self.reading.lock().await;
         if reading.start.is_none_or(|start| start < end) {
             self.record(&reading.repeat().await);
         }
-        let overflows = threads::lock(&self.overflows);
-        overflows
+        drop(reading);
+        let overflows = threads::lock(&self.overflows).clone();
+        let is_recent = |noticed: Instant| end.saturating_duration_since(noticed) <= period;
+        if overflows
             .latest
             .iter()
-            .any(|(table, it)| table.affects(to) && end.saturating_duration_since(it.noticed) <= period)
+            .any(|(table, overflow)| table.affects(to.ip()) && is_recent(overflow.noticed))
+        {
+            return true;
+        }
+        overflows.conntrack_dropped.is_some_and(is_recent) && self.ports.explains(monitor, outcome, to).await
     }
 }
 

@@ -56,6 +56,7 @@ enum Kind {
     RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
     BrokenPath,
     Handshakes,
+    SourcePorts,
     Ftp,
     Unserved,
     NotAdvertised,
@@ -116,6 +117,7 @@ pub(super) fn find(
     list.routed_vips(&status.routed_vips, &context);
     list.services(&status.services);
     list.handshakes(snapshot);
+    list.source_ports(snapshot, &status.services);
     list.ftp(snapshot);
     list.services_at_owners(status);
     if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {

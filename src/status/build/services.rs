@@ -236,6 +236,7 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
+            source_ports_used: None,
             check: None,
             path: None,
             overrides: Vec::new(),
@@ -324,6 +325,11 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
+            source_ports_used: if service.source_nat {
+                self.source_ports.used(realserver.endpoint)
+            } else {
+                None
+            },
             check: last_check.map(|it| Box::new(self.check(it, realserver))),
             path,
             overrides: in_force.notable().map(override_status).collect(),

@@ -18,6 +18,7 @@ use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::handshakes::Handshakes;
+use crate::status::source_ports::SourcePorts;
 use crate::status::{ActiveConfig, Finding};
 
 /// The state of a director's components at one moment, from which the status is built.
@@ -58,6 +59,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) counters: &'a kernel::Counters,
     pub(crate) counters_at: Timestamp,
     pub(crate) handshakes: &'a Handshakes,
+    pub(crate) source_ports: &'a SourcePorts,
     pub(crate) owned: &'a State,
     /// The realservers removed from the configuration, with their remaining drain time, or `None` if they still serve.
     pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,

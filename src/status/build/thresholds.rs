@@ -50,10 +50,7 @@ impl Snapshot<'_> {
         common
     }
 
-    /// Whether the service's address belongs to a VIP that this director does not own, so that its connections are only copies.
     fn is_standby_for(&self, id: ServiceId) -> bool {
-        let Some(group) = self.group(id) else { return false };
-        let mut addresses = self.config.vips.iter().flat_map(|vip| &vip.addresses);
-        addresses.any(|net| net.addr() == group.address) && !self.kernel.owns(self.config, group.address)
+        self.group(id).is_some_and(|group| self.kernel.is_standby_for(self.config, group.address))
     }
 }

@@ -116,7 +116,7 @@ const fn usual_effect(topic: Topic) -> &'static str {
         Topic::Sync => "Open connections can break when a VIP moves.",
         Topic::Voters => "The failure of a voter can stop the VIPs.",
         Topic::Unmanaged => "The VIP does not move when its director fails.",
-        Topic::Path | Topic::Rules => "Some clients may hang while they connect.",
+        Topic::Path | Topic::Rules | Topic::SourcePorts => "Some clients may hang while they connect.",
         _ => "lvsd cannot tell whether clients notice this.",
     }
 }

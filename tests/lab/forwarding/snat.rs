@@ -1,4 +1,5 @@
 //! Source NAT, as the destination sees it.
 
 mod cluster;
+mod ports;
 mod standalone;

@@ -8,8 +8,8 @@ use crate::config::text::{operand, operands, shell_word};
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
-use crate::status::findings::Code;
 use crate::status::findings::host::full_table;
+use crate::status::findings::{Code, ports};
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Topic, Vip};
 use crate::support::object::Object;
 
@@ -109,6 +109,13 @@ impl List<'_> {
             if let Some((what, command)) = snapshot.host.ftp_modules.obstacle(service) {
                 self.degraded(Kind::Ftp, Object::Service(service.name.to_string()), what, command);
             }
+        }
+    }
+
+    pub(super) fn source_ports(&mut self, snapshot: &Snapshot<'_>, services: &[Service]) {
+        for finding in services.iter().filter_map(|service| ports::exhausted(snapshot.config, service)) {
+            let since = self.start(Kind::SourcePorts, &finding.object);
+            self.problems.push(finding.into_problem(Health::Degraded, since));
         }
     }
 

@@ -1,0 +1,68 @@
+//! Estimates how many source ports towards a server are in use, by looking some of them up. Unlike a dump, that takes the same time with
+//! any number of entries.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use ipvs::{Protocol, ServiceId};
+use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::libc;
+
+use super::service_flow::header;
+use super::{CTA_TUPLE_REPLY, GET, tuple};
+use crate::kernel::host::next_hop;
+use crate::kernel::nat::{ServiceSource, Source};
+use crate::kernel::netlink::{NetlinkClient, is, malformed};
+
+/// Netfilter gives lower ports only to clients that have such a port themselves.
+const FIRST_PORT: u16 = 1024;
+/// The number of ports from `FIRST_PORT` up.
+pub(crate) const PORTS: u32 = 64_512;
+/// From this number of used ports, 80 %, netfilter's limited search begins to miss the free ones.
+pub(crate) const SCARCE: u32 = PORTS * 4 / 5;
+
+/// The flows that compete for the same ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PortPool {
+    pub(crate) protocol: Protocol,
+    /// `None` stands for the source address of the route to the server.
+    pub(crate) source: Option<IpAddr>,
+    pub(crate) server: SocketAddr,
+}
+
+impl PortPool {
+    /// Looks up one port in `step`, which must be odd: Linux clients prefer even ports.
+    pub(crate) fn estimate_used(self, step: u16) -> io::Result<u32> {
+        let source = self.source.or_else(|| next_hop(self.server.ip(), None)?.source);
+        // Packets to a local or unreachable server are not masqueraded.
+        let Some(source) = source else { return Ok(0) };
+        let protocol = u8::try_from(self.protocol.number()).map_err(malformed)?;
+        let mut requests = Vec::new();
+        for port in (FIRST_PORT..=u16::MAX).step_by(step.into()) {
+            let mut request = header(source).to_vec();
+            request.extend(tuple(CTA_TUPLE_REPLY, protocol, self.server, SocketAddr::new(source, port))?);
+            requests.push(request);
+        }
+        let mut client = NetlinkClient::open(NETLINK_NETFILTER)?;
+        let mut used = 0;
+        for answer in client.request_each(GET, 0, &requests)? {
+            match answer {
+                Ok(_) => used += u32::from(step),
+                Err(error) if is(&error, &[libc::ENOENT]) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(PORTS.min(used))
+    }
+}
+
+/// The [sources](PortPool::source) of each IPVS service with source NAT.
+pub(crate) fn shared_sources(services: &[ServiceSource]) -> BTreeMap<ServiceId, Vec<Option<IpAddr>>> {
+    let of_service = |service: &ServiceSource| match &service.source {
+        Source::Translated(addresses) if addresses.is_empty() => Some((service.id, vec![None])),
+        Source::Translated(addresses) => Some((service.id, addresses.iter().copied().map(Some).collect())),
+        _ => None,
+    };
+    services.iter().filter_map(of_service).collect()
+}
