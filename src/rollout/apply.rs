@@ -17,7 +17,7 @@ use super::outcome::{self, Outcome, Report};
 use super::peers::Peer;
 use super::storage::checksum;
 use crate::cluster::EditError;
-use crate::config::{Config, Interface, Purpose};
+use crate::config::{Config, Interface, Purpose, VirtualService};
 use crate::support::events::{Cause, Kind};
 use crate::support::format::listed;
 
@@ -25,6 +25,8 @@ use crate::support::format::listed;
 const MAX_COMMENT: usize = 1000;
 /// The most services or VIPs that a refusal names.
 const MAX_LISTED: usize = 5;
+/// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP.
+const SOURCES_LEVEL: u8 = 5;
 pub(super) const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
 
 /// The options of `lvsd apply` and `lvsd rollback`.
@@ -117,6 +119,7 @@ impl Change<'_> {
     async fn propose(&mut self) -> anyhow::Result<Option<Revision>> {
         self.check_base()?;
         self.check_nodes().await?;
+        self.check_sources().await?;
         let for_witness = self.for_witness(&self.text).await;
         self.try_everywhere(for_witness.as_deref().unwrap_or_default()).await?;
         self.check_interfaces().await?;
@@ -273,18 +276,31 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// A node that is down cannot refuse the file in the trial, but would get it later.
+    async fn check_sources(&self) -> anyhow::Result<()> {
+        let level = self.node.peers.as_ref().map(|peers| peers.report.borrow().view.format_level);
+        if level.is_none_or(|level| level >= SOURCES_LEVEL) {
+            return Ok(());
+        }
+        let config = self.describe(Arc::clone(&self.text)).await?;
+        ensure!(
+            !config.services.iter().any(VirtualService::has_separate_source),
+            "a node has an earlier release, which accepts only a service's own addresses in `source_addresses`; upgrade all nodes first"
+        );
+        Ok(())
+    }
+
+    /// The VIPs and services of a file. Empty if the file is invalid here.
+    async fn describe(&self, text: Text) -> anyhow::Result<Config> {
+        let path = self.node.file.clone();
+        let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
+        Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())
+    }
+
     /// The interface of each VIP. Empty if the file is invalid here.
     async fn interfaces(&self, text: Text) -> anyhow::Result<BTreeMap<String, Interface>> {
-        let path = self.node.file.clone();
-        let config =
-            tokio::task::spawn_blocking(move || Config::parse_for(&Purpose::Description, &path, &text))
-                .await?;
-        Ok(config
-            .unwrap_or_default()
-            .vips
-            .iter()
-            .map(|vip| (vip.name.to_string(), vip.interface.clone()))
-            .collect())
+        let config = self.describe(text).await?;
+        Ok(config.vips.iter().map(|vip| (vip.name.to_string(), vip.interface.clone())).collect())
     }
 
     async fn is_unchanged(&self) -> bool {

@@ -110,7 +110,7 @@ pub enum Kind {
     /// NAT rules were added or removed.
     RulesChanged,
     RulesError,
-    /// Connections were deleted from conntrack because their source address is obsolete.
+    /// Connections were deleted from conntrack because their translation is obsolete.
     FlowsForgotten,
     /// This director has received all IPVS connection entries of another director.
     SyncComplete,

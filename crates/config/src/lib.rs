@@ -55,6 +55,7 @@ mod section;
 mod service;
 mod size;
 mod source;
+mod source_nat;
 mod status_page;
 mod sync;
 #[cfg(test)]
@@ -322,6 +323,7 @@ impl Config {
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
             warnings.extend(self.services.iter().filter_map(|service| self.combined_warning(service)));
             warnings.extend(self.separate_gateways().iter().map(SeparateGateway::warning));
+            warnings.extend(self.source_nat_warnings());
             warnings.extend(sync::warning(&self.services).filter(|_| self.sync.is_none()));
         }
         let unknown = self.discovered.iter().filter(|(_, servers)| servers.is_empty());

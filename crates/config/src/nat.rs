@@ -14,6 +14,7 @@ use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section, collect_all, one_or_many, read};
 use crate::service::has_address;
 use crate::value::{self, Fault, wrong_type};
+use crate::vip::VipIndex;
 
 const SNAT: Schema = Schema {
     title: "snat",
@@ -305,13 +306,16 @@ pub(crate) fn source_addresses(
     section: &Section<'_>,
     source_nat: bool,
     ids: &[ServiceId],
+    vips: &VipIndex<'_>,
 ) -> Result<Vec<IpAddr>, Reported> {
+    let endpoint = ids.first().and_then(|id| id.endpoint());
+    let moves_along = |address| endpoint.is_some_and(|own| vips.are_together(own.address(), address));
     let source = |value: &DeValue<'_>| match value::address(value)? {
         _ if !source_nat => Err(Fault::new("`source_addresses` needs source NAT", "add source_nat = true")),
-        address if has_address(ids, address) => Ok(address),
+        address if moves_along(address) || has_address(ids, address) => Ok(address),
         address => Err(Fault::new(
             format!("{address} is not an address of this service"),
-            "add it to `addresses` of a [[vip]], and name that vip in the service's `vip`",
+            "add it to `addresses` of the service's [[vip]], or of a [[vip]] that is `with` that one",
         )),
     };
     let values = section.get("source_addresses").map(one_or_many).unwrap_or_default();

@@ -352,7 +352,7 @@ impl ServiceReader<'_, '_> {
             return Err(section.problems.add(section.key_or_table_span("protocol"), what, help));
         }
         let service = VirtualService {
-            source_addresses: nat::source_addresses(section, source_nat, &first_ids)?,
+            source_addresses: nat::source_addresses(section, source_nat, &first_ids, self.shared.vips)?,
             group: section.raw_text("pool").and_then(Name::new).unwrap_or_else(|| name.clone()),
             name,
             definition,

@@ -135,11 +135,15 @@ pub(crate) struct VipIndex<'a> {
     by_name: BTreeMap<&'a str, Result<Vec<IpAddr>, Reported>>,
     addresses: Unique<IpAddr>,
     routed: BTreeSet<IpAddr>,
+    /// For each address, the `with` of its VIP, or else the name of its VIP.
+    leaders: BTreeMap<IpAddr, &'a str>,
 }
 
 impl<'a> VipIndex<'a> {
     fn add(&mut self, section: &Section<'a>, addresses: Result<Vec<IpAddr>, Reported>) {
         if let Some(name) = section.raw_text("name") {
+            let leader = section.raw_text("with").unwrap_or(name);
+            self.leaders.extend(addresses.iter().flatten().map(|address| (*address, leader)));
             self.by_name.entry(name).or_insert(addresses);
         }
     }
@@ -170,6 +174,11 @@ impl<'a> VipIndex<'a> {
         self.addresses.get(&address)
     }
 
+    /// Whether two addresses belong to VIPs that are always on the same director.
+    pub(crate) fn are_together(&self, one: IpAddr, other: IpAddr) -> bool {
+        self.leaders.get(&one).is_some_and(|leader| self.leaders.get(&other) == Some(leader))
+    }
+
     /// Whether `address` belongs to a routed VIP.
     pub(crate) fn is_routed(&self, address: IpAddr) -> bool {
         self.routed.contains(&address)
@@ -191,7 +200,12 @@ pub(crate) fn vips<'a>(
 ) -> (Result<Vips, Reported>, VipIndex<'a>) {
     let mut names = Unique::new();
     let mut ids = Unique::new();
-    let mut index = VipIndex { by_name: BTreeMap::new(), addresses: Unique::new(), routed: BTreeSet::new() };
+    let mut index = VipIndex {
+        by_name: BTreeMap::new(),
+        addresses: Unique::new(),
+        routed: BTreeSet::new(),
+        leaders: BTreeMap::new(),
+    };
     let mut vips = Vips::default();
     let sections = root.tables("vip", &VIP);
     let count = check_count(&sections, cluster);

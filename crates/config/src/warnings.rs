@@ -1,7 +1,9 @@
-//! Warnings about clusters that are valid, but unsafe or unreliable. `service` and `gateway` have those about services that cannot work.
+//! Warnings about clusters that are valid, but unsafe or unreliable. `service` and `gateway` have those about services that cannot work,
+//! and `source_nat` those about connections that cannot move.
 
 mod gateway;
 mod service;
+mod source_nat;
 
 use std::time::Duration;
 

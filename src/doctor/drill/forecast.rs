@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::net::IpAddr;
+
 use failover::Score;
 use failover::cib::Cib;
 use ipvs::Forward;
@@ -18,7 +20,10 @@ pub(crate) fn obstacle(config: &Config, cib: &Cib, name: &str) -> Option<String>
         let by_nat = service.servers().filter(|(_, destination)| destination.forward == Forward::Masquerade);
         let mut servers = by_nat.map(|(server, _)| server.address()).filter(|it| !it.is_loopback());
         let is_near = |vip: &Vip, server| vip.addresses.iter().any(|net| net.contains(&server));
-        let server = servers.find(|server| !is_near(vip, *server))?;
+        let has_source = |server: IpAddr| {
+            service.source_addresses.iter().any(|source| source.is_ipv4() == server.is_ipv4())
+        };
+        let server = servers.find(|server| !is_near(vip, *server) && !has_source(*server))?;
         if service.source_nat {
             return Some(format!(
                 "with `source_nat`, the realservers of {} see an address that stays on this owner",

@@ -5,6 +5,7 @@ use std::path::Path;
 use harness::director::{Director, LVSD, release_program};
 use harness::realserver::{Forward, endpoint};
 use harness::responder::Responder;
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
 use harness::topology::{Topology, VIP};
 use nix::sys::signal::Signal;
 
@@ -29,4 +30,21 @@ fn an_upgrade_replaces_rules_that_nft_cannot_load_and_keeps_connections() {
         connection.request().unwrap();
         topology.client.request(&endpoint(VIP, port)).unwrap();
     }
+}
+
+#[test]
+fn a_release_that_is_down_gets_no_source_address_that_it_refuses() {
+    let inner =
+        "[[vip]]\nname = 'inner'\naddresses = ['192.168.71.50/24']\ninterface = 'eth0'\nwith = 'web'\n";
+    let file = config(CLUSTER, &format!("{VIPS}{inner}"));
+    let mut cluster = ThreeDirectors::new();
+    cluster.prepare(3, &file);
+    cluster.directors[2].install(&release_program("777ffa7"));
+    cluster.launch();
+    cluster.until_settled();
+    cluster.allow_apply();
+    cluster.stop(2, Signal::SIGTERM);
+    cluster.until_dc(&[0, 1]);
+    let changed = format!("{file}source_nat = true\nsource_addresses = '192.168.71.50'\n");
+    cluster.directors[0].fail_to_apply(&changed, &["`source_addresses`; upgrade all nodes"]);
 }

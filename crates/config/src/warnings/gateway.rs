@@ -63,7 +63,7 @@ pub struct SeparateGateway<'a> {
     pub service: &'a VirtualService,
     pub vip: &'a Vip,
     pub gateway: &'a Vip,
-    all_vips: &'a [Vip],
+    pub(super) all_vips: &'a [Vip],
 }
 
 impl SeparateGateway<'_> {
@@ -102,7 +102,7 @@ impl SeparateGateway<'_> {
     }
 }
 
-fn leader(vip: &Vip) -> &Name {
+pub(super) fn leader(vip: &Vip) -> &Name {
     vip.with.as_ref().unwrap_or(&vip.name)
 }
 

@@ -13,6 +13,7 @@ fn nat_needs_an_address_that_moves_with_the_vip() {
         ("forward = 'nat'", "10.0.0.5", true, ""),
         ("forward = 'nat'\nsource_nat = true", "192.0.2.5", false, ""),
         ("forward = 'nat'\nsource_nat = true", "10.0.0.5", true, "with `source_nat`"),
+        ("forward = 'nat'\nsource_nat = true\nsource_addresses = '192.0.2.1'", "10.0.0.5", false, ""),
     ];
     for (keys, server, is_colocated, expected) in table {
         let text = format!(

@@ -1,0 +1,103 @@
+//! Finds services with `source_nat` whose source address stays behind when their VIP moves.
+
+use failover::Role;
+use ipvs::{Family, ServiceId};
+
+use super::gateway::{SeparateGateway, leader};
+use crate::{Config, Diagnostic, Vip, VirtualService};
+
+impl Config {
+    pub(crate) fn source_nat_warnings(&self) -> Vec<Diagnostic> {
+        let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let directors = nodes.filter(|node| node.role == Role::Director).count();
+        if directors < 2 || self.vips.is_empty() || !self.syncs_connections() {
+            return Vec::new();
+        }
+        let mut warnings = Vec::new();
+        for service in self.services.iter().filter(|service| service.source_nat) {
+            warnings.extend(self.masquerade_warning(service, Family::V4));
+            warnings.extend(self.masquerade_warning(service, Family::V6));
+        }
+        warnings
+    }
+
+    fn masquerade_warning(&self, service: &VirtualService, family: Family) -> Option<Diagnostic> {
+        let id = service.first_ids.iter().copied().find(|id| id.family() == family)?;
+        if !self.nat_sources(service, id).is_empty() {
+            return None;
+        }
+        let help = match id {
+            ServiceId::Mark { .. } => "write `vip` and `port` instead of `fwmark`".to_owned(),
+            ServiceId::Address { .. } => self.source_remedy(service, id, self.failover_vip_of(service)?),
+        };
+        let version = if family == Family::V4 { "IPv4" } else { "IPv6" };
+        let what = format!(
+            "its {version} connections cannot survive a move: with `source_nat`, the realservers see an address that stays on the owner"
+        );
+        Some(service.warning(what, help).into_advice())
+    }
+
+    fn source_remedy(&self, service: &VirtualService, id: ServiceId, vip: &Vip) -> String {
+        let candidates =
+            self.vips.iter().filter_map(|other| Some((other, other.address_beside(service, id)?)));
+        let Some((other, address)) = candidates.min_by_key(|(other, _)| leader(other) != leader(vip)) else {
+            return format!(
+                "add a [[vip]] that has with = \"{}\" and a free address in the realservers' network, and add that address to \
+                 `source_addresses`; if the realservers have a route to the service's address, that one works too",
+                leader(vip)
+            );
+        };
+        let last_step = format!("add \"{address}\" to `source_addresses` of the service");
+        if leader(other) == leader(vip) {
+            return last_step;
+        }
+        let separate = SeparateGateway { service, vip, gateway: other, all_vips: &self.vips };
+        format!("{}; {last_step}", separate.remedy())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "
+        cluster = { name = 'c', nodes = [{ name = 'a', links = ['203.0.113.1'] }, { name = 'b', links = ['203.0.113.2'] }] }
+        vip = [
+            { name = 'web', addresses = ['192.0.2.1/24'], interface = 'eth0' },
+            { name = 'inner', addresses = ['10.0.0.1/24'], interface = 'eth1', with = 'web' },
+        ]
+        [[service]]
+        name = 's'
+        vip = 'web'
+        port = 80
+        forward = 'nat'
+        source_nat = true
+        monitor = 'ping'
+        realservers = ['10.0.0.31']
+    ";
+
+    fn remedy(text: &str) -> Option<String> {
+        let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
+        let warning =
+            warnings.into_iter().find(|warning| warning.message.contains("cannot survive a move"))?;
+        Some(warning.help.into_owned())
+    }
+
+    #[test]
+    fn a_source_that_stays_behind_causes_a_warning() {
+        assert_eq!(remedy(FILE).unwrap(), "add \"10.0.0.1\" to `source_addresses` of the service");
+        assert!(remedy(&FILE.replace(", with = 'web'", "")).unwrap().starts_with("write with = \"web\""));
+        assert!(remedy(&FILE.replace("10.0.0.31", "10.0.1.31")).unwrap().starts_with("add a [[vip]]"));
+        assert_eq!(remedy(&FILE.replace("10.0.0.31", "192.0.2.31")), None);
+        assert_eq!(remedy(&FILE.replace("name = 'b'", "name = 'b', role = 'witness'")), None);
+    }
+
+    #[test]
+    fn a_source_can_belong_to_any_vip_that_moves_along() {
+        let file = format!("{FILE}source_addresses = ['10.0.0.1']");
+        assert_eq!(remedy(&file), None);
+        let separate = file.replace(", with = 'web'", "");
+        assert!(Config::parse("lvsd.toml".as_ref(), separate.as_bytes()).is_err());
+        assert_eq!(remedy(&separate.replace("'eth0'", "'eth0', with = 'inner'")), None);
+    }
+}
