@@ -7,6 +7,7 @@
 //! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
 //! - `routing` examines local routes and reverse path filtering, and `exposure` and `buckets` write the notes.
+//! - `flowtables` finds rules that take flows away from IPVS.
 //! - `peers` compares the nodes' configurations and probes the heartbeat links.
 //!
 //! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
@@ -17,6 +18,7 @@ mod client;
 #[cfg(feature = "cli")]
 pub(crate) mod drill;
 pub mod exposure;
+mod flowtables;
 pub mod managers;
 mod mtu;
 mod network;
@@ -98,6 +100,7 @@ impl DoctorRun {
                 .push("the way of clients: a full table of this director drops the probes".to_owned());
         }
         self.examine_addresses(&mut diagnosis);
+        self.examine_flowtables(&mut diagnosis);
         let findings = &mut diagnosis.findings;
         findings.extend(self.local_clients());
         findings.extend(self.routing_problems());

@@ -79,7 +79,7 @@ impl DoctorRun {
     }
 }
 
-fn uses_nat(service: &VirtualService) -> bool {
+pub(super) fn uses_nat(service: &VirtualService) -> bool {
     !service.ids.is_empty()
         && service
             .servers()

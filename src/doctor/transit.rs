@@ -137,6 +137,7 @@ impl DoctorRun {
             Code::RpFilter,
             Code::ConntrackFull,
             Code::InterfaceInVrf,
+            Code::FlowtableBypassesIpvs,
         ];
         let has_cause = known.iter().filter_map(Finding::code).any(|it| causes.contains(&it));
         let (mut findings, mut keys) = (Vec::new(), BTreeMap::new());

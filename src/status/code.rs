@@ -40,6 +40,8 @@ pub(crate) enum Code {
     FinsDropped,
     #[strum(message = "they hang or are refused")]
     InterfaceInVrf,
+    #[strum(message = "their connections hang after the first packets")]
+    FlowtableBypassesIpvs,
     #[strum(message = "they hang while they connect")]
     HandshakesFail,
     #[strum(message = "nothing, until the director or the realservers are overloaded")]

@@ -103,3 +103,22 @@ fn tables_that_are_nearly_full() {
         status == Some(0) && text.contains("conn_tab_bits=15 ")
     });
 }
+
+#[test]
+fn a_flowtable_that_takes_the_flows_of_ipvs() {
+    let healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, topology, .. } = &healthy;
+    topology.director.run([
+        "nft",
+        "add table inet host; add flowtable inet host fast { hook ingress priority 0; devices = { eth0, eth1 }; }; \
+         add chain inet host forward { type filter hook forward priority 0; }; \
+         add rule inet host forward meta l4proto tcp flow add @fast",
+    ]);
+    let finding =
+        || shell.diagnosis().findings.into_iter().find(|finding| finding.code == "flowtable_bypasses_ipvs");
+    assert_eq!(finding(), None, "untracked flows are not affected");
+    healthy.reload(&healthy.file("source_nat = true"));
+    assert_eq!(shell.run(&finding().unwrap().command).0, Some(0));
+    assert_eq!(finding(), None);
+    topology.client.requests("192.168.71.205:80", 2);
+}
