@@ -579,6 +579,7 @@ impl Reconciler {
             self.save(State { hash_weights, ..self.state.clone() });
         }
         self.announce_changes(changes);
+        self.check_flows_after(changes);
         Ok(failures)
     }
 

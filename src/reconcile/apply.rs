@@ -117,6 +117,7 @@ impl Reconciler {
         self.planned = None;
         self.watch_addresses();
         self.announce_changes(&changes);
+        self.check_flows_after(&changes);
         if failures.is_empty() && failing.is_empty() {
             self.settle(after, cause);
         } else {

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ipvs::ServiceId;
+use ipvs::{Op, ServiceId};
 
 use super::Reconciler;
 use super::desired::{Desired, sysctls};
 use super::state::State;
 use crate::config::Config;
 use crate::kernel::nat::{RuleSet, ServiceSource};
-use crate::kernel::{KernelState, Sysctl};
+use crate::kernel::{KernelChange, KernelState, Sysctl, is_path_check};
 use crate::support::events::Cause;
 
 /// Records the sources and marks of a new configuration in `state`, and returns its rules. `cut` ends connections instead of draining them.
@@ -42,6 +42,19 @@ pub(super) fn track_connections(desired: &mut Desired, state: &State) {
 }
 
 impl Reconciler {
+    /// Clients that have sent before their service was complete have conntrack entries without a translation.
+    pub(super) fn check_flows_after(&self, changes: &[KernelChange]) {
+        let adds_service = |op: &Op| matches!(op, Op::AddService(id, _) if !is_path_check(*id));
+        let completes_service = |change: &KernelChange| match change {
+            KernelChange::Table(ops) => ops.iter().any(adds_service),
+            KernelChange::Sysctl(Sysctl::IpvsConntrack, _) => true,
+            _ => false,
+        };
+        if changes.iter().any(completes_service) {
+            self.nat.check_flows();
+        }
+    }
+
     /// Whether a service has rules although its drain has ended.
     pub(super) fn has_drained_sources(&self) -> bool {
         let mut ids = self.state.sources.iter().map(|it| &it.id).chain(self.state.marks.keys());

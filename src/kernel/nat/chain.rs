@@ -17,8 +17,10 @@ pub(super) enum Chain {
     InputBeforeIpvs,
     InputAfterIpvs,
     RestoreMarks,
+    StandbyClients,
     OutputBeforeIpvs,
     OutputAfterIpvs,
+    Reroute,
     #[strum(serialize = "postrouting")]
     Nat,
 }
@@ -67,8 +69,11 @@ impl Chain {
             Self::InputAfterIpvs => "filter hook input priority 100",
             // The packets that IPVS forwards begin here, before `raw` (-300).
             Self::RestoreMarks => "filter hook output priority -350",
+            // This type of chain sees only the first packet of a flow, and none that IPVS forwards for other hosts.
+            Self::StandbyClients => "nat hook output priority -100",
             Self::OutputBeforeIpvs => "filter hook output priority -99",
             Self::OutputAfterIpvs => "filter hook output priority -97",
+            Self::Reroute => "route hook output priority -96",
             Self::Nat => "nat hook postrouting priority 90",
         }
     }

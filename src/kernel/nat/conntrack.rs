@@ -4,20 +4,22 @@
 //! Netfilter applies NAT rules only to the first packet of a flow. A flow that started before a rule was added keeps its
 //! wrong source, and a flow that has the address of a VIP keeps it after the VIP has moved to another director. Such flows
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
-//! those that work are kept.
+//! those that work are kept. [`services`] decides about the clients of services.
 
 pub mod ftp;
 pub(super) mod liberal;
 mod service_flow;
 pub(crate) mod ports;
+pub mod services;
 pub mod transfer;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use netlink_packet_core::{NlasIterator, parse_ip, parse_u8};
+use netlink_packet_core::{NlasIterator, parse_ip, parse_u8, parse_u32_be};
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
@@ -26,6 +28,7 @@ use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
 use crate::kernel::netlink::{NetlinkClient, malformed};
+use services::{Entry, Services};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`
 const GET: u16 = 1 << 8 | 1;
@@ -33,6 +36,7 @@ const DELETE: u16 = 1 << 8 | 2;
 
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
 const CTA_ID: u16 = 12;
 const CTA_TUPLE_MASTER: u16 = 14;
 const CTA_ZONE: u16 = 18;
@@ -45,6 +49,9 @@ const CTA_IP_V6_DST: u16 = 4;
 const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_SRC_PORT: u16 = 2;
 const CTA_PROTO_DST_PORT: u16 = 3;
+
+const IPS_SEEN_REPLY: u32 = 1 << 1;
+const IPS_DST_NAT: u32 = 1 << 5;
 
 /// The size of `struct nfgenmsg`: address family, version and resource ID.
 const HEADER: usize = 4;
@@ -77,8 +84,11 @@ pub struct StaleFlows {
     pub rules: Vec<Rule>,
     /// All addresses that SNAT rules have ever set as the source.
     pub former_sources: BTreeSet<IpAddr>,
-    /// The addresses of this node and of its services. Conntrack entries of flows to them are never deleted.
+    /// The addresses of this node and of its services. The rules of VIPs and of the host do not apply to flows to them.
     pub local: BTreeSet<IpAddr>,
+    pub services: Arc<Services>,
+    /// The services at the previous search.
+    pub former_services: Arc<Services>,
 }
 
 impl StaleFlows {
@@ -141,6 +151,10 @@ impl Match {
             | Self::Direct(_)
             | Self::CheckMarks
             | Self::ForLocalNode(_)
+            | Self::To(..)
+            | Self::ToAbsent(..)
+            | Self::Leaving(..)
+            | Self::Misrouted
             | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
@@ -160,7 +174,12 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     let (context, address_error) = (KernelError::during::<io::Error>, KernelError::during("find the flows"));
     let mut addresses = Addresses::open().map_err(address_error)?;
     let mut stale = stale.clone();
-    stale.local.extend(addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()));
+    let own: BTreeSet<IpAddr> =
+        addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()).collect();
+    stale.local.extend(&own);
+    let blocks_client = |flow: Flow, body: &[u8]| {
+        entry_without_dnat(flow, body).is_some_and(|entry| stale.blocks_client(&entry, &own))
+    };
 
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(context("open conntrack"))?;
     // Look up routes only for flows that would be stale with at least one of the possible egress interfaces.
@@ -173,7 +192,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
         let mut add = |body: Vec<u8>| {
             // No NAT rule applies to a conntrack entry that cannot be parsed, or that a helper has expected.
             if let Ok(Some(flow)) = parse_flow(&body)
-                && may_be_stale(&flow)
+                && (may_be_stale(&flow) || blocks_client(flow, &body))
                 && matches!(attribute(body.get(HEADER..).unwrap_or_default(), CTA_TUPLE_MASTER), Ok(None))
             {
                 candidates.push((flow, body));
@@ -188,10 +207,20 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     let egress = addresses.egress_interfaces(&destinations).map_err(address_error)?;
     let mut deleted = 0;
     for ((flow, body), egress) in candidates.iter().zip(egress) {
-        if !stale.contains(flow, egress.as_ref()) {
+        let is_outdated = stale.contains(flow, egress.as_ref());
+        if !is_outdated && !blocks_client(*flow, body) {
             continue;
         }
         let identifier = flow_identifier(body).map_err(context("describe a flow"))?;
+        if !is_outdated {
+            // A handshake may have been completed since the dump.
+            let current = requests
+                .request_each(GET, 0, std::slice::from_ref(&identifier))
+                .map_err(context("read a flow"))?;
+            if !current.iter().flatten().any(|entry| blocks_client(*flow, entry)) {
+                continue;
+            }
+        }
         match requests.request(DELETE, 0, &identifier) {
             Ok(_) => deleted += 1,
             // The conntrack entry has expired since the dump.
@@ -200,6 +229,12 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
         }
     }
     Ok(deleted)
+}
+
+/// IPVS sets no `IPS_DST_NAT`, so that flag shows a flow of another program.
+fn entry_without_dnat(flow: Flow, body: &[u8]) -> Option<Entry> {
+    let status = parse_u32_be(attribute(body.get(HEADER..)?, CTA_STATUS).ok()??).ok()?;
+    (status & IPS_DST_NAT == 0).then_some(Entry { flow, is_answered: status & IPS_SEEN_REPLY != 0 })
 }
 
 /// Parses a conntrack entry from the kernel. Returns `None` for protocols without IP addresses.

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
 
+use super::conntrack::services::Services;
 use super::rules::{Change, Rule, RuleSet, changes, layout};
 use crate::kernel::KernelError;
 use crate::support::threads;
@@ -61,6 +62,8 @@ struct State {
     is_configured: bool,
     /// The addresses of released VIPs whose conntrack entries are not liberal yet.
     released: BTreeSet<IpAddr>,
+    /// Whether IPVS has changed in a way that can outdate conntrack entries.
+    check_flows: bool,
     is_stopping: bool,
 }
 
@@ -83,6 +86,7 @@ struct Failure {
 pub(super) struct Task {
     /// The NAT rules to install. `None` without a configuration.
     pub(super) rules: Option<Vec<Rule>>,
+    pub(super) services: Arc<Services>,
     pub(super) revision: Revision,
     /// Whether this revision of the NAT rules was installed before.
     pub(super) is_installed: bool,
@@ -114,6 +118,15 @@ impl Rules {
         // The previous daemon may have lost its VIPs without releasing them.
         state.released.extend(rule_set.addresses(|_| is_first));
         self.request(state, is_first, |requested| requested.rule_set = rule_set)
+    }
+
+    /// Requests a search for outdated conntrack entries after a change of IPVS. The search after new rules can precede that change.
+    pub fn check_flows(&self) {
+        let mut state = self.0.lock();
+        if state.requested.rule_set.tracked.is_tracked {
+            state.check_flows = true;
+            self.0.wake();
+        }
     }
 
     /// Requests the nftables table that the previous daemon left, since no configuration is active yet.
@@ -259,6 +272,10 @@ impl Shared {
         std::mem::take(&mut self.lock().released)
     }
 
+    pub(super) fn take_flow_check(&self) -> bool {
+        std::mem::take(&mut self.lock().check_flows)
+    }
+
     /// Whether new rules or a stop wait for the `rules` thread.
     pub(super) fn has_urgent_work(&self) -> bool {
         let state = self.lock();
@@ -271,6 +288,7 @@ impl Shared {
 
         Task {
             rules: state.is_configured.then(|| state.requested.rules()),
+            services: Arc::clone(&state.requested.rule_set.tracked),
             revision: state.revision,
             is_installed,
             is_new: state.is_new(),

@@ -8,12 +8,14 @@ mod lookup;
 mod marks;
 mod notrack;
 mod services;
+mod standby;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use failover::VipId;
 use healthcheck::ProbeMark;
@@ -21,11 +23,13 @@ use ipvs::{Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
 use super::chain::{Branch, Chain};
+use super::conntrack::services::Services;
 use crate::config::{Config, Marks, PortGroup, Traffic, Vip, VirtualService, port_text};
 use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 use crate::support::format::listed;
 use notrack::Notrack;
+use standby::Standby;
 
 pub(super) use lookup::layout;
 pub use notrack::DirectPackets;
@@ -70,6 +74,14 @@ pub enum Match {
     ForLocalNode(Option<NonZeroU32>),
     /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
     OwnClient(PortGroup),
+    /// Packets to these addresses.
+    To(Family, Vec<IpAddr>),
+    /// Packets to those of these addresses that this machine does not have.
+    ToAbsent(Family, Vec<IpAddr>),
+    /// Packets to these addresses whose route leaves this machine.
+    Leaving(Family, Vec<IpAddr>),
+    /// Packets after [`Action::TagMisrouted`].
+    Misrouted,
 }
 
 /// What a rule does with a matching packet. Only `Snat` and `Masquerade` change the source address.
@@ -103,6 +115,12 @@ pub enum Action {
     ToLocalNode,
     /// Inverts the first 32 bits of a destination address of this family, which hides the packet from IPVS or restores it.
     Invert(Family),
+    /// Sets the priority by which the NAT chain recognises a client on a standby.
+    TagStandbyClient,
+    /// Inverts the destination, and sets the priority for [`Match::Misrouted`].
+    TagMisrouted(Family),
+    /// Restores the destination, and tags the packet like `TagStandbyClient`.
+    Reroute(Family),
 }
 
 impl Rule {
@@ -120,8 +138,20 @@ impl Rule {
             {
                 services::with_all_ports(action)
             }
+            // The address often stays the same, and the helper for FTP works only in connections that netfilter has changed.
+            (Match::Service(_, clients) | Match::MarkedService(_, clients), action)
+                if clients.is_on_standby =>
+            {
+                format!("{} random", action.text())
+            }
             (_, action) => action.text(),
         };
+        if let Some(vip) = self.matches.service_address()
+            && matches!(self.action, Action::Snat(_) | Action::Masquerade)
+        {
+            // Connections from before a change to NAT continue by direct routing, and need the client's address.
+            return format!("{} {} daddr != {vip} {action}", self.matches.text(), ip_keyword(vip.into()));
+        }
         format!("{} {action}", self.matches.text())
     }
 
@@ -168,6 +198,12 @@ impl fmt::Display for Rule {
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
             Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
             Match::ForLocalNode(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
+            Match::To(_, vips) => write!(f, "own packets to {}", listed(vips, 5))?,
+            Match::ToAbsent(_, vips) => write!(f, "own packets to {} on another director", listed(vips, 5))?,
+            Match::Leaving(_, servers) => {
+                write!(f, "packets to {} that would leave this machine", listed(servers, 5))?
+            }
+            Match::Misrouted => f.write_str("packets with a wrong route")?,
             Match::OwnClient(group) => {
                 write!(f, "clients of {} on this machine", listed(&group.starts().collect::<Vec<_>>(), 5))?
             }
@@ -186,6 +222,10 @@ impl fmt::Display for Rule {
             Action::Track => f.write_str(", tracked"),
             Action::ClearMark => f.write_str(", mark cleared"),
             Action::ToLocalNode => f.write_str(", for this realserver"),
+            Action::TagStandbyClient => f.write_str(", tagged for masquerading"),
+            Action::TagMisrouted(_) => f.write_str(", tagged for a new route"),
+            Action::Reroute(Family::V4) => f.write_str(", routed again (IPv4)"),
+            Action::Reroute(Family::V6) => f.write_str(", routed again (IPv6)"),
             Action::Invert(Family::V4) => f.write_str(", past IPVS (IPv4)"),
             Action::Invert(Family::V6) => f.write_str(", past IPVS (IPv6)"),
         }
@@ -232,6 +272,14 @@ impl Match {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
             }
             Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
+            Self::To(family, vips) => standby::destinations_text(*family, vips),
+            Self::ToAbsent(family, vips) => {
+                format!("{} fib daddr type != local", standby::destinations_text(*family, vips))
+            }
+            Self::Leaving(family, servers) => {
+                format!("{} oifname != \"lo\"", standby::destinations_text(*family, servers))
+            }
+            Self::Misrouted => format!("meta priority {}", standby::MISROUTED),
             Self::OwnClient(group) => format!(
                 "{} saddr {} {}",
                 ip_keyword(group.address.into()),
@@ -311,6 +359,13 @@ impl Action {
             Self::Notrack => "notrack".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
             Self::ToLocalNode => format!("meta priority set {}", priority()),
+            Self::TagStandbyClient => format!("meta priority set {}", standby::CLIENT),
+            Self::TagMisrouted(family) => {
+                format!("meta priority set {} {}", standby::MISROUTED, Self::Invert(family).text())
+            }
+            Self::Reroute(family) => {
+                format!("{} {}", Self::Invert(family).text(), Self::TagStandbyClient.text())
+            }
             Self::Invert(Family::V4) => "ip daddr set ip daddr ^ 255.255.255.255".to_owned(),
             Self::Invert(Family::V6) => "ip6 daddr set ip6 daddr ^ ffff:ffff::".to_owned(),
         }
@@ -350,6 +405,9 @@ pub struct RuleSet {
     marking: Vec<Rule>,
     checks: Option<Rule>,
     local_node: Vec<Rule>,
+    standby: Standby,
+    /// What the conntrack entries of clients must look like.
+    pub(super) tracked: Arc<Services>,
     /// The rules that exempt cluster heartbeats from the source NAT of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
@@ -387,8 +445,10 @@ impl RuleSet {
             marking: marks::rules(config, marks),
             addresses: addresses.collect(),
             local_node: Vec::new(),
+            standby: Standby::new(config, sources, marks),
+            tracked: Arc::new(Services::new(config, sources, marks)),
             heartbeats: heartbeat_rules(config),
-            services: sources.iter().flat_map(|it| it.rules(marks)).collect(),
+            services: sources.iter().flat_map(|it| it.rules(config, marks)).collect(),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -397,14 +457,16 @@ impl RuleSet {
 
     /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
+        self.standby.set_local_node(services, &self.marks);
         let rules = services.map(|it| local_node::rules(it, &self.marks)).unwrap_or_default();
         std::mem::replace(&mut self.local_node, rules) != self.local_node
     }
 
-    /// Adapts the conntrack bypass to this machine's addresses, and to realservers that are still draining in the `owned` services. Returns
+    /// Adapts the rules to this machine's addresses, and to realservers that are still draining in the `owned` services. Returns
     /// whether the rules change.
     pub fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
-        self.notrack.observe(owned, kernel)
+        let is_changed = self.standby.observe(kernel);
+        self.notrack.observe(owned, kernel) || is_changed
     }
 
     /// The addresses of those VIPs of the cluster that `is_wanted` selects.
@@ -435,6 +497,7 @@ impl RuleSet {
             .chain(broad.iter().copied())
             .cloned()
             .collect();
+        rules.extend(self.standby.rules());
         rules.sort_by_cached_key(|rule| Chain::of(Some(&rule.owner)));
         rules
     }

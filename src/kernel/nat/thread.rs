@@ -12,6 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::sync::mpsc;
 
 use super::conntrack::StaleFlows;
+use super::conntrack::services::Services;
 use super::handle::{Rules, Shared, Task};
 use super::nft::{Error, Table, TableChange};
 use super::rules::{Action, Change, InstalledRule, Rule, changes, layout};
@@ -37,7 +38,7 @@ pub enum NatEvent {
     Failed(String),
     /// The NAT rules can be read and written again.
     Recovered,
-    /// The number of conntrack entries that were deleted, since their source address is obsolete.
+    /// The number of conntrack entries that were deleted, since their translation is obsolete.
     FlowsDeleted(usize),
 }
 
@@ -50,9 +51,8 @@ impl NatEvent {
             Self::Recovered => (Kind::RulesChanged, "can be read and written again".to_owned(), "rules"),
             Self::FlowsDeleted(count) => {
                 let flows = if count == 1 { "flow" } else { "flows" };
-                let text = format!(
-                    "{count} {flows} deleted from conntrack, because their source address is obsolete"
-                );
+                let text =
+                    format!("{count} {flows} deleted from conntrack, because their translation is obsolete");
                 (Kind::FlowsForgotten, text, "rules")
             }
         };
@@ -98,9 +98,11 @@ struct Worker<'a, T> {
     initial: Option<Vec<InstalledRule>>,
     /// All addresses that SNAT rules have ever set as the source.
     former_sources: BTreeSet<IpAddr>,
+    /// The services at the last search for stale conntrack entries.
+    former_services: Option<Arc<Services>>,
     /// Whether another program has deleted lvsd's nftables table.
     is_deleted: bool,
-    /// Whether the NAT rules have changed since the last search for stale conntrack entries.
+    /// Whether the NAT rules or the services have changed since the last search for stale conntrack entries.
     check_flows: bool,
     next_retry: Option<Instant>,
     next_read: Instant,
@@ -115,6 +117,7 @@ impl<'a, T: Table> Worker<'a, T> {
             installed: None,
             initial: None,
             former_sources: BTreeSet::new(),
+            former_services: None,
             is_deleted: false,
             check_flows: false,
             next_retry: None,
@@ -144,7 +147,8 @@ impl<'a, T: Table> Worker<'a, T> {
             }
             Ok(TableChange::Changed) | Err(_) => self.installed = None,
         }
-        let Task { rules, revision, is_installed, is_new, is_stopping } = self.shared.task();
+        self.check_flows |= self.shared.take_flow_check();
+        let Task { rules, services, revision, is_installed, is_new, is_stopping } = self.shared.task();
         let Some(rules) = rules else {
             self.restore();
             // If the first configuration was rolled back, its pending retry and conntrack clean-up would keep this thread awake.
@@ -153,6 +157,7 @@ impl<'a, T: Table> Worker<'a, T> {
             self.next_read = Instant::now() + READ_INTERVAL;
             return is_stopping;
         };
+        self.former_services.get_or_insert_with(|| Arc::clone(&services));
         let now = Instant::now();
         let is_due = match self.next_retry {
             Some(at) => at <= now,
@@ -161,8 +166,8 @@ impl<'a, T: Table> Worker<'a, T> {
         };
         if !is_due && !is_new {
             // Deleting stale conntrack entries can take long, so it waits until no installation of rules is due.
-            if std::mem::take(&mut self.check_flows) {
-                self.delete_flows(rules);
+            if std::mem::take(&mut self.check_flows) && is_installed {
+                self.delete_flows(rules, services);
             }
             return is_stopping;
         }
@@ -177,6 +182,7 @@ impl<'a, T: Table> Worker<'a, T> {
             Ok(changes) => {
                 if error_changed {
                     self.send(NatEvent::Recovered);
+                    self.check_flows |= !rules.is_empty();
                 }
                 if !changes.is_empty() {
                     let text = describe(&changes);
@@ -227,10 +233,17 @@ impl<'a, T: Table> Worker<'a, T> {
         result.inspect_err(|error| self.send(NatEvent::Failed(error.to_string()))).unwrap_or(true)
     }
 
-    fn delete_flows(&mut self, rules: Vec<Rule>) {
-        let services = rules.iter().filter_map(|rule| rule.matches.service_address());
-        let local = services.chain(self.former_sources.iter().copied()).collect();
-        let stale = StaleFlows { former_sources: self.former_sources.clone(), local, rules };
+    fn delete_flows(&mut self, rules: Vec<Rule>, services: Arc<Services>) {
+        let former_services = self.former_services.replace(Arc::clone(&services)).unwrap_or_default();
+        let vips = rules.iter().filter_map(|rule| rule.matches.service_address());
+        let local = vips.chain(self.former_sources.iter().copied()).collect();
+        let stale = StaleFlows {
+            former_sources: self.former_sources.clone(),
+            local,
+            rules,
+            services,
+            former_services,
+        };
         match self.table.delete_flows(&stale) {
             Ok(0) => {}
             Ok(count) => self.send(NatEvent::FlowsDeleted(count)),

@@ -95,6 +95,7 @@ fn is_stale(vips: &[&str], flow: &Flow) -> bool {
         rules: rules(vips),
         former_sources: [WEB, "192.168.71.206", "192.168.71.207"].map(address).into(),
         local: [HOST, WEB].map(address).into(),
+        ..StaleFlows::default()
     };
     let is_far = flow.original.destination.ip().to_string().starts_with("10.");
     stale.contains(flow, Interface::new(if is_far { "eth9" } else { "eth0" }).as_ref())

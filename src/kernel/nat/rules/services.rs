@@ -6,12 +6,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use ipnet::IpNet;
 use ipvs::{Family, Forward, Protocol, ServiceId};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
 
-use super::{Action, Match, Rule, ip_keyword, nfproto, set_text};
+use super::{Action, Match, Rule, ip_keyword, nfproto, set_text, standby};
 use crate::config::{Config, Marks, Name, PortGroup, Ports, VirtualService, port_text};
 use crate::kernel::nat::chain::Chain;
 
@@ -20,6 +19,8 @@ use crate::kernel::nat::chain::Chain;
 pub struct Clients {
     /// Only UDP from ports below 1024.
     pub(super) has_low_port: bool,
+    /// Only programs on this director, while another one has the VIP.
+    pub(super) is_on_standby: bool,
     /// Only clients that IPVS forwards without NAT.
     is_direct: bool,
     /// Only one part of the clients, by a hash of their address: the part's index, and the number of parts.
@@ -57,6 +58,9 @@ impl Clients {
             // nft 1.0.6 omits `meta l4proto udp` before this match from its listing, and cannot read a `proto-dst` that follows no protocol.
             matches.insert(0, "udp sport < 1024".to_owned());
         }
+        if self.is_on_standby {
+            matches.insert(0, format!("meta priority {}", standby::CLIENT));
+        }
         // With a fixed seed, all directors give a client the same source.
         matches.extend(
             self.share.map(|(index, count)| format!("jhash {ip} saddr mod {count} seed 0x1 == {index}")),
@@ -67,6 +71,7 @@ impl Clients {
 
 impl fmt::Display for Clients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.is_on_standby { " on this standby" } else { "" })?;
         f.write_str(if self.is_direct { " by direct routing" } else { "" })?;
         f.write_str(if self.has_low_port { " from low UDP ports" } else { "" })?;
         self.share.map_or(Ok(()), |(index, count)| write!(f, " (part {} of {count})", index + 1))
@@ -101,12 +106,7 @@ impl Source {
     fn of(config: &Config, service: &VirtualService, id: ServiceId) -> Self {
         let uses = |forward| service.servers().any(|(_, it)| it.forward == forward);
         if service.source_nat {
-            let mut addresses: Vec<_> =
-                service.source_addresses.iter().copied().filter(|it| id.family() == (*it).into()).collect();
-            if addresses.is_empty() {
-                addresses.extend(default_source(config, service, id));
-            }
-            Self::Translated(addresses)
+            Self::Translated(config.nat_sources(service, id))
         } else if config.keeps_source() || !uses(Forward::Masquerade) {
             Self::Client
         } else if uses(Forward::Route) {
@@ -161,13 +161,19 @@ impl ServiceSource {
         self.ftp || matches!(self.source, Source::Translated(_))
     }
 
-    pub(super) fn rules(&self, marks: &Marks) -> Vec<Rule> {
+    /// Whether the realservers answer to an address that only the VIP's owner has.
+    pub(super) fn needs_owner(&self, config: &Config) -> bool {
+        config.cluster.is_some()
+            && matches!(&self.source, Source::Translated(addresses) if !addresses.is_empty())
+    }
+
+    pub(super) fn rules(&self, config: &Config, marks: &Marks) -> Vec<Rule> {
         let rule = |matches, action| Rule { owner: format!("service {}", self.name), matches, action };
         let mut rules = Vec::new();
         if let Some(group) = marks.get(&self.id) {
             // The packets have lost lvsd's mark by now.
             for part in parts(group) {
-                for (clients, action) in self.actions(part.ports.protocols == [Protocol::Udp]) {
+                for (clients, action) in self.actions(config, part.ports.protocols == [Protocol::Udp]) {
                     rules.push(rule(Match::MarkedService(part.clone(), clients), action));
                 }
             }
@@ -177,7 +183,7 @@ impl ServiceSource {
                 ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Udp, .. }
             );
             rules.extend(
-                self.actions(has_udp)
+                self.actions(config, has_udp)
                     .into_iter()
                     .map(|(clients, action)| rule(Match::Service(self.id, clients), action)),
             );
@@ -187,10 +193,16 @@ impl ServiceSource {
         rules
     }
 
-    fn actions(&self, has_udp: bool) -> Vec<(Clients, Action)> {
+    fn actions(&self, config: &Config, has_udp: bool) -> Vec<(Clients, Action)> {
         let (all, keep) = (Clients::default(), Action::KeepSource(self.id.family()));
         match &self.source {
-            Source::Translated(addresses) => translate(addresses, has_udp),
+            Source::Translated(addresses) => {
+                let mut actions = translate(addresses, has_udp);
+                if self.needs_owner(config) {
+                    actions.insert(0, (Clients { is_on_standby: true, ..all }, Action::Masquerade));
+                }
+                actions
+            }
             _ if self.ftp => vec![(all, Action::ChangePort(self.id.family()))],
             Source::Client => vec![(all, keep)],
             Source::ClientIfDirect => vec![(Clients { is_direct: true, ..all }, keep), (all, Action::Accept)],
@@ -228,17 +240,4 @@ fn translate(addresses: &[IpAddr], has_udp: bool) -> Vec<(Clients, Action)> {
         actions.push((clients, action));
     }
     actions
-}
-
-/// In a cluster, SNAT to an address of the VIP whose network has all realservers, so that their replies also reach the VIP's next owner.
-/// Without such an address, the service is masqueraded.
-fn default_source(config: &Config, service: &VirtualService, id: ServiceId) -> Option<IpAddr> {
-    let endpoint = service.entry_points(id).next()?.endpoint()?;
-    let fallback = service.fallback.filter(|fallback| fallback.serves(id)).map(|fallback| fallback.endpoint);
-    let servers = || service.realservers_of(id).map(|server| server.endpoint).chain(fallback);
-    let is_reachable = |net: &&IpNet| servers().all(|server| net.contains(&server.address()));
-    let vips = config.vips.iter().filter(|_| config.cluster.is_some());
-    let mut vips = vips.filter(|vip| vip.addresses.iter().any(|net| net.addr() == endpoint.address()));
-    let net = vips.next().and_then(|vip| vip.addresses.iter().find(is_reachable));
-    net.map(IpNet::addr)
 }

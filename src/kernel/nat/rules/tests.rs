@@ -72,11 +72,15 @@ fn rules_have_the_syntax_of_nft() {
     assert_eq!(
         texts,
         [
+            "ip daddr 192.168.71.205 fib daddr type != local meta priority set 4c56:5343",
+            "ip6 daddr fd00:71::205 fib daddr type != local meta priority set 4c56:5343",
             "ip daddr 192.168.68.201 udp dport 694 accept",
             "ip daddr 192.168.68.202 udp dport 694 accept",
             "ip daddr 192.168.68.203 udp dport 694 accept",
-            "meta l4proto tcp ct original ip daddr 192.168.71.205 ct original proto-dst 80 snat ip to 192.168.71.205",
-            "meta l4proto tcp ct original ip6 daddr fd00:71::205 ct original proto-dst 80 snat ip6 to fd00:71::205",
+            "meta priority 4c56:5343 meta l4proto tcp ct original ip daddr 192.168.71.205 ct original proto-dst 80 ip daddr != 192.168.71.205 masquerade random",
+            "meta l4proto tcp ct original ip daddr 192.168.71.205 ct original proto-dst 80 ip daddr != 192.168.71.205 snat ip to 192.168.71.205",
+            "meta priority 4c56:5343 meta l4proto tcp ct original ip6 daddr fd00:71::205 ct original proto-dst 80 ip6 daddr != fd00:71::205 masquerade random",
+            "meta l4proto tcp ct original ip6 daddr fd00:71::205 ct original proto-dst 80 ip6 daddr != fd00:71::205 snat ip6 to fd00:71::205",
             "meta nfproto ipv4 meta mark 7 accept",
             "oifname \"eth0\" meta nfproto ipv4 ip daddr 192.168.4.0/24 udp dport { 161 } snat ip to 192.168.71.205",
             "oifname != \"lo\" meta nfproto ipv4 meta l4proto 1 snat ip to 192.168.71.205",
@@ -92,9 +96,10 @@ fn rules_have_the_syntax_of_nft() {
 fn rules_are_described() {
     let words: Vec<String> = rules(&["web"]).iter().map(ToString::to_string).collect();
     assert_eq!(
-        words[3..7],
+        words[6..11],
         [
             "clients of tcp 192.168.71.205:80, source 192.168.71.205",
+            "clients of tcp [fd00:71::205]:80 on this standby, masqueraded",
             "clients of tcp [fd00:71::205]:80, source fd00:71::205",
             "clients of fwmark 7, source unchanged",
             "udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205",
@@ -106,7 +111,7 @@ fn rules_are_described() {
 fn a_node_has_the_rules_of_its_vips_only() {
     let owners =
         |vips: &[&str]| -> BTreeSet<String> { rules(vips).into_iter().map(|rule| rule.owner).collect() };
-    let always = ["cluster", "host", "service http", "service marked"];
+    let always = ["cluster", "host", "service http", "service marked", "standby_clients"];
     assert!(owners(&[]).iter().eq(always.iter()));
     assert_eq!(owners(&["mail"]).len(), always.len() + 1);
     assert!(owners(&["mail"]).contains("vip mail"));

@@ -1,0 +1,227 @@
+//! Decides which conntrack entries keep the clients of services from their answers.
+//!
+//! IPVS writes its realserver into an entry only with the first packet, and only that packet passes the NAT rules. Repeated SYNs and steady
+//! UDP keep an outdated entry alive. An entry with a realserver's answer stays while its service and its source address exist. That includes
+//! a standby's copies, which count as answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipvs::{Endpoint, Forward, Protocol, ServiceId};
+
+use super::{Flow, StaleFlows};
+use crate::config::{Config, IpProtocol, Marks, PortGroup, VirtualService};
+use crate::kernel::nat::{ServiceSource, Source};
+
+/// The configured and the draining services.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Services {
+    /// A service for all ports follows the others of its address.
+    by_address: BTreeMap<IpAddr, Vec<Service>>,
+    /// The NAT realservers of services with an operator's firewall mark, which no entry shows.
+    behind_marks: BTreeMap<IpAddr, Source>,
+    vips: BTreeSet<IpAddr>,
+    /// Whether conntrack follows the connections of IPVS.
+    pub(in crate::kernel::nat) is_tracked: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Service {
+    group: PortGroup,
+    /// `None` without rules.
+    source: Option<Source>,
+    nat: Nat,
+}
+
+/// For which new flows IPVS writes the realserver into the entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Nat {
+    Never,
+    Sometimes,
+    Always,
+}
+
+impl Nat {
+    fn of(service: &VirtualService, id: ServiceId) -> Self {
+        let by_nat = || service.servers().map(|(_, server)| server.forward == Forward::Masquerade);
+        if !by_nat().any(|is_nat| is_nat) || service.definition_of(id).one_packet {
+            Self::Never
+        } else if by_nat().all(|is_nat| is_nat) {
+            Self::Always
+        } else {
+            Self::Sometimes
+        }
+    }
+}
+
+impl Services {
+    pub(in crate::kernel::nat) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
+        let is_tracked = config.tracks_connections() || sources.iter().any(ServiceSource::is_translated);
+        let mut services = Self { vips: config.vip_addresses().collect(), is_tracked, ..Self::default() };
+        let mut remaining: BTreeMap<_, _> =
+            sources.iter().map(|entry| (entry.id, entry.source.clone())).collect();
+        for service in &config.services {
+            for &id in &service.ids {
+                let source = remaining.remove(&id);
+                let nat = if is_tracked { Nat::of(service, id) } else { Nat::Never };
+                match (PortGroup::of(id, marks), source) {
+                    (Some(group), source) => services.add(Service { group, source, nat }),
+                    (None, Some(source)) if nat != Nat::Never => {
+                        let servers = service.servers().map(|(server, _)| (server.address(), source.clone()));
+                        services.behind_marks.extend(servers);
+                    }
+                    (None, _) => {}
+                }
+            }
+        }
+        for (id, source) in remaining {
+            if let Some(group) = PortGroup::of(id, marks) {
+                services.add(Service { group, source: Some(source), nat: Nat::Never });
+            }
+        }
+        for list in services.by_address.values_mut() {
+            list.sort_by_key(|service| service.group.ports.first() == 0);
+        }
+        services
+    }
+
+    fn add(&mut self, service: Service) {
+        self.by_address.entry(service.group.address).or_default().push(service);
+    }
+
+    fn find(&self, flow: &Flow) -> Option<&Service> {
+        let destination = flow.original.destination;
+        let services = self.by_address.get(&destination.ip())?;
+        let protocol = Protocol::ALL.into_iter().find(|known| known.number() == u16::from(flow.protocol))?;
+        let endpoint = Endpoint::new(destination.ip(), destination.port()).ok()?;
+        services.iter().find(|service| service.group.contains(protocol, endpoint))
+    }
+}
+
+/// A conntrack entry that no DNAT rule has changed.
+pub(super) struct Entry {
+    pub(super) flow: Flow,
+    pub(super) is_answered: bool,
+}
+
+impl StaleFlows {
+    /// Whether an entry prevents the answers to a client of a present or former service. `own` are the addresses of this machine.
+    pub(super) fn blocks_client(&self, entry: &Entry, own: &BTreeSet<IpAddr>) -> bool {
+        let flow = &entry.flow;
+        if flow.reply.source == flow.original.destination {
+            return self.lacks_realserver(entry);
+        }
+        let of_mark = self.services.behind_marks.get(&flow.reply.source.ip());
+        let expected = match self.services.find(flow) {
+            Some(service) => service.source.as_ref(),
+            None if of_mark.is_none() && self.was_translated(flow) => return true,
+            None => of_mark,
+        };
+        let client = flow.original.source.ip();
+        let source = flow.reply.destination.ip();
+        let is_from_rule = source != client && self.former_sources.contains(&source);
+        if is_from_rule && !own.contains(&source) && !self.services.vips.contains(&source) {
+            return true;
+        }
+        // These answers arrive whatever the rules are.
+        let is_local =
+            own.contains(&flow.reply.source.ip()) || own.contains(&client) && own.contains(&source);
+        if entry.is_answered || is_local {
+            return false;
+        }
+        match expected {
+            Some(Source::Translated(addresses)) if addresses.is_empty() => is_from_rule || source == client,
+            Some(Source::Translated(addresses)) => !addresses.contains(&source),
+            Some(_) => source != client && self.was_translated(flow),
+            None => false,
+        }
+    }
+
+    /// Whether an entry without a realserver should have one. UDP to a former server on this machine now goes to the realservers, while its
+    /// open connections continue.
+    fn lacks_realserver(&self, entry: &Entry) -> bool {
+        let is_udp = entry.flow.protocol == IpProtocol::Udp.number();
+        match self.services.find(&entry.flow).map(|service| service.nat) {
+            Some(Nat::Always) => is_udp || !entry.is_answered,
+            Some(Nat::Sometimes) => is_udp,
+            Some(Nat::Never) => false,
+            None => {
+                let is_for_vip = self.services.vips.contains(&entry.flow.original.destination.ip());
+                is_udp && is_for_vip && !entry.is_answered && !self.services.behind_marks.is_empty()
+            }
+        }
+    }
+
+    fn was_translated(&self, flow: &Flow) -> bool {
+        let former = self.former_services.find(flow);
+        former.is_some_and(|service| matches!(service.source, Some(Source::Translated(_))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::kernel::nat::RuleSet;
+    use crate::kernel::nat::conntrack::Tuple;
+
+    const VIP: u8 = 1;
+    const SECOND_VIP: u8 = 2;
+    const REMOVED_VIP: u8 = 3;
+    const SERVER: u8 = 9;
+    const CLIENT: u8 = 100;
+    const TCP: u8 = 6;
+    const UDP: u8 = 17;
+    const SNAT: &str = "port = 53\nforward = 'nat'\nsource_nat = true\nsource_addresses = '10.0.0.1'";
+    const NAT: &str = "port = 53\nforward = 'nat'";
+
+    fn services(keys: &str) -> Arc<Services> {
+        let file = format!(
+            "host.conntrack = true
+            vip = [{{ name = 'v', interface = 'eth0', addresses = ['10.0.0.1/24', '10.0.0.2/24'] }}]
+            [[service]]
+            name = 's'
+            vip = 'v'
+            protocol = ['tcp', 'udp']
+            monitor = 'none'
+            realservers = ['10.0.0.9']
+            {keys}"
+        );
+        RuleSet::new(&Config::parse("lvsd.toml".as_ref(), file.as_bytes()).unwrap()).tracked
+    }
+
+    #[test]
+    fn only_entries_that_prevent_answers_are_stale() {
+        let at = |host: u8| SocketAddr::from(([10, 0, 0, host], 53));
+        // The last column has the results without and with an answer.
+        let cases = [
+            ("UDP from before the service", SNAT, UDP, VIP, CLIENT, [true, true]),
+            ("TCP from before the service", SNAT, TCP, VIP, CLIENT, [true, false]),
+            ("from before plain NAT", NAT, UDP, VIP, CLIENT, [true, true]),
+            ("direct routing", "port = 53\nforward = 'dr'", TCP, VIP, CLIENT, [false, false]),
+            ("from before the rule", SNAT, TCP, SERVER, CLIENT, [true, false]),
+            ("the present source", SNAT, TCP, SERVER, VIP, [false, false]),
+            ("a former source", SNAT, UDP, SERVER, SECOND_VIP, [true, false]),
+            ("a source that is gone", SNAT, UDP, SERVER, REMOVED_VIP, [true, true]),
+            ("the rule is gone", NAT, TCP, SERVER, VIP, [true, false]),
+            ("the service is gone", "port = 54\nforward = 'nat'", UDP, SERVER, VIP, [true, true]),
+        ];
+        for (name, keys, protocol, server, source, expected) in cases {
+            let stale = StaleFlows {
+                services: services(keys),
+                former_services: services(SNAT),
+                former_sources: [VIP, SECOND_VIP, REMOVED_VIP].map(|host| at(host).ip()).into(),
+                ..StaleFlows::default()
+            };
+            let flow = Flow {
+                protocol,
+                original: Tuple { source: at(CLIENT), destination: at(VIP) },
+                reply: Tuple { source: at(server), destination: at(source) },
+            };
+            let is_stale = |is_answered| stale.blocks_client(&Entry { flow, is_answered }, &BTreeSet::new());
+            assert_eq!([false, true].map(is_stale), expected, "{name}");
+        }
+    }
+}

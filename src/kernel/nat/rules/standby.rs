@@ -1,0 +1,99 @@
+//! The rules that let programs on a standby use a service with `source_nat`.
+//!
+//! The standby's own IPVS schedules these clients. With a VIP as their source, the answers would go to the owner, so they are masqueraded.
+//! Only a route lookup before IPVS shows that the VIP is elsewhere, and a priority carries the result to the NAT chain. The rules are thus
+//! the same on owner and standby.
+//!
+//! If IPVS selects the standby itself, the packet keeps its route to the VIP's owner. A chain of the type `route` finds a new route only if
+//! it has changed the packet: an earlier rule therefore inverts the destination, and that chain restores it.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipvs::{Family, ServiceId};
+
+use super::{Action, Match, Rule, ServiceSource, ip_keyword, set_text};
+use crate::config::{Config, Marks, PortGroup};
+use crate::kernel::KernelState;
+use crate::kernel::nat::chain::Chain;
+
+/// The priority of the first packet of a client on a standby. The number is arbitrary.
+pub(super) const CLIENT: &str = "4c56:5343";
+/// The priority of a packet whose destination is inverted until it gets a new route.
+pub(super) const MISROUTED: &str = "4c56:5344";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Standby {
+    /// The addresses of the services whose source is a VIP.
+    vips: BTreeSet<IpAddr>,
+    /// Those `vips` that the local node has on `lo`. No route shows whether this director owns them.
+    always_local: BTreeSet<IpAddr>,
+    /// The servers of the services with `source_nat`.
+    servers: BTreeSet<IpAddr>,
+    /// Those `servers` that are this machine.
+    own_servers: BTreeSet<IpAddr>,
+}
+
+impl Standby {
+    pub(super) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
+        if config.cluster.is_none() {
+            return Self::default();
+        }
+        let ids = sources.iter().filter(|source| source.needs_owner(config)).map(|source| source.id);
+        let mut servers = BTreeSet::new();
+        for service in config.services.iter().filter(|service| service.source_nat) {
+            servers.extend(service.servers().map(|(server, _)| server.address()));
+        }
+        Self { vips: addresses(ids, marks), servers, ..Self::default() }
+    }
+
+    pub(super) fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>, marks: &Marks) {
+        let served = addresses(services.into_iter().flatten().copied(), marks);
+        self.always_local = &served & &self.vips;
+    }
+
+    /// Returns whether the rules change.
+    pub(super) fn observe(&mut self, kernel: &KernelState) -> bool {
+        let own = kernel.addresses.iter().map(|address| address.net.addr());
+        let own_servers =
+            own.filter(|address| !address.is_loopback() && self.servers.contains(address)).collect();
+        std::mem::replace(&mut self.own_servers, own_servers) != self.own_servers
+    }
+
+    pub(super) fn rules(&self) -> Vec<Rule> {
+        let mut rules = Vec::new();
+        if !self.always_local.is_empty() {
+            // Only the owner checks through the VIP, and must use the source of its clients.
+            rules.push(Rule::new(Chain::StandbyClients, Match::CheckMarks, Action::KeepMark));
+        }
+        let tag = |matches| Rule::new(Chain::StandbyClients, matches, Action::TagStandbyClient);
+        for family in [Family::V4, Family::V6] {
+            rules.extend(of_family(&self.vips, family).map(|vips| tag(Match::ToAbsent(family, vips))));
+            rules.extend(of_family(&self.always_local, family).map(|vips| tag(Match::To(family, vips))));
+            if let Some(servers) = of_family(&self.own_servers, family) {
+                rules.push(Rule::new(
+                    Chain::OutputAfterIpvs,
+                    Match::Leaving(family, servers),
+                    Action::TagMisrouted(family),
+                ));
+                rules.push(Rule::new(Chain::Reroute, Match::Misrouted, Action::Reroute(family)));
+            }
+        }
+        rules
+    }
+}
+
+fn addresses(ids: impl Iterator<Item = ServiceId>, marks: &Marks) -> BTreeSet<IpAddr> {
+    ids.filter_map(|id| PortGroup::of(id, marks)).map(|group| group.address).collect()
+}
+
+fn of_family(addresses: &BTreeSet<IpAddr>, family: Family) -> Option<Vec<IpAddr>> {
+    let found: Vec<_> =
+        addresses.iter().copied().filter(|address| Family::from(*address) == family).collect();
+    (!found.is_empty()).then_some(found)
+}
+
+/// The match for packets to any of these addresses.
+pub(super) fn destinations_text(family: Family, addresses: &[IpAddr]) -> String {
+    format!("{} daddr {}", ip_keyword(family), set_text(addresses.iter().map(ToString::to_string)))
+}

@@ -1,0 +1,59 @@
+//! Clients that keep sending while their service changes.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use harness::realserver::{Forward, endpoint};
+use harness::responder::Responder;
+use harness::topology::{Topology, VIP, VIP6, config, named_service};
+use harness::wait::until;
+use socket2::{Domain, Socket, Type};
+
+/// A service for each family at this port of the first realserver.
+fn services(port: u16, keys: &str) -> String {
+    let service = |vip: &str, server: &str| {
+        let keys = format!(
+            "vip = '{vip}'\nport = {port}\nprotocol = ['tcp', 'udp']\nforward = 'nat'\nmonitor = 'none'\n{keys}"
+        );
+        named_service(&format!("{vip}-{port}"), &keys, [format!("'{server}'")])
+    };
+    [service("web", "192.168.73.101"), service("web6", "fd00:73::101")].concat()
+}
+
+#[test]
+fn no_conntrack_entry_from_before_a_change_prevents_answers() {
+    let topology = Topology::new();
+    let client = &topology.client;
+    let (server, address, address6) = topology.realserver_node(Forward::Nat);
+    let _servers = [80, 81, 82]
+        .map(|port| Responder::start(&server, [endpoint(&address, port), endpoint(&address6, port)]));
+    // Without these routes, only source NAT brings answers back.
+    server.run(["ip", "-4", "route", "delete", "default"]);
+    server.run(["ip", "-6", "route", "delete", "default"]);
+    let translated = |port| services(port, "source_nat = true\ndrain_timeout = '0s'");
+    let director = topology.start_director(&[translated(80), services(81, "")].concat());
+    until("IPv6 works", || client.request(&endpoint(VIP6, 80)).is_ok());
+    let mut working = client.connect(&endpoint(VIP, 80)).unwrap();
+
+    // Port 81 lacks its rule, and port 82 its service.
+    let flows = [(VIP, 81), (VIP6, 81), (VIP, 82), (VIP6, 82)]
+        .map(|(vip, port)| client.datagrams_to(&endpoint(vip, port)));
+    for flow in &flows {
+        flow.set_timeout(Duration::from_millis(300));
+        flow.request().unwrap_err();
+    }
+    let connecting = client.enter(|| Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None)).unwrap();
+    let target: SocketAddr = endpoint(VIP, 81).parse().unwrap();
+    connecting.connect(&target.into()).unwrap_err();
+    let all_reach = |name: &str| flows.iter().all(|flow| flow.request().is_ok_and(|answer| answer == name));
+
+    assert!(director.reload(&config(&[80, 81, 82].map(translated).concat())).status.success());
+    until("the realserver answers the flows", || all_reach("rs1"));
+    until("a repeated SYN is answered", || connecting.peer_addr().is_ok());
+
+    let _successors = [81, 82]
+        .map(|port| Responder::start(&topology.director, [endpoint(VIP, port), endpoint(VIP6, port)]));
+    assert!(director.reload(&config(&translated(80))).status.success());
+    until("the director's own servers answer the flows", || all_reach("director"));
+    working.request().unwrap();
+}
