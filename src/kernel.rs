@@ -50,6 +50,7 @@ mod table_poll;
 pub mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod tickle;
 mod wakeups;
 mod watched_file;
 

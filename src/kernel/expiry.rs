@@ -5,7 +5,6 @@
 //! This *flush* walks the whole table, and does not read the sysctl again.
 
 pub(super) mod clients;
-mod tickle;
 
 use std::net::Ipv4Addr;
 use std::num::NonZeroU32;

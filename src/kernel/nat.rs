@@ -30,3 +30,4 @@ pub use rules::{
     changes, summary,
 };
 pub use thread::{NatEvent, RulesThread};
+pub(crate) use timeouts::TIME_WAIT;

@@ -174,7 +174,7 @@ impl Tracked {
     }
 
     fn flow(&self, fields: &Fields<'_>) -> Option<ServiceFlow> {
-        if !fields.is_open() || !fields.is_nat() {
+        if !(fields.is_open() || fields.is_half_open()) || !fields.is_nat() {
             return None;
         }
         let (service, _) = Target::of(fields).destination(&self.kernel)?;

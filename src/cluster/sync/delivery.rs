@@ -43,6 +43,9 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
     let mut messages = Messages::default();
     let mut targets = BTreeSet::new();
     for fields in connections {
+        if inputs.has_source_nat && standby::is_from_vip(context, &inputs, fields) {
+            continue;
+        }
         let target = Target::of(fields);
         let Replaced { is_rescheduled, translation } = if context.is_mirrored(&target.group) {
             mirror.insert(&fields.into_inherited(), observed, now)

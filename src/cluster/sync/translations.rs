@@ -14,6 +14,7 @@ mod services;
 pub(super) mod standby;
 pub(super) mod takeover;
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -23,7 +24,7 @@ use ipvs::sync::Fields;
 use tokio::sync::{Notify, watch};
 
 use super::{Inputs, mirror};
-use crate::kernel::nat::conntrack::transfer::FlowKey;
+use crate::kernel::nat::conntrack::transfer::{FlowKey, ServiceFlow};
 use crate::support::threads;
 
 use queue::Queue;
@@ -39,6 +40,8 @@ pub(super) struct Translations {
     queued: Notify,
     services: Mutex<Services>,
     ftp: ftp::Sessions,
+    /// The translations whose realserver is this standby. They wait for a takeover, because the server's own entries have their tuples.
+    deferred: Mutex<HashMap<FlowKey, ServiceFlow>>,
     /// Each running inventory holds a receiver, since it can still bring translations.
     pub(super) inventories: watch::Sender<()>,
     has_failed: AtomicBool,
@@ -47,6 +50,10 @@ pub(super) struct Translations {
 impl Translations {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         threads::lock(&self.queue)
+    }
+
+    fn deferred(&self) -> MutexGuard<'_, HashMap<FlowKey, ServiceFlow>> {
+        threads::lock(&self.deferred)
     }
 
     /// `None` if the connection's service needs no translations.

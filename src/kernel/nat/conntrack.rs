@@ -8,8 +8,8 @@
 
 pub mod ftp;
 pub(super) mod liberal;
-mod service_flow;
 pub(crate) mod ports;
+mod service_flow;
 pub mod services;
 pub mod transfer;
 

@@ -10,7 +10,7 @@ use crate::kernel::host::read_sysctl;
 
 /// In seconds. A Linux server that closes first keeps the connection for 60 s, and its coarse timer adds up to 2 s at 250 Hz. Until
 /// then, it often rejects the SYN of another client from the same port.
-const TIME_WAIT: u32 = 63;
+pub(crate) const TIME_WAIT: u32 = 63;
 
 /// The other timeouts, by their names in nft and in the sysctls. For an omitted one, nft would set its own default instead of the host's.
 const OTHERS: [(&str, &str); 9] = [

@@ -1,6 +1,6 @@
 //! Copies, counts and handshakes need no listing of the kernel's table. A listing that shows nothing stands for that of a large table.
 
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Read as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
@@ -226,17 +226,12 @@ fn handshakes_complete_after_a_move_with_each_way_of_forwarding() {
 }
 
 #[test]
-fn a_request_completes_its_handshake_through_the_firewall_of_the_next_owner() {
+fn handshakes_complete_through_the_firewall_of_the_next_owner() {
     let mut synced = SyncedCluster::new();
     for node in &synced.cluster.nodes {
         firewall::stateful(node, "meta l4proto { tcp, udp }");
     }
-    move_during_handshakes(&mut synced, "[host]\nconntrack = true\n", |stream| {
-        // Conntrack picks a connection up at an ACK or at data, but not at a FIN.
-        stream.write_all(b"GET").unwrap();
-        stream.read_exact(&mut [0]).unwrap();
-        assert_closes(stream);
-    });
+    move_during_handshakes(&mut synced, "[host]\nconntrack = true\n", assert_closes);
 }
 
 #[test]

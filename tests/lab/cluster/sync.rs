@@ -438,7 +438,7 @@ fn connections_with_source_nat_survive_planned_moves() {
     }
 }
 
-/// A busy service has far more closed connections than open ones, and their transfer can outlast the handover.
+/// A busy service has far more closed connections than open ones, and the handover must not wait for their transfer.
 #[test]
 fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
     let mut cluster = ThreeDirectors::with_realservers(2);
@@ -448,18 +448,8 @@ fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
     drop_packets(&cluster.nodes[0], "input", "iifname eth0 tcp dport 694");
     cluster.start_with(&(with_witness() + VIPS + SOURCE_NAT));
     cluster.until_settled();
-    let address = |host: &str, port| SocketAddr::new(host.parse().unwrap(), port);
-    let closed = |port| transfer::ServiceFlow {
-        protocol: 6,
-        client: address("192.168.4.100", port),
-        service: address(VIP, 1080),
-        realserver: address("192.168.71.220", 1080),
-        source: address(VIP, port + 2000),
-        timeout: 120,
-        is_closed: true,
-        ftp: None,
-    };
-    cluster.nodes[0].enter(|| transfer::add(&(20_000..21_000).map(closed).collect::<Vec<_>>())).unwrap();
+    cluster.client.set_sysctl("ipv4/ip_local_port_range", "20000 20999");
+    drop(cluster.client.requests(&format!("{VIP}:1080"), 400));
     let open = |client: &Node, ports| {
         client.set_sysctl("ipv4/ip_local_port_range", ports);
         Load::connections(client, &format!("{VIP}:1080"), 10)
@@ -473,12 +463,12 @@ fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
         for connections in &mut before {
             connections.assert_alive("the takeover");
         }
-        let reusing_ports = open(&cluster.client, "20000 20999");
+        let reusing_ports = open(&cluster.station, "20000 20999");
         command.join().unwrap();
         reusing_ports
     });
     until("the transfer has ended", || cluster.has_event(1, "connections_moved", ""));
-    assert!(cluster.has_event(0, "sync_failed", "not confirmed in time"));
+    assert!(!cluster.has_event(0, "sync_failed", "not confirmed in time"));
     after.assert_alive("the transfer");
 }
 

@@ -242,3 +242,16 @@ fn the_copy_of_an_ended_connection_does_not_stay_established() {
     drop(short);
     until("only the open connections are established", || copies(&cluster) == 2);
 }
+
+#[test]
+fn connections_to_a_server_on_the_standby_survive_their_copies_and_a_move() {
+    let keys = "vip = 'web'\nport = 80\nforward = 'nat'\nsource_nat = true\nmonitor = 'none'";
+    let cluster =
+        start(&(with_witness() + VIPS + &named_service("http", keys, ["'192.168.71.22:81'".to_owned()])));
+    let _server = Responder::start(&cluster.nodes[1], ["192.168.71.22:81"]);
+    let connections = open_idle(&cluster, 4);
+    sleep(SYNC_DELAY);
+    connections.assert_alive("the copies");
+    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
+    connections.assert_alive("a move");
+}

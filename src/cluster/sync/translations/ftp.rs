@@ -13,8 +13,8 @@ use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
 
 /// How often unchanged entries are sent again.
 const RENEWAL: Duration = Duration::from_secs(60);
-/// The longest lifetime of a copy in seconds. No IPVS connection ends the copy of a transfer.
-const MAX_TIMEOUT: u32 = 3600;
+/// The lifetime of an open copy in seconds, as IPVS has it by default. No IPVS connection ends the copy of a transfer.
+const TIMEOUT: u32 = 900;
 /// The pause after a listing is this many times as long as the listing.
 const PAUSE_FACTOR: u32 = 10;
 
@@ -77,7 +77,9 @@ pub(in crate::cluster::sync) async fn publish(context: &Context) {
         }
         let state = ServiceFlow { timeout: 0, ..*flow };
         sent.insert(flow.key(), state);
-        flow.timeout = flow.timeout.min(MAX_TIMEOUT);
+        if !flow.is_closed {
+            flow.timeout = TIMEOUT;
+        }
         former.get(&flow.key()) != Some(&state) || needs_all && !flow.is_closed
     });
     if !flows.is_empty() {

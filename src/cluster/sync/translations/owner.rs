@@ -135,6 +135,9 @@ fn follow_udp(context: &Context, flows: &[ServiceFlow], now: BootTime) {
 
 /// Returns the entries with the lifetimes of their copies, and notes in the mirror which entries can move.
 fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
+    if connections.is_empty() {
+        return Vec::new();
+    }
     let keys: Vec<_> = connections.iter().map(flow_key).collect();
     let entries = context.translations.ok(transfer::look_up(&keys));
     let mut mirror = context.feed.mirror();
@@ -144,13 +147,16 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
         }
         return Vec::new();
     };
+    let own_addresses = context.inputs.borrow().kernel.own_addresses();
     let mut flows = Vec::new();
     for (fields, entry) in connections.iter().zip(entries) {
         let Some(mut flow) = entry.filter(|flow| !flow.is_untranslated()) else {
             on_absent(context, &mut mirror, fields);
             continue;
         };
-        let can_move = flow.is_valid(&context.addresses);
+        let has_local_end =
+            [flow.client, flow.realserver].iter().any(|end| own_addresses.contains(&end.ip()));
+        let can_move = flow.is_valid(&context.addresses) && !has_local_end;
         mirror.set_translation(fields, if can_move { Translation::Present } else { Translation::Missing });
         context.translations.ftp.notice(&flow);
         if fields.is_udp() {

@@ -15,14 +15,13 @@ use ipvs::sync::Fields;
 use tokio::time::{sleep, sleep_until};
 
 use super::services::SourceKind;
-use super::{flow_key, mirror_key};
+use super::{BATCH, flow_key, mirror_key};
 use crate::cluster::sync::mirror::{Entry, Mirror, Translation};
 use crate::cluster::sync::{Context, Inputs, schedule};
+use crate::kernel::nat::TIME_WAIT;
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
 use crate::kernel::tables;
 
-/// The seconds for which a realserver with Linux keeps the port of a closed connection.
-const TIME_WAIT: u32 = 60;
 /// Two ticks of the slowest kernel. IPVS ends a rescheduled connection with a timer, and deletes any entry with the same tuple.
 const RESCHEDULE_TIME: Duration = Duration::from_millis(20);
 /// The backup daemon has processed a record that is older than this.
@@ -41,6 +40,11 @@ impl Ended {
     pub(in crate::cluster::sync) fn close(self, context: &Context) {
         context.translations.ok(transfer::close(&self.0));
     }
+}
+
+/// Whether a program on the owner has connected from the VIP. If this director is the realserver, a copy would rewrite its answers.
+pub(in crate::cluster::sync) fn is_from_vip(context: &Context, inputs: &Inputs, fields: &Fields<'_>) -> bool {
+    fields.client.ip() == fields.virtual_.ip() && context.translations.source_kind(inputs, fields).is_some()
 }
 
 /// Follows the record of a peer, which the mirror has just got.
@@ -92,6 +96,9 @@ impl Received {
                 mirror.set_translation(&key, Translation::Missing);
             } else if own_addresses.contains(&flow.client.ip()) {
                 // A program on this director has an entry with the same tuple.
+            } else if since.is_none() && own_addresses.contains(&flow.realserver.ip()) {
+                context.translations.deferred().insert(flow.key(), flow);
+                mirror.set_translation(&key, Translation::Unknown);
             } else if flow.is_closed && (since.is_some() || !is_transfer) {
                 received.closed.push(flow);
             } else if since.is_none() {
@@ -138,6 +145,35 @@ pub(in crate::cluster::sync) async fn receive(context: &Context, flows: Vec<Serv
     Ok(())
 }
 
+/// Creates the deferred entries of the VIPs that this director has acquired.
+pub(super) async fn install_deferred(context: &Context) {
+    remove_ended_deferred(context);
+    let served = served(context);
+    let mut flows: Vec<_> = context.translations.deferred().values().copied().collect();
+    flows.retain(|flow| served.contains_key(&flow.virtual_address()));
+    flows.sort_by_key(|flow| flow.control_connection().is_some());
+    for batch in flows.chunks(BATCH) {
+        install(context, batch, Existing::Keep, usize::MAX);
+        for flow in batch {
+            context.translations.deferred().remove(&flow.key());
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+fn remove_ended_deferred(context: &Context) {
+    let mirror = context.feed.mirror();
+    let now = BootTime::now();
+    context.translations.deferred().retain(|key, flow| {
+        let (client, service) = flow.control_connection().unwrap_or((key.client, key.service));
+        let connection = mirror.get(&mirror_key(FlowKey { client, service, ..*key }), now);
+        !flow.is_closed
+            && connection.is_some_and(|entry| {
+                !entry.fields().has_ended() && entry.target().realserver.ip() == flow.realserver.ip()
+            })
+    });
+}
+
 fn install(context: &Context, flows: &[ServiceFlow], existing: Existing, room: usize) {
     let installed = context.translations.ok(transfer::install(flows, existing, room));
     let installed = installed.unwrap_or_else(|| vec![false; flows.len()]);
@@ -170,6 +206,7 @@ pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::R
         let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
         if pause >= duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
             let start = Instant::now();
+            remove_ended_deferred(&context);
             present = count_present(&context).await;
             end = Instant::now();
             duration = end - start;

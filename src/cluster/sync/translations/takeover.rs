@@ -9,7 +9,7 @@ use std::time::Duration;
 use failover::{BootTime, VipId};
 use tokio::time::{sleep, timeout};
 
-use super::flow_key;
+use super::{flow_key, standby};
 use crate::cluster::sync::Context;
 use crate::cluster::sync::mirror::{STEP, Translation};
 use crate::kernel::mirror::Established;
@@ -29,6 +29,7 @@ struct Client {
 }
 
 pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet<VipId>) {
+    standby::install_deferred(context).await;
     sleep(PAUSE).await;
     if !context.inputs.borrow().has_source_nat {
         return;
