@@ -3,6 +3,7 @@
 //! A realserver's IPVS entries are a free upper bound. Only if they are many is conntrack sampled, in the background, and the more often
 //! the more entries there are. With the kernel's default timeouts, that makes one lookup for ten short TCP connections.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -14,19 +15,19 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, PortGroup};
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::ports::{PORTS, PortPool, shared_sources};
-use crate::kernel::{Counters, KernelState};
+use crate::kernel::nat::conntrack::ports::{FINE_STEP, PORTS, PortPool, shared_sources};
+use crate::kernel::{Counters, KernelState, connections};
 
 /// Fewer IPVS entries are reported instead of a sample.
 const MIN_ENTRIES: u32 = 1024;
-/// Makes 1,024 lookups, with a standard error of at most 1.6 % of all ports.
-const STEP: u16 = 63;
 /// The shortest time between two samples of a realserver.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
 /// The most realservers in one run of the background task.
 const MAX_REALSERVERS: usize = 64;
 /// How many destination ports are sampled if one IPVS service has several.
-const MAX_SERVICE_PORTS: usize = 8;
+const BUSIEST_PORTS: usize = 3;
+/// How many IPVS entries are read to find those ports.
+const MAX_ENTRIES: usize = 2000;
 
 #[derive(Default)]
 pub(crate) struct SourcePorts {
@@ -36,10 +37,19 @@ pub(crate) struct SourcePorts {
 }
 
 /// The flows that this director translates for a realserver, in all its services.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Load {
     entries: u32,
+    /// A server's port is 0 if the clients choose it.
     pools: BTreeSet<PortPool>,
+    /// The ports among which the clients choose. Empty for a firewall mark of the operator.
+    groups: Vec<PortGroup>,
+}
+
+/// An entry of the IPVS connection table.
+struct Flow {
+    service: Endpoint,
+    server: Endpoint,
 }
 
 struct Sample {
@@ -50,17 +60,18 @@ struct Sample {
 }
 
 impl Sample {
-    fn take(pools: BTreeSet<PortPool>) -> Self {
-        let used = pools.iter().filter_map(|pool| pool.estimate_used(STEP).ok()).max();
-        Self { at: Instant::now(), pools, used }
+    fn take(load: Load, flows: &[Flow]) -> Self {
+        let pools = load.pools.iter().flat_map(|pool| load.with_busiest_ports(*pool, flows));
+        let used = pools.filter_map(|pool| pool.estimate_used(FINE_STEP).ok()).max();
+        Self { at: Instant::now(), pools: load.pools, used }
     }
 
     fn is_current(&self, now: Instant, load: &Load) -> bool {
+        let pools = u32::try_from(load.pools.len()).unwrap_or(u32::MAX).max(1);
+        // One pool can have all flows, and a high result must not outlast them.
+        let flows = (load.entries / pools).max(self.used.unwrap_or_default()).max(1);
         // IPVS keeps a closed connection about twice as long as conntrack.
-        let capacity = u32::try_from(load.pools.len()).unwrap_or(u32::MAX).saturating_mul(2 * PORTS);
-        // A high result must not outlast its flows.
-        let flows = load.entries.max(self.used.unwrap_or_default()).max(MIN_ENTRIES);
-        let interval = MIN_INTERVAL.max(MIN_INTERVAL * capacity / flows);
+        let interval = MIN_INTERVAL.max(MIN_INTERVAL * 2 * PORTS / flows);
         self.pools == load.pools && now.saturating_duration_since(self.at) < interval
     }
 }
@@ -74,20 +85,20 @@ impl SourcePorts {
             self.samples.extend(samples.unwrap_or_default());
             self.task = None;
         }
-        self.samples.retain(|server, _| self.loads.contains_key(server));
+        self.samples
+            .retain(|server, _| self.loads.get(server).is_some_and(|load| load.entries >= MIN_ENTRIES));
         let mut due = Vec::new();
         for (server, load) in self.loads.iter().filter(|(_, load)| load.entries >= MIN_ENTRIES) {
             if !self.samples.get(server).is_some_and(|sample| sample.is_current(now, load)) {
-                due.push((*server, load.pools.clone()));
+                due.push((*server, load.clone()));
             }
         }
         if due.is_empty() {
             return;
         }
         due.sort_by_key(|(server, _)| self.samples.get(server).map(|sample| sample.at));
-        let samples =
-            due.into_iter().take(MAX_REALSERVERS).map(|(server, pools)| (server, Sample::take(pools)));
-        self.task = Some(runtime.spawn_blocking(move || samples.collect()));
+        due.truncate(MAX_REALSERVERS);
+        self.task = Some(runtime.spawn_blocking(move || take_samples(due)));
     }
 
     /// The used ports of the fullest source address towards a realserver. `None` if they are not known.
@@ -95,6 +106,16 @@ impl SourcePorts {
         let entries = self.loads.get(&server).map_or(0, |load| load.entries);
         if entries < MIN_ENTRIES { Some(entries) } else { self.samples.get(&server)?.used }
     }
+}
+
+fn take_samples(loads: Vec<(Endpoint, Load)>) -> Vec<(Endpoint, Sample)> {
+    let mut flows = Vec::new();
+    if loads.iter().flat_map(|(_, load)| &load.pools).any(|pool| pool.server.port() == 0) {
+        let table = connections(|entry| Some(Flow { service: entry.virtual_, server: entry.destination }));
+        // The persistence templates of such services have no port.
+        flows.extend(table.take(MAX_ENTRIES).filter(|flow| flow.server.port() != 0));
+    }
+    loads.into_iter().map(|(server, load)| (server, Sample::take(load, &flows))).collect()
 }
 
 /// The loads of the realservers with source NAT, without the copies that a standby has.
@@ -130,18 +151,31 @@ impl Load {
             Some(group) => &group.ports.protocols,
             None => &Protocol::ALL,
         };
-        let ports: Vec<u16> = match group {
-            Some(group) if destination.port() == 0 => {
-                group.ports.ranges.iter().flat_map(Clone::clone).take(MAX_SERVICE_PORTS).collect()
-            }
-            _ => vec![destination.port()],
-        };
-        for port in ports.into_iter().filter(|port| *port != 0) {
-            let server = SocketAddr::new(destination.address(), port);
-            for &protocol in protocols {
-                self.pools.extend(sources.iter().map(|&source| PortPool { protocol, source, server }));
+        let server = SocketAddr::from(destination);
+        for &protocol in protocols {
+            self.pools.extend(sources.iter().map(|&source| PortPool { protocol, source, server }));
+        }
+        if server.port() == 0 {
+            self.groups.extend(group.cloned());
+        }
+    }
+
+    /// Replaces the port 0 by the ports that are most frequent in `flows`.
+    fn with_busiest_ports(&self, pool: PortPool, flows: &[Flow]) -> Vec<PortPool> {
+        if pool.server.port() != 0 {
+            return vec![pool];
+        }
+        let mut counts = BTreeMap::<SocketAddr, u32>::new();
+        for flow in flows.iter().filter(|flow| flow.server.address() == pool.server.ip()) {
+            if self.groups.is_empty()
+                || self.groups.iter().any(|group| group.contains(pool.protocol, flow.service))
+            {
+                *counts.entry(flow.server.into()).or_default() += 1;
             }
         }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        counts.into_iter().take(BUSIEST_PORTS).map(|(server, _)| PortPool { server, ..pool }).collect()
     }
 }
 
@@ -149,12 +183,35 @@ impl Load {
 mod tests {
     use super::*;
 
+    fn endpoint(host: u8, port: u16) -> Endpoint {
+        Endpoint::new([192, 0, 2, host].into(), port).unwrap()
+    }
+
+    #[test]
+    fn a_service_for_all_ports_is_sampled_at_its_busiest_ports() {
+        let mut load = Load::default();
+        load.add_pools(endpoint(9, 0), Some(&PortGroup::single(Protocol::Tcp, endpoint(1, 0))), &[None]);
+        let flow = |vip, port| Flow { service: endpoint(vip, port), server: endpoint(9, port) };
+        let flows = [flow(1, 80), flow(1, 443), flow(1, 443), flow(2, 25)];
+        let pools = load.with_busiest_ports(*load.pools.first().unwrap(), &flows);
+        let ports: Vec<_> = pools.iter().map(|pool| pool.server.port()).collect();
+        assert_eq!(ports, [443, 80]);
+    }
+
+    #[test]
+    fn idle_pools_do_not_delay_the_next_sample_of_a_full_one() {
+        let mut load = Load { entries: PORTS, ..Load::default() };
+        load.add_pools(endpoint(9, 80), None, &[None]);
+        let sample = Sample { at: Instant::now(), pools: load.pools.clone(), used: Some(PORTS) };
+        assert!(!sample.is_current(sample.at + 2 * MIN_INTERVAL, &load));
+    }
+
     #[test]
     fn a_busier_realserver_is_sampled_more_often() {
         let pool =
             PortPool { protocol: Protocol::Tcp, source: None, server: "192.0.2.1:80".parse().unwrap() };
         for (entries, used, seconds) in [(PORTS / 8, 0, 160), (4 * PORTS, 0, 10), (PORTS / 8, PORTS, 20)] {
-            let load = Load { entries, pools: [pool].into() };
+            let load = Load { entries, pools: [pool].into(), groups: Vec::new() };
             let sample = Sample { at: Instant::now(), pools: [pool].into(), used: Some(used) };
             assert!(sample.is_current(sample.at + Duration::from_secs(seconds - 1), &load));
             assert!(!sample.is_current(sample.at + Duration::from_secs(seconds), &load));

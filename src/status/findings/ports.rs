@@ -2,12 +2,9 @@
 
 use super::{Code, edit};
 use crate::config::Config;
-use crate::kernel::nat::conntrack::ports::{PORTS, SCARCE};
+use crate::kernel::nat::conntrack::ports::{EXHAUSTED, PORTS, SCARCE};
 use crate::status::{Finding, Service};
 use crate::support::object::Object;
-
-/// From this number of used ports, 95 %, about one SYN in a hundred finds no port.
-const EXHAUSTED: u32 = PORTS * 19 / 20;
 
 /// The early warning, which changes no exit status.
 pub(crate) fn scarce(config: &Config, service: &Service) -> Option<Finding> {

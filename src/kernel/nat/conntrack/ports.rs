@@ -21,6 +21,10 @@ const FIRST_PORT: u16 = 1024;
 pub(crate) const PORTS: u32 = 64_512;
 /// From this number of used ports, 80 %, netfilter's limited search begins to miss the free ones.
 pub(crate) const SCARCE: u32 = PORTS * 4 / 5;
+/// From this number of used ports, 95 %, about one SYN in a hundred finds no port.
+pub(crate) const EXHAUSTED: u32 = PORTS * 19 / 20;
+/// Makes 1,024 lookups, with a standard error of at most 1.6 % of all ports.
+pub(crate) const FINE_STEP: u16 = 63;
 
 /// The flows that compete for the same ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
