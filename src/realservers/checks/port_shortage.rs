@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::config::Config;
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::ports::{PortPool, SCARCE, shared_sources};
+use crate::kernel::nat::conntrack::ports::{EXHAUSTED, FINE_STEP, PortPool, SCARCE, shared_sources};
 use crate::support::threads;
 
 /// Makes 64 lookups, which suffice to recognise that nearly all ports are in use.
@@ -59,11 +59,19 @@ impl PortShortage {
         let is_scarce = |pool: &PortPool| pool.estimate_used(STEP).is_ok_and(|used| used >= SCARCE);
         let search = spawn_blocking(move || pools.into_iter().find(is_scarce));
         let Ok(Some(pool)) = search.await else { return false };
-        if pool.protocol != Protocol::Tcp {
-            return true;
+        if pool.protocol == Protocol::Tcp
+            && let Ok(socket) = self.low_socket(&monitor.origin, server)
+        {
+            if !matches!(timeout(monitor.timeout, socket.connect(server)).await, Ok(Ok(_))) {
+                return false;
+            }
+            if monitor.origin.through().is_none() && !matches!(monitor.check, Check::Exec(_)) {
+                return true;
+            }
         }
-        let Ok(socket) = self.low_socket(&monitor.origin, server) else { return true };
-        matches!(timeout(monitor.timeout, socket.connect(server)).await, Ok(Ok(_)))
+        // No handshake has repeated the step that failed, so ports that are only scarce must not hide a fault.
+        let estimate = spawn_blocking(move || pool.estimate_used(FINE_STEP));
+        matches!(estimate.await, Ok(Ok(used)) if used >= EXHAUSTED)
     }
 
     /// The pools from which the check may have got no port.
