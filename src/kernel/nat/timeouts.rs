@@ -95,6 +95,26 @@ pub(super) fn remove_from(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
+    use crate::kernel::nat::rules::{Action, RuleSet};
+
+    #[test]
+    fn the_texts_of_real_rules_are_recognised() {
+        let text = "[[service]]\nname = 'web'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\n\
+                    source_nat = true\nrealservers = ['10.0.0.1']\nmonitor = 'none'";
+        let config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
+        let rules = RuleSet::new(&config).rules(&[].into());
+        let mut rule = rules.into_iter().find(|rule| rule.owner == "service web").unwrap();
+        for (action, applies) in [
+            (Action::Masquerade, true),
+            (Action::Snat([192, 0, 2, 1].into()), true),
+            (Action::KeepSource(ipvs::Family::V4), false),
+            (Action::ChangePort(ipvs::Family::V4), false),
+        ] {
+            rule.action = action;
+            assert_eq!(apply_to(&InstalledRule::from(&rule)), applies, "{action:?}");
+        }
+    }
 
     #[test]
     fn only_a_longer_time_wait_of_the_host_is_changed() {

@@ -5,7 +5,7 @@ mod earlier;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use harness::client::Load;
+use harness::client::{Activity, Client, Load, Source};
 use harness::director::{LVSD, release_program};
 use harness::responder::Responder;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets};
@@ -15,6 +15,7 @@ use nix::sys::signal::Signal;
 use regex::Regex;
 use serde_json::Value;
 
+use super::next_owner::{network, service};
 use super::sync::raise_file_limit;
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
@@ -204,6 +205,30 @@ fn change_release_within_lease(release: &Release) {
     until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
     cluster.probe().wait_for_answers(20);
     watcher.assert_one_owner();
+}
+
+#[test]
+fn source_nat_with_changed_ports_survives_moves_between_releases() {
+    let mut cluster = network();
+    cluster.route_distinct_clients();
+    cluster
+        .prepare(NAMES.len(), &format!("{CLUSTER}{VIPS}{}", service("http", "port = 80\nsource_nat = true")));
+    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.launch();
+    cluster.until_settled();
+    let mut loads = Vec::new();
+    for (owner, port, what) in [(1, 20_000, "a move to the release"), (0, 20_001, "a move from the release")]
+    {
+        // Only one client of each realserver can keep the shared port.
+        let client =
+            Client { source: Source::Port(port), ..Client::new(&cluster.client, &format!("{VIP}:80")) };
+        loads.push(Load::new(client).with_sessions(8, Activity::Idle));
+        cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
+        cluster.until_owner(owner);
+        for load in &loads {
+            load.assert_alive(what);
+        }
+    }
 }
 
 #[test]

@@ -30,6 +30,15 @@ fn an_upgrade_replaces_rules_that_nft_cannot_load_and_keeps_connections() {
         connection.request().unwrap();
         topology.client.request(&endpoint(VIP, port)).unwrap();
     }
+
+    assert!(listing(&topology.director).contains("ct timeout"));
+    director.stop(Signal::SIGINT);
+    director.install(&release_program("777ffa7"));
+    director.start_again();
+    assert!(!listing(&topology.director).contains("ct timeout"), "a downgrade removes the timeouts");
+    for connection in &mut connections {
+        connection.request().unwrap();
+    }
 }
 
 #[test]
