@@ -151,7 +151,6 @@ impl Match {
             | Self::Direct(_)
             | Self::CheckMarks
             | Self::ForLocalNode(_)
-            | Self::To(..)
             | Self::ToAbsent(..)
             | Self::Leaving(..)
             | Self::Misrouted

@@ -74,8 +74,6 @@ pub enum Match {
     ForLocalNode(Option<NonZeroU32>),
     /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
     OwnClient(PortGroup),
-    /// Packets to these addresses.
-    To(Family, Vec<IpAddr>),
     /// Packets to those of these addresses that this machine does not have.
     ToAbsent(Family, Vec<IpAddr>),
     /// Packets to these addresses whose route leaves this machine.
@@ -194,11 +192,9 @@ impl fmt::Display for Rule {
             Match::TcpWithoutSyn => f.write_str("open TCP connections")?,
             Match::Direct(packets) => packets.fmt(f)?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
-            Match::CheckMarks if self.action == Action::KeepMark => f.write_str("checks through a vip")?,
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
             Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
             Match::ForLocalNode(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
-            Match::To(_, vips) => write!(f, "own packets to {}", listed(vips, 5))?,
             Match::ToAbsent(_, vips) => write!(f, "own packets to {} on another director", listed(vips, 5))?,
             Match::Leaving(_, servers) => {
                 write!(f, "packets to {} that would leave this machine", listed(servers, 5))?
@@ -272,7 +268,6 @@ impl Match {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
             }
             Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
-            Self::To(family, vips) => standby::destinations_text(*family, vips),
             Self::ToAbsent(family, vips) => {
                 format!("{} fib daddr type != local", standby::destinations_text(*family, vips))
             }
@@ -457,7 +452,6 @@ impl RuleSet {
 
     /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
-        self.standby.set_local_node(services, &self.marks);
         let rules = services.map(|it| local_node::rules(it, &self.marks)).unwrap_or_default();
         std::mem::replace(&mut self.local_node, rules) != self.local_node
     }

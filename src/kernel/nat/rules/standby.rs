@@ -2,7 +2,7 @@
 //!
 //! The standby's own IPVS schedules these clients. With a VIP as their source, the answers would go to the owner, so they are masqueraded.
 //! Only a route lookup before IPVS shows that the VIP is elsewhere, and a priority carries the result to the NAT chain. The rules are thus
-//! the same on owner and standby.
+//! the same on owner and standby. They miss a standby that has the VIP on `lo`, since its routes are like those of the owner.
 //!
 //! If IPVS selects the standby itself, the packet keeps its route to the VIP's owner. A chain of the type `route` finds a new route only if
 //! it has changed the packet: an earlier rule therefore inverts the destination, and that chain restores it.
@@ -26,8 +26,6 @@ pub(super) const MISROUTED: &str = "4c56:5344";
 pub(super) struct Standby {
     /// The addresses of the services whose source is a VIP.
     vips: BTreeSet<IpAddr>,
-    /// Those `vips` that the local node has on `lo`. No route shows whether this director owns them.
-    always_local: BTreeSet<IpAddr>,
     /// The servers of the services with `source_nat`.
     servers: BTreeSet<IpAddr>,
     /// Those `servers` that are this machine.
@@ -47,11 +45,6 @@ impl Standby {
         Self { vips: addresses(ids, marks), servers, ..Self::default() }
     }
 
-    pub(super) fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>, marks: &Marks) {
-        let served = addresses(services.into_iter().flatten().copied(), marks);
-        self.always_local = &served & &self.vips;
-    }
-
     /// Returns whether the rules change.
     pub(super) fn observe(&mut self, kernel: &KernelState) -> bool {
         let own = kernel.addresses.iter().map(|address| address.net.addr());
@@ -62,14 +55,9 @@ impl Standby {
 
     pub(super) fn rules(&self) -> Vec<Rule> {
         let mut rules = Vec::new();
-        if !self.always_local.is_empty() {
-            // Only the owner checks through the VIP, and must use the source of its clients.
-            rules.push(Rule::new(Chain::StandbyClients, Match::CheckMarks, Action::KeepMark));
-        }
         let tag = |matches| Rule::new(Chain::StandbyClients, matches, Action::TagStandbyClient);
         for family in [Family::V4, Family::V6] {
             rules.extend(of_family(&self.vips, family).map(|vips| tag(Match::ToAbsent(family, vips))));
-            rules.extend(of_family(&self.always_local, family).map(|vips| tag(Match::To(family, vips))));
             if let Some(servers) = of_family(&self.own_servers, family) {
                 rules.push(Rule::new(
                     Chain::OutputAfterIpvs,

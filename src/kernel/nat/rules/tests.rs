@@ -93,6 +93,16 @@ fn rules_have_the_syntax_of_nft() {
 }
 
 #[test]
+fn a_local_node_masquerades_no_program_on_the_owner() {
+    let mut set = rule_set();
+    set.set_local_node(Some(&["tcp 192.168.71.205:443".parse().unwrap()].into()));
+    let mut tagging = set.rules(&vip_ids(&["web"]));
+    tagging.retain(|rule| rule.action == Action::TagStandbyClient);
+    assert_eq!(tagging.len(), 2);
+    assert!(tagging.iter().all(|rule| matches!(rule.matches, Match::ToAbsent(..))));
+}
+
+#[test]
 fn rules_are_described() {
     let words: Vec<String> = rules(&["web"]).iter().map(ToString::to_string).collect();
     assert_eq!(
