@@ -622,7 +622,9 @@ impl Reconciler {
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
-        let is_draining = self.draining_services().next().is_some() || self.has_drained_sources();
+        let is_draining = self.draining_services().next().is_some()
+            || self.translation_deadlines().next().is_some()
+            || self.has_drained_sources();
         // Frequent changes of other services must not postpone the end of a drain.
         self.next_drain_check =
             is_draining.then(|| self.next_drain_check.unwrap_or_else(|| Instant::now() + DRAIN_CHECK));

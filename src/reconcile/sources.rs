@@ -1,10 +1,13 @@
 //! Keeps the source NAT and the marks of a deleted service until its drain ends.
 //!
 //! Persistent clients open new connections meanwhile, and after a move of the VIP, all connections are new to conntrack.
+//!
+//! The translated connections of a service that loses its source NAT drain too. They need only tracking and the NAT chain.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use failover::BootTime;
 use ipvs::{Op, ServiceId};
 
 use super::Reconciler;
@@ -27,7 +30,20 @@ pub fn plan_rules(
     let is_draining = |id: &ServiceId| {
         !cut && !desired.services.contains_key(id) && state.services.contains_key(id) && used.contains(id)
     };
-    let draining = state.sources.iter().filter(|it| is_draining(&it.id)).cloned().collect();
+    let now = BootTime::now();
+    let mut draining = Vec::new();
+    for mut source in state.sources.iter().filter(|source| !cut && used.contains(&source.id)).cloned() {
+        if let Some(service) = desired.services.get(&source.id)
+            && source.is_translated()
+        {
+            source.translated_until.get_or_insert(now + service.drain_timeout);
+        }
+        source.translated_until.take_if(|deadline| *deadline <= now);
+        let is_changing = source.translated_until.is_some() && desired.services.contains_key(&source.id);
+        if is_changing || is_draining(&source.id) {
+            draining.push(source);
+        }
+    }
     let marks = state.marks.iter().filter(|(id, _)| is_draining(id)).map(|(id, it)| (*id, it.clone()));
     state.marks = Arc::new(marks.chain(config.marks()).collect());
     state.sources = Arc::new(ServiceSource::list(config, draining));
@@ -55,10 +71,16 @@ impl Reconciler {
         }
     }
 
+    /// The ends of the drains of services that have lost their source NAT.
+    pub(super) fn translation_deadlines(&self) -> impl Iterator<Item = BootTime> {
+        self.state.sources.iter().filter_map(|source| source.translated_until)
+    }
+
     /// Whether a service has rules although its drain has ended.
     pub(super) fn has_drained_sources(&self) -> bool {
         let mut ids = self.state.sources.iter().map(|it| &it.id).chain(self.state.marks.keys());
         ids.any(|id| !self.state.services.contains_key(id))
+            || self.translation_deadlines().any(|deadline| deadline <= BootTime::now())
     }
 
     /// Removes the rules of services whose drain has ended.

@@ -38,6 +38,8 @@ impl Services {
 fn kind_of(service: &ServiceSource) -> Option<SourceKind> {
     match &service.source {
         Source::Translated(addresses) if addresses.is_empty() => Some(SourceKind::Masqueraded),
+        // New connections are untranslated, and the mirror knows which older ones have a translation.
+        _ if service.translated_until.is_some() => None,
         _ => service.is_translated().then_some(SourceKind::Fixed),
     }
 }

@@ -124,7 +124,7 @@ pub(super) struct Notrack {
     /// The services that can also get the replies to a VIP's `snat` rule, as NTP does between two ports 123.
     shared: BTreeSet<ServiceId>,
     /// The services with source NAT.
-    translated: Vec<ServiceId>,
+    translated: BTreeSet<ServiceId>,
     /// The addresses that never move to another director: those of `[[vip]]` without a cluster.
     permanent: BTreeSet<IpAddr>,
     marks: Marks,
@@ -133,7 +133,8 @@ pub(super) struct Notrack {
 impl Notrack {
     pub(super) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let mut notrack = Self::default();
-        let translated: Vec<_> = sources.iter().filter(|it| it.is_translated()).map(|it| it.id).collect();
+        let translated: BTreeSet<_> =
+            sources.iter().filter(|it| it.is_translated()).map(|it| it.id).collect();
         // A deleted service with source NAT keeps conntrack on while it drains.
         let is_still_needed = config.host.notrack.is_none() && !translated.is_empty();
         if !config.bypasses_conntrack() && !is_still_needed {
@@ -212,7 +213,8 @@ impl Notrack {
             vips.extend(group.as_ref().map(|it| it.address));
             // Firewall marks are set after conntrack, and a service for all ports overlaps other services.
             let has_port = id.endpoint().is_some_and(|it| it.port() != 0);
-            if has_port && !self.shared.contains(&id) && servers.all(is_direct) {
+            let needs_tracking = self.shared.contains(&id) || self.translated.contains(&id);
+            if has_port && !needs_tracking && servers.all(is_direct) {
                 complete.push(id);
             } else if let Some(group) = group {
                 partial.push(rule(Chain::AfterConntrack, DirectPackets::Invalid(id, group)));

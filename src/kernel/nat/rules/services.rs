@@ -3,9 +3,11 @@
 //! With `net.ipv4.vs.conntrack`, the NAT chains see the packets of all services. Services without `source_nat` then need a rule that keeps
 //! the client's address.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use failover::BootTime;
 use ipvs::{Family, Forward, Protocol, ServiceId};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
@@ -128,10 +130,14 @@ pub struct ServiceSource {
     pub source: Source,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ftp: bool,
+    /// If the service has lost `source_nat` or `ftp`: the end of the drain of its translated connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub translated_until: Option<BootTime>,
 }
 
 impl ServiceSource {
-    /// The services of `config` that need rules, followed by the deleted services that are `draining`.
+    /// The services of `config` that need rules, followed by the deleted services that are `draining`. An entry of `draining`
+    /// for a configured service only passes on its deadline.
     #[must_use]
     pub fn list(config: &Config, draining: Vec<Self>) -> Vec<Self> {
         if !config.tracks_connections() && !config.keeps_source() && !draining.iter().any(Self::is_translated)
@@ -145,20 +151,30 @@ impl ServiceSource {
             .into_iter()
             .chain(all_ports)
             .flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
-        ids.map(|(service, id)| Self {
-            id,
-            name: service.name.to_string(),
-            source: Source::of(config, service, id),
-            ftp: service.ftp,
-        })
-        .chain(draining)
-        .collect()
+        let mut deadlines: BTreeMap<_, _> =
+            draining.iter().map(|entry| (entry.id, entry.translated_until)).collect();
+        let mut list: Vec<_> = ids
+            .map(|(service, id)| Self::new(config, service, id, deadlines.remove(&id).flatten()))
+            .collect();
+        list.extend(draining.into_iter().filter(|entry| deadlines.contains_key(&entry.id)));
+        list
     }
 
-    /// Whether netfilter translates the service's connections, which then depend on their conntrack entries.
+    fn new(config: &Config, service: &VirtualService, id: ServiceId, deadline: Option<BootTime>) -> Self {
+        let translated_until = if service.source_nat || service.ftp { None } else { deadline };
+        // Tracking that only a drain needs must not expose new connections to the source NAT of other programs.
+        let source = if translated_until.is_some() && !config.tracks_connections() {
+            Source::Client
+        } else {
+            Source::of(config, service, id)
+        };
+        Self { id, name: service.name.to_string(), source, ftp: service.ftp, translated_until }
+    }
+
+    /// Whether netfilter translates connections of the service, which then depend on their conntrack entries.
     #[must_use]
     pub const fn is_translated(&self) -> bool {
-        self.ftp || matches!(self.source, Source::Translated(_))
+        self.ftp || self.translated_until.is_some() || matches!(self.source, Source::Translated(_))
     }
 
     /// Whether the realservers answer to an address that only the VIP's owner has.

@@ -57,3 +57,31 @@ fn no_conntrack_entry_from_before_a_change_prevents_answers() {
     until("the director's own servers answer the flows", || all_reach("director"));
     working.request().unwrap();
 }
+
+#[test]
+fn translated_connections_drain_when_the_last_source_nat_is_removed() {
+    let topology = Topology::new();
+    let client = &topology.client;
+    let (server, address, address6) = topology.realserver_node(Forward::Nat);
+    let _servers =
+        [80, 81].map(|port| Responder::start(&server, [endpoint(&address, port), endpoint(&address6, port)]));
+    let director =
+        topology.start_director(&[80, 81].map(|port| services(port, "source_nat = true")).concat());
+    until("IPv6 works", || client.request(&endpoint(VIP6, 80)).is_ok());
+    let mut connections = [(VIP, 80), (VIP6, 80), (VIP, 81), (VIP6, 81)]
+        .map(|(vip, port)| client.connect(&endpoint(vip, port)).unwrap());
+
+    let [plain, direct] = [80, 81].map(|port| services(port, "drain_timeout = '4s'"));
+    let file = config(&[plain, direct.replace("'nat'", "'dr'")].concat());
+    assert!(director.reload(&file).status.success());
+    for connection in &mut connections {
+        connection.request().unwrap();
+    }
+    let mut untranslated = client.connect(&endpoint(VIP, 80)).unwrap();
+
+    until("the rules end with the drain", || {
+        !topology.director.run(["nft", "list", "ruleset"]).contains("service ")
+    });
+    assert_eq!(topology.director.namespace().sysctl("ipv4/vs/conntrack").as_deref(), Some("0"));
+    untranslated.request().unwrap();
+}

@@ -182,7 +182,7 @@ fn masquerading_and_source_nat_for_realservers_and_local_clients() {
         Family { vip: VIP, remote: "192.168.4.100:53", own: HOST },
         Family { vip: VIP6, remote: "[fd00:4::100]:53", own: "fd00:71::21" },
     ];
-    let plain = services("");
+    let plain = services("drain_timeout = \"0s\"");
     let director = Director::start(&topology.director, &file("", "", &plain));
     let conntrack = || topology.director.namespace().sysctl("ipv4/vs/conntrack");
     assert_eq!(conntrack().as_deref(), Some("0"));
