@@ -312,7 +312,7 @@ async fn start_director(
     let run = async move {
         let director = Director::start(config, parts).await?;
         drop(ready.send((director.status(), director.page_settings())));
-        director.run(requests).await
+        Box::pin(director.run(requests)).await
     };
     let thread =
         threads::spawn_runtime("director", runtime, run).context("start the thread of the director")?;

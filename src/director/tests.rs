@@ -573,7 +573,7 @@ async fn cluster_addresses_are_recorded_until_their_removal() {
         let (director, _cluster) = machine.join().await;
         machine.kernel.world().actual.addresses = present.then(|| VIP.parse().unwrap()).into_iter().collect();
         let (_, no_requests) = mpsc::channel(1);
-        director.run(no_requests).await.unwrap();
+        Box::pin(director.run(no_requests)).await.unwrap();
         assert_eq!(machine.cluster_addresses(), recorded);
     }
 }
@@ -603,7 +603,7 @@ async fn a_failed_release_ends_a_daemon_that_left_its_cluster() {
     let (reply, verdict) = oneshot::channel();
     assert!(requests.send(Request::Release { reply }).await.is_ok());
     drop(requests);
-    let end = director.run(inbox).await;
+    let end = Box::pin(director.run(inbox)).await;
     assert!(verdict.await.unwrap().is_err());
     assert!(end.unwrap_err().to_string().contains("left the cluster"));
 }
@@ -716,7 +716,8 @@ async fn the_director_fails_when_one_of_its_threads_ends() {
         let config = Config::parse(&machine.path(), file(&[(1, &[1])]).as_bytes()).unwrap();
         let director = Director::start(config, parts).await.unwrap();
         let (_requests, inbox) = mpsc::channel(1);
-        let ended = tokio::time::timeout(Duration::from_secs(20), Box::pin(director.run(inbox))).await;
+        let ended =
+            tokio::time::timeout(Duration::from_secs(20), Box::pin(Box::pin(director.run(inbox)))).await;
         let error = ended.expect("the director ends").unwrap_err().to_string();
         assert!(error.contains(name), "{error}");
         assert_eq!(machine.table(), desired_table(&[(1, &[1])]), "the kernel must keep the services");
@@ -942,7 +943,7 @@ async fn a_restart_keeps_routed_vips() {
     let director = machine.start_with(&routed_file(&["web"], 1)).await.unwrap();
     let (requests, inbox) = mpsc::channel(1);
     requests.send(Request::Stop(Shutdown::Unknown)).await.unwrap();
-    director.run(inbox).await.unwrap();
+    Box::pin(director.run(inbox)).await.unwrap();
     assert_eq!(present(), routes(&[1], &[1]));
 
     let mut director = machine.start_with(&routed_file(&["web"], 1)).await.unwrap();

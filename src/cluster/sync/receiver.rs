@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::{BootTime, NodeId, VipId};
+use ipvs::sync::Fields;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -19,6 +20,7 @@ use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
 use crate::cluster::peers::{Peer, PeerError};
+use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 
 /// The time between two attempts to connect to another director.
 const RETRY: Duration = Duration::from_millis(500);
@@ -106,6 +108,7 @@ async fn receive(
         inventory,
         results,
         arrivals: Arrivals::default(),
+        unrecorded: Vec::new(),
         vips: BTreeSet::new(),
         recalled: BTreeSet::new(),
         handed_over: None,
@@ -140,6 +143,8 @@ struct Receiver<'a> {
     /// Takes the results of finished inventories.
     results: mpsc::UnboundedSender<Moved>,
     arrivals: Arrivals,
+    /// The translations whose records follow with the next message.
+    unrecorded: Vec<ServiceFlow>,
     /// The VIPs that the peer owns.
     vips: BTreeSet<VipId>,
     /// The VIPs whose connections this director has recalled on this stream.
@@ -182,19 +187,17 @@ impl Receiver<'_> {
             Message::Recalled(records) => self.on_recalled(&records).await?,
             Message::Flows(flows) | Message::DetailedFlows(flows) => dump::receive(context, flows).await?,
             Message::Translations(flows) => {
-                standby::receive(context, flows).await.map_err(PeerError::Backup)?;
+                self.unrecorded.extend(standby::receive(context, flows).await.map_err(PeerError::Backup)?);
                 tokio::task::yield_now().await;
             }
-            Message::Remaining(records) => {
-                self.arrivals.deliver_news(context, delivery::parse(&records)?).await?
-            }
+            Message::Remaining(records) => self.deliver_late(delivery::parse(&records)?).await?,
             Message::Inventory(records) => {
                 if let Some(vip) = self.handed_over.take() {
                     self.inventory.begin(context, vip);
                 }
                 let part = delivery::parse(&records)?;
                 self.inventory.count(context, &self.arrivals, &part);
-                self.arrivals.deliver_news(context, part).await?;
+                self.deliver_late(part).await?;
                 tokio::task::yield_now().await;
             }
             Message::Compare(vips) => {
@@ -213,6 +216,7 @@ impl Receiver<'_> {
                 context.reporter.receiving(self.peer, |direction| direction.end_copy(State::Copying));
             }
             Message::Owned { total, vips } => {
+                self.unrecorded.clear();
                 self.vips = vips.into_iter().collect();
                 self.report(total).await?;
             }
@@ -227,6 +231,12 @@ impl Receiver<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    async fn deliver_late(&mut self, connections: Vec<Fields<'_>>) -> Result<(), PeerError> {
+        self.arrivals.deliver_news(self.context, connections).await?;
+        let flows = std::mem::take(&mut self.unrecorded);
+        standby::receive(self.context, flows).await.map(drop).map_err(PeerError::Backup)
     }
 
     /// Adds the peer's copies to the mirror. They are older than anything else in the mirror, and the kernel has the originals.

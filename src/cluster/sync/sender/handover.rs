@@ -69,7 +69,7 @@ impl Sender<'_> {
             next = if closed.is_empty() { None } else { requests.try_recv().ok() };
         }
         if self.transfer != Transfer::Dump {
-            owner::flush(self.context);
+            owner::flush(self.context, syn_log);
             self.send_updates().await?;
             ftp::send_all_next(self.context);
             ftp::publish(self.context).await;

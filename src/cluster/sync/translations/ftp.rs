@@ -65,7 +65,10 @@ pub(in crate::cluster::sync) async fn publish(context: &Context) {
     let addresses = context.addresses.clone();
     let listed = tokio::task::spawn_blocking(move || transfer::list_ftp(&addresses)).await;
     let listed = listed.unwrap_or_else(|error| Err(error.into()));
-    let mut flows = context.translations.ok(listed).unwrap_or_default();
+    let Some(mut flows) = context.translations.ok(listed) else {
+        sessions.may_exist.store(true, Ordering::Relaxed);
+        return;
+    };
     sessions.may_exist.fetch_or(!flows.is_empty(), Ordering::Relaxed);
 
     let served = context.settings.addresses(&context.owned());

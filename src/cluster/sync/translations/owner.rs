@@ -1,5 +1,6 @@
 //! Looks up the conntrack entries of this director's connections, and passes them to the sender tasks.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +11,18 @@ use tokio::time::timeout;
 
 use super::services::SourceKind;
 use super::{BATCH, flow_key, may_be_translated, mirror_key};
+use crate::cluster::sync::daemons::MASTER_DELAY;
 use crate::cluster::sync::mirror::{Entry, LIFETIME_TOLERANCE, Mirror, Translation};
 use crate::cluster::sync::{Context, Inputs, Update};
+use crate::kernel::lease_filter::SynLog;
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
 
 /// A TCP connection that ends within this time costs no lookup. No record tells the end of a UDP flow, which is looked up at once.
 const MIN_AGE: Duration = Duration::from_secs(1);
 /// The seconds by which the copy of a UDP entry outlasts its renewal. A longer time would hold too many ports after a takeover.
 const UDP_MARGIN: u32 = 3;
+/// The default of `nf_conntrack_udp_timeout` in seconds. Streams have a longer timeout.
+const SINGLE_EXCHANGE: u32 = 30;
 /// The seconds by which the copy of a TCP entry outlasts its IPVS connection. Usually, IPVS deletes the entry together with the connection.
 const TCP_MARGIN: u32 = 60;
 
@@ -40,7 +45,7 @@ pub(in crate::cluster::sync) fn on_record(
         translations.queued.notify_one();
     }
     let will_be_copied = if matches!(known, Translation::Present | Translation::Missing) {
-        queue.push_renewal(flow_key(fields), due)
+        queue.push_update(flow_key(fields), due)
     } else {
         let Some(kind) = translations.source_kind(inputs, fields) else { return };
         queue.push_first(flow_key(fields), due) && kind == SourceKind::Fixed
@@ -68,8 +73,19 @@ pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Resu
 }
 
 /// Passes the entries of the latest connections to the sender tasks at once, for a handover.
-pub(in crate::cluster::sync) fn flush(context: &Context) {
-    let keys = context.translations.queue().take_first();
+pub(in crate::cluster::sync) fn flush(context: &Context, syn_log: Option<&SynLog>) {
+    let mut queue = context.translations.queue();
+    let mut keys = queue.take_first();
+    // No record tells that a realserver has reset a connection. Only its SYN tells the next connection from that port from an update.
+    if let Some(log) = syn_log
+        && queue.updates().next().is_some()
+    {
+        let now = BootTime::now();
+        let syns = log.read(|at| now.since(at) < MASTER_DELAY).unwrap_or_default();
+        let clients: HashSet<_> = syns.iter().map(|syn| syn.client).collect();
+        keys.extend(queue.updates().filter(|key| clients.contains(&key.client)));
+    }
+    drop(queue);
     publish(context, &keys);
 }
 
@@ -113,19 +129,23 @@ fn publish(context: &Context, keys: &[FlowKey]) {
     }
 }
 
-/// Queues UDP flows for the end of their timeout, and renews their records: the master daemon ignores the packets of realservers.
+/// Queues UDP flows again, and renews their records: the master daemon ignores the packets of realservers.
 fn follow_udp(context: &Context, flows: &[ServiceFlow], now: BootTime) {
     let mut mirror = context.feed.mirror();
     let mut renewed = Vec::new();
     for flow in flows.iter().filter(|flow| mirror_key(flow.key()).is_udp()) {
-        // The kernel rounds the remaining time down.
-        let remaining = Duration::from_secs(u64::from(flow.timeout.saturating_sub(UDP_MARGIN)) + 1);
-        context.translations.queue().push_renewal(flow.key(), now + remaining);
         let Some(entry) = mirror.get(&mirror_key(flow.key()), now) else { continue };
         let is_client_silent = now.since(entry.observed()).as_secs() > LIFETIME_TOLERANCE.into();
-        if is_client_silent && entry.fields().timeout < flow.timeout {
-            Fields { timeout: flow.timeout, ..entry.fields() }.append(&mut renewed);
+        let mut fields = entry.fields();
+        if is_client_silent && fields.timeout < flow.timeout {
+            fields.timeout = flow.timeout;
+            fields.append(&mut renewed);
         }
+        // A single exchange is looked up only after its end. The kernel rounds the remaining time down.
+        let remaining = flow.timeout.saturating_sub(UDP_MARGIN);
+        let pause = if remaining > SINGLE_EXCHANGE { remaining / 2 } else { remaining + 1 };
+        let pause = pause.min(fields.timeout.saturating_sub(UDP_MARGIN)).max(1);
+        context.translations.queue().push_renewal(flow.key(), now + Duration::from_secs(pause.into()));
     }
     for record in records(&renewed).flatten() {
         mirror.insert(&record.fields(), now, now);
@@ -172,12 +192,10 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
 
 /// IPVS keeps a UDP flow longer than conntrack does. The client's next packet then gets a new entry on any director.
 fn on_absent(context: &Context, mirror: &mut Mirror, fields: &Fields<'_>) {
-    if context.translations.source_kind(&context.inputs.borrow(), fields) == Some(SourceKind::Masqueraded) {
+    let kind = context.translations.source_kind(&context.inputs.borrow(), fields);
+    if kind == Some(SourceKind::Masqueraded) || fields.is_open() && !fields.is_udp() {
         mirror.set_translation(fields, Translation::Missing);
     } else if mirror.get(fields, BootTime::now()).map(Entry::translation) == Some(Translation::Present) {
-        mirror.set_translation(
-            fields,
-            if fields.is_udp() { Translation::Unknown } else { Translation::Missing },
-        );
+        mirror.set_translation(fields, Translation::Unknown);
     }
 }

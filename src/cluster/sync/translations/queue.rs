@@ -10,14 +10,16 @@ use crate::kernel::nat::conntrack::transfer::FlowKey;
 
 /// Lookups share wakeups: their times are rounded up to these milliseconds.
 const TICK: u64 = 100;
-/// The limit of each of the two schedules, for a director that cannot keep up.
+/// The limit of each schedule, for a director that cannot keep up.
 const MAX_KEYS: usize = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Queue {
     /// The connections whose entry no peer has yet.
     first: Schedule,
-    /// The connections whose copies need a longer lifetime.
+    /// The connections that the master daemon has reported again.
+    updates: Schedule,
+    /// The UDP flows whose copies are about to expire.
     renewals: Schedule,
     renewed: HashSet<FlowKey>,
 }
@@ -34,19 +36,28 @@ impl Queue {
         self.first.push(key, due)
     }
 
+    /// Returns `false` if the queue is full.
+    pub(super) fn push_update(&mut self, key: FlowKey, due: BootTime) -> bool {
+        self.updates.push(key, due)
+    }
+
+    pub(super) fn updates(&self) -> impl Iterator<Item = &FlowKey> {
+        self.updates.ticks.values().flatten()
+    }
+
     /// Keeps a renewal that is already queued. Returns `false` if the queue is full.
     pub(super) fn push_renewal(&mut self, key: FlowKey, due: BootTime) -> bool {
         self.renewed.contains(&key) || self.renewals.push(key, due) && self.renewed.insert(key)
     }
 
     pub(super) fn next_due(&self) -> Option<BootTime> {
-        let ticks = [&self.first, &self.renewals].map(|schedule| schedule.ticks.keys().next());
+        let ticks = [&self.first, &self.updates, &self.renewals].map(|schedule| schedule.ticks.keys().next());
         ticks.into_iter().flatten().min().copied()
     }
 
-    /// Takes a batch that is due. First lookups precede renewals.
+    /// Takes a batch that is due. First lookups precede the others.
     pub(super) fn take(&mut self, now: BootTime) -> Option<Vec<FlowKey>> {
-        if let Some(keys) = self.first.take(now) {
+        if let Some(keys) = self.first.take(now).or_else(|| self.updates.take(now)) {
             return Some(keys);
         }
         let keys = self.renewals.take(now)?;

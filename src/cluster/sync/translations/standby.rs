@@ -65,6 +65,9 @@ pub(in crate::cluster::sync) fn on_record(
         && context.translations.source_kind(inputs, fields) == Some(SourceKind::Masqueraded)
     {
         mirror.set_translation(fields, Translation::Missing);
+    } else if known == Translation::Missing && fields.is_udp() {
+        // If the owner still has an entry, it follows the record.
+        mirror.set_translation(fields, Translation::Unknown);
     }
 }
 
@@ -77,6 +80,8 @@ struct Received {
     /// The late flows whose client has sent here without an entry. They have survived only if they got the same port.
     used: Vec<ServiceFlow>,
     closed: Vec<ServiceFlow>,
+    /// The late flows whose record this director lacks.
+    unrecorded: Vec<ServiceFlow>,
 }
 
 impl Received {
@@ -107,6 +112,13 @@ impl Received {
                 received.used.push(flow);
             } else if used.is_none_or(|entry| !entry.fields().has_ended()) {
                 received.late.push(flow);
+                if !is_transfer && entry.is_none_or(|entry| entry.target().realserver != flow.realserver) {
+                    received.unrecorded.push(flow);
+                } else if entry.map(Entry::translation) != Some(Translation::Present) {
+                    // The other standbys lack the entry too.
+                    context.translations.queue().push_update(flow.key(), now);
+                    context.translations.queued.notify_one();
+                }
             }
         }
         received
@@ -124,11 +136,21 @@ fn served(context: &Context) -> BTreeMap<IpAddr, BootTime> {
     served
 }
 
-/// Creates or renews the entries of a peer.
-pub(in crate::cluster::sync) async fn receive(context: &Context, flows: Vec<ServiceFlow>) -> io::Result<()> {
+/// Creates or renews the entries of a peer. Returns the flows to pass again after their records, which can delete the entries.
+pub(in crate::cluster::sync) async fn receive(
+    context: &Context,
+    flows: Vec<ServiceFlow>,
+) -> io::Result<Vec<ServiceFlow>> {
+    if flows.is_empty() {
+        return Ok(flows);
+    }
     let now = BootTime::now();
+    // A late record has the time of its handover.
+    let served = served(context);
     let is_ending = |entry: Entry<'_>| {
-        entry.translation() == Translation::Rescheduled && now.since(entry.observed()) < DELIVERY_TIME
+        entry.translation() == Translation::Rescheduled
+            && (now.since(entry.observed()) < DELIVERY_TIME
+                || served.contains_key(&entry.target().group.address))
     };
     let is_at_risk =
         |flow: &ServiceFlow| context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending);
@@ -136,13 +158,13 @@ pub(in crate::cluster::sync) async fn receive(context: &Context, flows: Vec<Serv
         context.backup.lock().await.drain().await?;
         sleep(RESCHEDULE_TIME).await;
     }
-    let Received { copies, late, used, closed } = Received::new(context, flows);
+    let Received { copies, late, used, closed, unrecorded } = Received::new(context, flows);
     let room = room();
     install(context, &copies, Existing::Replace, room);
     install(context, &late, Existing::Keep, usize::MAX);
     install(context, &used, Existing::Keep, 0);
     context.translations.ok(transfer::install(&closed, Existing::Keep, room.saturating_sub(copies.len())));
-    Ok(())
+    Ok(unrecorded)
 }
 
 /// Creates the deferred entries of the VIPs that this director has acquired.

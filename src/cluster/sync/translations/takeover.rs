@@ -73,7 +73,7 @@ async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
             }
             let key = flow_key(&fields);
             if fields.is_udp() || !is_present {
-                translations.queue().push_renewal(key, now);
+                translations.queue().push_update(key, now);
             }
             if fields.is_tcp() {
                 clients.extend(Established::of(&fields).map(|connection| Client { key, connection }));
