@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// The client's source ports, below the kernel's ephemeral range. A client uses no port twice, because IPVS remembers its connection.
-pub(super) const PORTS: RangeInclusive<u16> = 16_384..=32_767;
+/// A client uses no port twice, because IPVS remembers its connection.
+pub(super) const PORTS: RangeInclusive<u16> = crate::kernel::segments::TEST_CLIENT_PORTS;
 /// The number of long-lived test connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
 const OPEN: usize = 8;
 /// The interval at which the test client opens new connections.

@@ -25,6 +25,7 @@ pub(crate) mod trace;
 pub use chain::Branch;
 pub use handle::{Outcome, Revision, Rules};
 pub(crate) use rules::ip_keyword;
+pub use rules::tracked::Services;
 pub use rules::{
     Action, Change, Clients, DirectPackets, InstalledRule, Match, Rule, RuleSet, ServiceSource, Source,
     changes, summary,

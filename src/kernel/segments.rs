@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use etherparse::{PacketBuilder, TcpHeader};
 use ipvs::Endpoint;
 use nix::libc;
 use socket2::{Domain, Protocol, Socket, Type};
+
+/// The source ports of the doctor and the drill, below the kernel's ephemeral range.
+pub const TEST_CLIENT_PORTS: RangeInclusive<u16> = 16_384..=32_767;
 
 const HOP_LIMIT: u8 = 64;
 /// The position of the data offset in a TCP header (RFC 9293, section 3.1).

@@ -34,6 +34,7 @@
 //! | 26   | `Recall`       | VIPs (4 each)                                                 |
 //! | 27   | `Recalled`     | records                                                       |
 //! | 28   | `Translations` | as `DetailedFlows`                                            |
+//! | 29   | `Local`        | connections (8)                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -52,7 +53,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 29;
+const KINDS: u8 = 30;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -76,6 +77,8 @@ pub(in crate::cluster) enum Message {
     Synced(u64),
     /// How many connections of the following `Synced` are active, unless all are. Needs format level 4.
     Active(u64),
+    /// How many connections of the following `Synced` cannot continue, because the receiving director is their realserver. Needs format level 5.
+    Local(u64),
     /// The sending director has stopped serving a VIP, and all its connections were sent.
     HandOver(VipId),
     /// Acknowledges a handover: the next owner's kernel has the connections of the VIP.
@@ -151,6 +154,7 @@ impl Message {
             }
             Self::Synced(connections) => [&[4], &connections.to_be_bytes()[..]].concat(),
             Self::Active(connections) => [&[18], &connections.to_be_bytes()[..]].concat(),
+            Self::Local(connections) => [&[29], &connections.to_be_bytes()[..]].concat(),
             Self::HandOver(id) => [&[5], &vip(id)[..]].concat(),
             Self::HandedOver(id) => [&[6], &vip(id)[..]].concat(),
             Self::Received { vip: id, connections } => {
@@ -223,6 +227,7 @@ impl Message {
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
             19 => Self::DetailedFlows(reader.detailed_flows()?),
+            29 => Self::Local(reader.u64()?),
             28 => Self::Translations(reader.detailed_flows()?),
             _ => return None,
         };
@@ -392,6 +397,7 @@ mod tests {
             Message::Owned { total: 0, vips: Vec::new() },
             Message::Synced(u64::MAX),
             Message::Active(7),
+            Message::Local(7),
             Message::HandOver(vip),
             Message::HandedOver(vip),
             Message::Received { vip, connections: 7 },

@@ -8,8 +8,8 @@ use ipvs::sync::{Fields, Messages, records};
 
 use super::Context;
 use super::mirror::{Replaced, Target};
-use super::translations::may_be_translated;
 use super::translations::standby::{self, Ended};
+use super::translations::{local, may_be_translated};
 use crate::cluster::peers::PeerError;
 
 /// The size in bytes of a record for IPv4.
@@ -43,7 +43,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
     let mut messages = Messages::default();
     let mut targets = BTreeSet::new();
     for fields in connections {
-        if inputs.has_source_nat && standby::is_from_vip(context, &inputs, fields) {
+        if inputs.has_source_nat && local::is_from_vip(context, &inputs, fields) {
             continue;
         }
         let target = Target::of(fields);

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::mirror::{Target, Translation};
 use super::report::Moved;
+use super::translations::local::OwnServers;
 use super::{Context, conntrack, delivery};
 use crate::cluster::peers::PeerError;
 
@@ -105,10 +106,12 @@ impl Inventory {
         let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < Instant::now());
         let late = context.settings.addresses(&late.map(|(vip, _)| *vip).collect());
         let inputs = context.inputs.borrow();
+        let own_servers = OwnServers::new(&inputs);
         let mirror = context.feed.mirror();
         let now = BootTime::now();
         for fields in part.iter().filter(|fields| fields.is_open()) {
             let survives = match mirror.get(fields, now) {
+                _ if own_servers.contain(context, &inputs, &Target::of(fields)) => false,
                 Some(entry) if entry.target().realserver == fields.realserver => {
                     entry.translation() != Translation::Missing
                 }

@@ -14,7 +14,7 @@ use super::inventory::{Arrivals, Inventory};
 use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
 use super::sender::{COMPARE_LEVEL, MIRROR_LEVEL};
-use super::translations::{dump, standby};
+use super::translations::{dump, local, standby};
 use super::{Context, Update, delivery};
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
@@ -234,8 +234,10 @@ impl Receiver<'_> {
     }
 
     async fn deliver_late(&mut self, connections: Vec<Fields<'_>>) -> Result<(), PeerError> {
-        self.arrivals.deliver_news(self.context, connections).await?;
         let flows = std::mem::take(&mut self.unrecorded);
+        let installed = standby::installed(self.context, &flows);
+        let connections = connections.into_iter().map(|fields| installed.pin(fields)).collect();
+        self.arrivals.deliver_news(self.context, connections).await?;
         standby::receive(self.context, flows).await.map(drop).map_err(PeerError::Backup)
     }
 
@@ -266,11 +268,15 @@ impl Receiver<'_> {
 
     async fn report(&mut self, total: u64) -> Result<(), PeerError> {
         let Tally { all: synced, active, .. } = self.count(&self.vips);
-        self.context
-            .reporter
-            .receiving(self.peer, |direction| direction.set_counts(synced, total, Instant::now()));
+        let local = local::count(self.context, &self.vips);
+        self.context.reporter.receiving(self.peer, |direction| {
+            direction.set_counts(synced.saturating_sub(local), total, Instant::now())
+        });
         if active != synced && self.context.inputs.borrow().format_level >= COMPARE_LEVEL {
             self.writer.send(&Message::Active(active)).await?;
+        }
+        if local > 0 && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+            self.writer.send(&Message::Local(local)).await?;
         }
         self.writer.send(&Message::Synced(synced)).await
     }

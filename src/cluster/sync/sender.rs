@@ -66,6 +66,7 @@ pub(super) async fn serve(context: &Arc<Context>, peer: NodeId, reader: Reader, 
         active_shortfall: Shortfall::default(),
         totals: VecDeque::new(),
         synced_active: None,
+        synced_local: 0,
         compared: Weak::new(),
     };
     let Err(error) = sender.run(reader, requests).await;
@@ -119,6 +120,8 @@ struct Sender<'a> {
     totals: VecDeque<Reported>,
     /// The peer's message `Active`, until the next `Synced`.
     synced_active: Option<u64>,
+    /// The same for `Local`.
+    synced_local: u64,
     /// The counters of the last comparison of counts. With many services, a reading is rarer than the peer's reports.
     compared: Weak<Counters>,
 }
@@ -260,6 +263,7 @@ impl Sender<'_> {
         let synced_active = self.synced_active.take().unwrap_or(synced);
         let surviving =
             if untranslated > 0 { synced.min(total.saturating_sub(untranslated)) } else { synced };
+        let surviving = surviving.saturating_sub(std::mem::take(&mut self.synced_local));
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(surviving, total, now));
         let counters = self.context.counters.latest();
         // A repair helps only a peer that has got the whole mirror before.
@@ -338,6 +342,7 @@ impl Sender<'_> {
         match message {
             Message::OfferPoly1305 => self.writer.use_poly1305().await?,
             Message::Active(active) => self.synced_active = Some(active),
+            Message::Local(local) => self.synced_local = local,
             Message::Synced(synced) => self.on_synced(synced, now),
             Message::Recall(vips) => self.recall = Some(self.cursor(&vips.into_iter().collect())),
             Message::HandedOver(vip) => drop(self.moves.pending.remove(&vip)),

@@ -8,6 +8,7 @@
 
 pub(super) mod dump;
 pub(super) mod ftp;
+pub(super) mod local;
 pub(super) mod owner;
 mod queue;
 mod services;
@@ -40,7 +41,7 @@ pub(super) struct Translations {
     queued: Notify,
     services: Mutex<Services>,
     ftp: ftp::Sessions,
-    /// The translations whose realserver is this standby. They wait for a takeover, because the server's own entries have their tuples.
+    /// The translations with a `local` end, which wait for a takeover.
     deferred: Mutex<HashMap<FlowKey, ServiceFlow>>,
     /// Each running inventory holds a receiver, since it can still bring translations.
     pub(super) inventories: watch::Sender<()>,
@@ -61,7 +62,7 @@ impl Translations {
         if !may_be_translated(inputs, fields) {
             return None;
         }
-        threads::lock(&self.services).source_kind(inputs, fields)
+        threads::lock(&self.services).source_kind(inputs, &mirror::Target::of(fields))
     }
 
     /// Logs only the first error. The counts of connections show the consequences.

@@ -10,7 +10,7 @@ pub mod ftp;
 pub(super) mod liberal;
 pub(crate) mod ports;
 mod service_flow;
-pub mod services;
+mod services;
 pub mod transfer;
 
 use std::collections::BTreeSet;
@@ -23,12 +23,13 @@ use netlink_packet_core::{NlasIterator, parse_ip, parse_u8, parse_u32_be};
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
+use super::rules::tracked::Services;
 use super::rules::{Action, Match, Rule};
 use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
 use crate::kernel::netlink::{NetlinkClient, malformed};
-use services::{Entry, Services};
+use services::Entry;
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`
 const GET: u16 = 1 << 8 | 1;

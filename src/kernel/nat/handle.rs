@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
 
-use super::conntrack::services::Services;
+use super::rules::tracked::Services;
 use super::rules::{Change, Rule, RuleSet, changes, layout};
 use crate::kernel::KernelError;
 use crate::support::threads;

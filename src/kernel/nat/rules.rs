@@ -9,6 +9,7 @@ mod marks;
 mod notrack;
 mod services;
 mod standby;
+pub(super) mod tracked;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,13 +24,13 @@ use ipvs::{Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
 use super::chain::{Branch, Chain};
-use super::conntrack::services::Services;
 use crate::config::{Config, Marks, PortGroup, Traffic, Vip, VirtualService, port_text};
 use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 use crate::support::format::listed;
 use notrack::Notrack;
 use standby::Standby;
+use tracked::Services;
 
 pub(super) use lookup::layout;
 pub use notrack::DirectPackets;

@@ -12,9 +12,9 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::sync::mpsc;
 
 use super::conntrack::StaleFlows;
-use super::conntrack::services::Services;
 use super::handle::{Rules, Shared, Task};
 use super::nft::{Error, Table, TableChange};
+use super::rules::tracked::Services;
 use super::rules::{Action, Change, InstalledRule, Rule, changes, layout};
 use crate::kernel::KernelError;
 use crate::kernel::error_text;

@@ -244,14 +244,20 @@ fn the_copy_of_an_ended_connection_does_not_stay_established() {
 }
 
 #[test]
-fn connections_to_a_server_on_the_standby_survive_their_copies_and_a_move() {
+fn connections_to_a_server_on_the_standby_outlast_their_copies_and_are_reset_at_a_move() {
     let keys = "vip = 'web'\nport = 80\nforward = 'nat'\nsource_nat = true\nmonitor = 'none'";
     let cluster =
         start(&(with_witness() + VIPS + &named_service("http", keys, ["'192.168.71.22:81'".to_owned()])));
     let _server = Responder::start(&cluster.nodes[1], ["192.168.71.22:81"]);
-    let connections = open_idle(&cluster, 4);
+    let mut connection = cluster.client.connect(&endpoint(VIP, 80)).unwrap();
     sleep(SYNC_DELAY);
-    connections.assert_alive("the copies");
-    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
-    connections.assert_alive("a move");
+    until("the connection would not survive", || has_forecast(&cluster, 0, 1));
+    connection.request().unwrap();
+
+    let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("; 0 of 1 "), "{output:?}");
+    assert_eq!(
+        connection.wait_for_end(TIMEOUT).map_err(|error| error.kind()),
+        Err(ErrorKind::ConnectionReset)
+    );
 }

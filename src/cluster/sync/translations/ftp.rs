@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Mutex;
-use tokio::time::sleep_until;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{sleep, timeout_at};
 
 use crate::cluster::sync::{Context, Update, schedule};
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
@@ -21,6 +21,7 @@ const PAUSE_FACTOR: u32 = 10;
 #[derive(Default)]
 pub(super) struct Sessions {
     may_exist: AtomicBool,
+    first_session: Notify,
     needs_all: AtomicBool,
     /// The entries that the peers have, without timeouts. The lock keeps listings in their order.
     sent: Mutex<HashMap<FlowKey, ServiceFlow>>,
@@ -29,8 +30,8 @@ pub(super) struct Sessions {
 impl Sessions {
     /// The entries decide instead of the configuration, because a firewall can also assign the helper.
     pub(super) fn notice(&self, flow: &ServiceFlow) {
-        if flow.ftp.is_some() {
-            self.may_exist.store(true, Ordering::Relaxed);
+        if flow.ftp.is_some() && !self.may_exist.swap(true, Ordering::Relaxed) {
+            self.first_session.notify_one();
         }
     }
 }
@@ -44,8 +45,11 @@ pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Resu
             renewed = start;
         }
         publish(&context).await;
-        let earliest = Instant::now() + start.elapsed() * PAUSE_FACTOR;
-        sleep_until(schedule::next_read().max(earliest.into())).await;
+        let sessions = &context.translations.ftp;
+        if sessions.may_exist.load(Ordering::Relaxed) {
+            sleep(start.elapsed() * PAUSE_FACTOR).await;
+        }
+        let _ = timeout_at(schedule::next_read(), sessions.first_session.notified()).await;
     }
 }
 

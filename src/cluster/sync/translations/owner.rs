@@ -16,6 +16,7 @@ use crate::cluster::sync::mirror::{Entry, LIFETIME_TOLERANCE, Mirror, Translatio
 use crate::cluster::sync::{Context, Inputs, Update};
 use crate::kernel::lease_filter::SynLog;
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
+use crate::kernel::segments::TEST_CLIENT_PORTS;
 
 /// A TCP connection that ends within this time costs no lookup. No record tells the end of a UDP flow, which is looked up at once.
 const MIN_AGE: Duration = Duration::from_secs(1);
@@ -174,8 +175,10 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
             on_absent(context, &mut mirror, fields);
             continue;
         };
-        let has_local_end =
-            [flow.client, flow.realserver].iter().any(|end| own_addresses.contains(&end.ip()));
+        // Unlike a program on this director, a drill sends to the next owner.
+        let is_program =
+            own_addresses.contains(&flow.client.ip()) && !TEST_CLIENT_PORTS.contains(&flow.client.port());
+        let has_local_end = is_program || own_addresses.contains(&flow.realserver.ip());
         let can_move = flow.is_valid(&context.addresses) && !has_local_end;
         mirror.set_translation(fields, if can_move { Translation::Present } else { Translation::Missing });
         context.translations.ftp.notice(&flow);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ipvs::ServiceId;
-use ipvs::sync::Fields;
 
 use crate::cluster::sync::Inputs;
 use crate::cluster::sync::mirror::Target;
@@ -26,12 +25,12 @@ pub(super) struct Services {
 }
 
 impl Services {
-    pub(super) fn source_kind(&mut self, inputs: &Inputs, fields: &Fields<'_>) -> Option<SourceKind> {
+    pub(super) fn source_kind(&mut self, inputs: &Inputs, target: &Target) -> Option<SourceKind> {
         if !Arc::ptr_eq(&self.sources, &inputs.sources) {
             self.sources = Arc::clone(&inputs.sources);
             self.kinds = self.sources.iter().map(|service| (service.id, kind_of(service))).collect();
         }
-        *Target::of(fields).destinations().find_map(|(service, _)| self.kinds.get(&service))?
+        *target.destinations().find_map(|(service, _)| self.kinds.get(&service))?
     }
 }
 

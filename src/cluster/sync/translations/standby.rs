@@ -14,8 +14,9 @@ use ipvs::Protocol;
 use ipvs::sync::Fields;
 use tokio::time::{sleep, sleep_until};
 
+use super::dump::TransferredFlows;
 use super::services::SourceKind;
-use super::{BATCH, flow_key, mirror_key};
+use super::{flow_key, local, mirror_key};
 use crate::cluster::sync::mirror::{Entry, Mirror, Translation};
 use crate::cluster::sync::{Context, Inputs, schedule};
 use crate::kernel::nat::TIME_WAIT;
@@ -40,11 +41,6 @@ impl Ended {
     pub(in crate::cluster::sync) fn close(self, context: &Context) {
         context.translations.ok(transfer::close(&self.0));
     }
-}
-
-/// Whether a program on the owner has connected from the VIP. If this director is the realserver, a copy would rewrite its answers.
-pub(in crate::cluster::sync) fn is_from_vip(context: &Context, inputs: &Inputs, fields: &Fields<'_>) -> bool {
-    fields.client.ip() == fields.virtual_.ip() && context.translations.source_kind(inputs, fields).is_some()
 }
 
 /// Follows the record of a peer, which the mirror has just got.
@@ -99,10 +95,12 @@ impl Received {
             let used = entry.filter(|entry| since.is_some_and(|since| entry.observed() > *since));
             if !flow.is_valid(&context.addresses) {
                 mirror.set_translation(&key, Translation::Missing);
-            } else if own_addresses.contains(&flow.client.ip()) {
-                // A program on this director has an entry with the same tuple.
-            } else if since.is_none() && own_addresses.contains(&flow.realserver.ip()) {
-                context.translations.deferred().insert(flow.key(), flow);
+            } else if own_addresses.contains(&flow.realserver.ip())
+                || since.is_none() && own_addresses.contains(&flow.client.ip())
+            {
+                if !flow.is_closed && !is_transfer {
+                    context.translations.deferred().insert(flow.key(), flow);
+                }
                 mirror.set_translation(&key, Translation::Unknown);
             } else if flow.is_closed && (since.is_some() || !is_transfer) {
                 received.closed.push(flow);
@@ -152,8 +150,9 @@ pub(in crate::cluster::sync) async fn receive(
             && (now.since(entry.observed()) < DELIVERY_TIME
                 || served.contains_key(&entry.target().group.address))
     };
-    let is_at_risk =
-        |flow: &ServiceFlow| context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending);
+    let is_at_risk = |flow: &ServiceFlow| {
+        !flow.is_closed && context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending)
+    };
     if flows.iter().any(is_at_risk) {
         context.backup.lock().await.drain().await?;
         sleep(RESCHEDULE_TIME).await;
@@ -167,36 +166,20 @@ pub(in crate::cluster::sync) async fn receive(
     Ok(unrecorded)
 }
 
-/// Creates the deferred entries of the VIPs that this director has acquired.
-pub(super) async fn install_deferred(context: &Context) {
-    remove_ended_deferred(context);
-    let served = served(context);
-    let mut flows: Vec<_> = context.translations.deferred().values().copied().collect();
-    flows.retain(|flow| served.contains_key(&flow.virtual_address()));
-    flows.sort_by_key(|flow| flow.control_connection().is_some());
-    for batch in flows.chunks(BATCH) {
-        install(context, batch, Existing::Keep, usize::MAX);
-        for flow in batch {
-            context.translations.deferred().remove(&flow.key());
+/// Those of the flows that the kernel has.
+pub(in crate::cluster::sync) fn installed(context: &Context, flows: &[ServiceFlow]) -> TransferredFlows {
+    let keys: Vec<_> = flows.iter().map(ServiceFlow::key).collect();
+    let entries = context.translations.ok(transfer::look_up(&keys)).unwrap_or_default();
+    let mut installed = TransferredFlows::default();
+    for (flow, entry) in flows.iter().zip(entries) {
+        if entry.is_some_and(|entry| entry.realserver == flow.realserver) {
+            installed.add(&[*flow]);
         }
-        tokio::task::yield_now().await;
     }
+    installed
 }
 
-fn remove_ended_deferred(context: &Context) {
-    let mirror = context.feed.mirror();
-    let now = BootTime::now();
-    context.translations.deferred().retain(|key, flow| {
-        let (client, service) = flow.control_connection().unwrap_or((key.client, key.service));
-        let connection = mirror.get(&mirror_key(FlowKey { client, service, ..*key }), now);
-        !flow.is_closed
-            && connection.is_some_and(|entry| {
-                !entry.fields().has_ended() && entry.target().realserver.ip() == flow.realserver.ip()
-            })
-    });
-}
-
-fn install(context: &Context, flows: &[ServiceFlow], existing: Existing, room: usize) {
+pub(super) fn install(context: &Context, flows: &[ServiceFlow], existing: Existing, room: usize) {
     let installed = context.translations.ok(transfer::install(flows, existing, room));
     let installed = installed.unwrap_or_else(|| vec![false; flows.len()]);
     let mut mirror = context.feed.mirror();
@@ -228,7 +211,7 @@ pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::R
         let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
         if pause >= duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
             let start = Instant::now();
-            remove_ended_deferred(&context);
+            local::remove_ended(&context);
             present = count_present(&context).await;
             end = Instant::now();
             duration = end - start;

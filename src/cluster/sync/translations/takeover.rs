@@ -9,17 +9,19 @@ use std::time::Duration;
 use failover::{BootTime, VipId};
 use tokio::time::{sleep, timeout};
 
-use super::{flow_key, standby};
+use super::{flow_key, local, standby};
 use crate::cluster::sync::Context;
 use crate::cluster::sync::mirror::{STEP, Translation};
 use crate::kernel::mirror::Established;
-use crate::kernel::nat::conntrack::transfer::{self, FlowKey};
+use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey};
 use crate::kernel::segments::Tickle;
 use crate::kernel::tickle;
 
 /// The pause before each round of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
 const PAUSE: Duration = Duration::from_secs(1);
 const ROUNDS: usize = 3;
+/// How long this director's own resets are still dropped after an inventory.
+const RESET_DELAY: Duration = Duration::from_secs(3);
 /// How long the tickles wait for a former owner that can still send the missing entries.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,20 +31,31 @@ struct Client {
 }
 
 pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet<VipId>) {
-    standby::install_deferred(context).await;
+    standby::install(context, &local::take_clients(context, vips), Existing::Keep, usize::MAX);
     sleep(PAUSE).await;
     if !context.inputs.borrow().has_source_nat {
         return;
     }
     let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
-    let mut waiting = adopt(context, vips).await;
+    let ended = context.translations.ok(local::end_connections(context, vips).await).unwrap_or_default();
+    prompt(context, adopt(context, vips).await).await;
+    if !ended.is_empty() {
+        sleep(RESET_DELAY).await;
+        send_tickles(ended).await;
+    }
+}
+
+async fn send_tickles(connections: Vec<Established>) {
+    let send = move || tickle::send_all(Tickle::SynAck, &connections, &BTreeSet::new());
+    drop(tokio::task::spawn_blocking(send).await);
+}
+
+async fn prompt(context: &Context, mut waiting: Vec<Client>) {
     for _ in 0..ROUNDS {
         if waiting.is_empty() {
             return;
         }
-        let connections: Vec<_> = waiting.iter().map(|client| client.connection).collect();
-        let send = move || tickle::send_all(Tickle::SynAck, &connections, &BTreeSet::new());
-        drop(tokio::task::spawn_blocking(send).await);
+        send_tickles(waiting.iter().map(|client| client.connection).collect()).await;
         sleep(PAUSE).await;
         let mut prompted = std::mem::take(&mut waiting);
         while !prompted.is_empty() {

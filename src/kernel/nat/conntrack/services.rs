@@ -4,99 +4,13 @@
 //! UDP keep an outdated entry alive. An entry with a realserver's answer stays while its service and its source address exist. That includes
 //! a standby's copies, which count as answered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipvs::{Endpoint, Forward, Protocol, ServiceId};
-
 use super::{Flow, StaleFlows};
-use crate::config::{Config, IpProtocol, Marks, PortGroup, VirtualService};
-use crate::kernel::nat::{ServiceSource, Source};
-
-/// The configured and the draining services.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Services {
-    /// A service for all ports follows the others of its address.
-    by_address: BTreeMap<IpAddr, Vec<Service>>,
-    /// The NAT realservers of services with an operator's firewall mark, which no entry shows.
-    behind_marks: BTreeMap<IpAddr, Source>,
-    vips: BTreeSet<IpAddr>,
-    /// Whether conntrack follows the connections of IPVS.
-    pub(in crate::kernel::nat) is_tracked: bool,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Service {
-    group: PortGroup,
-    /// `None` without rules.
-    source: Option<Source>,
-    nat: Nat,
-}
-
-/// For which new flows IPVS writes the realserver into the entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Nat {
-    Never,
-    Sometimes,
-    Always,
-}
-
-impl Nat {
-    fn of(service: &VirtualService, id: ServiceId) -> Self {
-        let by_nat = || service.servers().map(|(_, server)| server.forward == Forward::Masquerade);
-        if !by_nat().any(|is_nat| is_nat) || service.definition_of(id).one_packet {
-            Self::Never
-        } else if by_nat().all(|is_nat| is_nat) {
-            Self::Always
-        } else {
-            Self::Sometimes
-        }
-    }
-}
-
-impl Services {
-    pub(in crate::kernel::nat) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
-        let is_tracked = config.tracks_connections() || sources.iter().any(ServiceSource::is_translated);
-        let mut services = Self { vips: config.vip_addresses().collect(), is_tracked, ..Self::default() };
-        let mut remaining: BTreeMap<_, _> =
-            sources.iter().map(|entry| (entry.id, entry.source.clone())).collect();
-        for service in &config.services {
-            for &id in &service.ids {
-                let source = remaining.remove(&id);
-                let nat = if is_tracked { Nat::of(service, id) } else { Nat::Never };
-                match (PortGroup::of(id, marks), source) {
-                    (Some(group), source) => services.add(Service { group, source, nat }),
-                    (None, Some(source)) if nat != Nat::Never => {
-                        let servers = service.servers().map(|(server, _)| (server.address(), source.clone()));
-                        services.behind_marks.extend(servers);
-                    }
-                    (None, _) => {}
-                }
-            }
-        }
-        for (id, source) in remaining {
-            if let Some(group) = PortGroup::of(id, marks) {
-                services.add(Service { group, source: Some(source), nat: Nat::Never });
-            }
-        }
-        for list in services.by_address.values_mut() {
-            list.sort_by_key(|service| service.group.ports.first() == 0);
-        }
-        services
-    }
-
-    fn add(&mut self, service: Service) {
-        self.by_address.entry(service.group.address).or_default().push(service);
-    }
-
-    fn find(&self, flow: &Flow) -> Option<&Service> {
-        let destination = flow.original.destination;
-        let services = self.by_address.get(&destination.ip())?;
-        let protocol = Protocol::ALL.into_iter().find(|known| known.number() == u16::from(flow.protocol))?;
-        let endpoint = Endpoint::new(destination.ip(), destination.port()).ok()?;
-        services.iter().find(|service| service.group.contains(protocol, endpoint))
-    }
-}
+use crate::config::IpProtocol;
+use crate::kernel::nat::Source;
+use crate::kernel::nat::rules::tracked::Nat;
 
 /// A conntrack entry that no DNAT rule has changed.
 pub(super) struct Entry {
@@ -112,7 +26,7 @@ impl StaleFlows {
             return self.lacks_realserver(entry);
         }
         let of_mark = self.services.behind_marks.get(&flow.reply.source.ip());
-        let expected = match self.services.find(flow) {
+        let expected = match self.services.find(flow.protocol, flow.original.destination) {
             Some(service) => service.source.as_ref(),
             None if of_mark.is_none() && self.was_translated(flow) => return true,
             None => of_mark,
@@ -141,7 +55,11 @@ impl StaleFlows {
     /// open connections continue.
     fn lacks_realserver(&self, entry: &Entry) -> bool {
         let is_udp = entry.flow.protocol == IpProtocol::Udp.number();
-        match self.services.find(&entry.flow).map(|service| service.nat) {
+        match self
+            .services
+            .find(entry.flow.protocol, entry.flow.original.destination)
+            .map(|service| service.nat)
+        {
             Some(Nat::Always) => is_udp || !entry.is_answered,
             Some(Nat::Sometimes) => is_udp,
             Some(Nat::Never) => false,
@@ -153,7 +71,7 @@ impl StaleFlows {
     }
 
     fn was_translated(&self, flow: &Flow) -> bool {
-        let former = self.former_services.find(flow);
+        let former = self.former_services.find(flow.protocol, flow.original.destination);
         former.is_some_and(|service| matches!(service.source, Some(Source::Translated(_))))
     }
 }
@@ -164,8 +82,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::config::Config;
     use crate::kernel::nat::RuleSet;
     use crate::kernel::nat::conntrack::Tuple;
+    use crate::kernel::nat::rules::tracked::Services;
 
     const VIP: u8 = 1;
     const SECOND_VIP: u8 = 2;
