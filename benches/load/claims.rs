@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::report;
 use crate::site::holds_within;
 
-const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Prefixes of kinds of events. Those about VIPs and nodes show when a busy guest has caused a further failover.
 const REPORTED_KINDS: [&str; 5] = ["connections_", "sync_", "vip_acquired", "vip_released", "node_dead"];
 

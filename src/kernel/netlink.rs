@@ -152,11 +152,11 @@ fn write(datagram: &mut Vec<u8>, kind: u16, flags: u16, sequence: u32, body: &[u
     header.flags = NLM_F_REQUEST | flags;
     header.sequence_number = sequence;
 
-    let mut message = vec![0; header.buffer_len()];
-    header.emit(&mut message);
-    message.extend_from_slice(body);
-    message.resize(length.next_multiple_of(NLMSG_ALIGNTO.into()), 0);
-    datagram.append(&mut message);
+    let start = datagram.len();
+    datagram.resize(start + header.buffer_len(), 0);
+    header.emit(datagram.split_at_mut(start).1);
+    datagram.extend_from_slice(body);
+    datagram.resize(start + length.next_multiple_of(NLMSG_ALIGNTO.into()), 0);
     Ok(())
 }
 
@@ -271,7 +271,7 @@ impl Answers {
                 (kind, _) => return Err(malformed(format!("an answer of type {kind}"))),
             });
         }
-        Ok(self.outcomes.iter().all(Option::is_some))
+        Ok(self.outcomes.iter().rev().all(Option::is_some))
     }
 }
 

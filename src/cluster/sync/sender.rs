@@ -20,7 +20,7 @@ use super::counters::Counters;
 use super::mirror::{Cursor, Tally, Target};
 use super::report::{Moved, State};
 use super::shortfall::{Copied, Counts, Shortfall};
-use super::translations::ftp;
+use super::translations::{ftp, owner};
 use super::{Context, Handover, Stream, Update, schedule};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::Message;
@@ -89,7 +89,7 @@ struct Reported {
     total: u64,
     /// The connections that a repair can copy: fewer than `total` with an incomplete mirror.
     mirrored: Tally,
-    /// The connections that no move can keep. An earlier release counts their copies.
+    /// The connections whose translation the peer cannot have, even if it counts their copies.
     untranslated: u64,
 }
 
@@ -373,7 +373,11 @@ impl Sender<'_> {
         let untranslated = self.context.untranslated(&vips);
         let mirrored = self.context.count(&vips).saturating_sub(untranslated);
         self.send_updates().await?;
-        self.totals.push_back(Reported { total, mirrored, untranslated: untranslated.all });
+        self.totals.push_back(Reported {
+            total,
+            mirrored,
+            untranslated: untranslated.all + owner::backlog(self.context),
+        });
         self.writer.send(&Message::Owned { total, vips: vips.into_iter().collect() }).await
     }
 }

@@ -19,7 +19,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use netlink_packet_core::{NlasIterator, parse_ip, parse_u8, parse_u32_be};
+use netlink_packet_core::{NLA_TYPE_MASK, parse_ip, parse_u8, parse_u32_be};
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
@@ -60,6 +60,8 @@ const HEADER: usize = 4;
 const NESTED: u16 = 1 << 15;
 /// The size of `struct nlattr`.
 const NLA_HEADER: usize = 4;
+/// Enough bytes for a tuple of IPv6.
+const ATTRIBUTE_CAPACITY: usize = 80;
 
 /// A flow as netfilter tracks it. After NAT, the reply is not the reverse of the original direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -282,50 +284,72 @@ pub fn flow_identifier(body: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn nested(kind: u16, parts: &[(u16, &[u8])]) -> io::Result<Vec<u8>> {
-    let (mut inner, mut attribute) = (Vec::new(), Vec::new());
-    for (kind, value) in parts {
-        append_attribute(&mut inner, *kind, value)?;
-    }
-    append_attribute(&mut attribute, kind | NESTED, &inner)?;
+    let mut attribute = Vec::with_capacity(ATTRIBUTE_CAPACITY);
+    append_nested(&mut attribute, kind, |inner| {
+        parts.iter().try_for_each(|(kind, value)| append_attribute(inner, *kind, value))
+    })?;
     Ok(attribute)
 }
 
 fn tuple(kind: u16, protocol: u8, from: SocketAddr, to: SocketAddr) -> io::Result<Vec<u8>> {
-    let ip = match (from.ip(), to.ip()) {
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            nested(CTA_TUPLE_IP, &[(CTA_IP_V4_SRC, &from.octets()), (CTA_IP_V4_DST, &to.octets())])
-        }
-        (IpAddr::V6(from), IpAddr::V6(to)) => {
-            nested(CTA_TUPLE_IP, &[(CTA_IP_V6_SRC, &from.octets()), (CTA_IP_V6_DST, &to.octets())])
-        }
-        _ => Err(malformed("addresses of different families")),
-    }?;
-    let [source, destination] = [from, to].map(|address| address.port().to_be_bytes());
-    let transport = nested(
-        CTA_TUPLE_PROTO,
-        &[(CTA_PROTO_NUM, &[protocol]), (CTA_PROTO_SRC_PORT, &source), (CTA_PROTO_DST_PORT, &destination)],
-    )?;
-    let mut attribute = Vec::new();
-    append_attribute(&mut attribute, kind | NESTED, &[ip, transport].concat())?;
+    let mut attribute = Vec::with_capacity(ATTRIBUTE_CAPACITY);
+    append_nested(&mut attribute, kind, |tuple| {
+        append_nested(tuple, CTA_TUPLE_IP, |ip| match (from.ip(), to.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => {
+                append_attribute(ip, CTA_IP_V4_SRC, &from.octets())?;
+                append_attribute(ip, CTA_IP_V4_DST, &to.octets())
+            }
+            (IpAddr::V6(from), IpAddr::V6(to)) => {
+                append_attribute(ip, CTA_IP_V6_SRC, &from.octets())?;
+                append_attribute(ip, CTA_IP_V6_DST, &to.octets())
+            }
+            _ => Err(malformed("addresses of different families")),
+        })?;
+        append_nested(tuple, CTA_TUPLE_PROTO, |transport| {
+            append_attribute(transport, CTA_PROTO_NUM, &[protocol])?;
+            append_attribute(transport, CTA_PROTO_SRC_PORT, &from.port().to_be_bytes())?;
+            append_attribute(transport, CTA_PROTO_DST_PORT, &to.port().to_be_bytes())
+        })
+    })?;
     Ok(attribute)
 }
 
+fn append_nested(
+    attributes: &mut Vec<u8>,
+    kind: u16,
+    fill: impl FnOnce(&mut Vec<u8>) -> io::Result<()>,
+) -> io::Result<()> {
+    let start = attributes.len();
+    append_attribute(attributes, kind | NESTED, &[])?;
+    fill(attributes)?;
+    let length = u16::try_from(attributes.len() - start).map_err(malformed)?;
+    if let Some(field) = attributes.get_mut(start..).and_then(<[u8]>::first_chunk_mut) {
+        *field = length.to_ne_bytes();
+    }
+    Ok(())
+}
+
+#[inline]
 fn append_attribute(attributes: &mut Vec<u8>, kind: u16, value: &[u8]) -> io::Result<()> {
     let length = u16::try_from(NLA_HEADER + value.len()).map_err(malformed)?;
-    attributes.extend(length.to_ne_bytes());
-    attributes.extend(kind.to_ne_bytes());
-    attributes.extend(value);
+    attributes.extend_from_slice(&length.to_ne_bytes());
+    attributes.extend_from_slice(&kind.to_ne_bytes());
+    attributes.extend_from_slice(value);
     attributes.resize(attributes.len().next_multiple_of(4), 0);
     Ok(())
 }
 
-fn attribute(attributes: &[u8], kind: u16) -> io::Result<Option<&[u8]>> {
-    for nla in NlasIterator::new(attributes) {
-        let nla = nla.map_err(malformed)?;
-        let length = nla.length();
-        if nla.kind() == kind {
-            return Ok(nla.into_inner().get(NLA_HEADER..usize::from(length)));
+/// Parsing an entry steps over about 60 attributes, for which `NlasIterator` is too slow without link-time optimisation.
+fn attribute(mut attributes: &[u8], kind: u16) -> io::Result<Option<&[u8]>> {
+    let truncated = || malformed("truncated attribute");
+    while !attributes.is_empty() {
+        let header: &[u8; NLA_HEADER] = attributes.first_chunk().ok_or_else(truncated)?;
+        let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
+        let value = attributes.get(NLA_HEADER..length).ok_or_else(truncated)?;
+        if u16::from_ne_bytes([header[2], header[3]]) & NLA_TYPE_MASK == kind {
+            return Ok(Some(value));
         }
+        attributes = attributes.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     Ok(None)
 }

@@ -20,6 +20,8 @@ use crate::kernel::segments::TEST_CLIENT_PORTS;
 
 /// A TCP connection that ends within this time costs no lookup. No record tells the end of a UDP flow, which is looked up at once.
 const MIN_AGE: Duration = Duration::from_secs(1);
+/// The lookups of new connections run this long between two steps of a copy.
+const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The seconds by which the copy of a UDP entry outlasts its renewal. A longer time would hold too many ports after a takeover.
 const UDP_MARGIN: u32 = 3;
 /// The default of `nf_conntrack_udp_timeout` in seconds. Streams have a longer timeout.
@@ -58,19 +60,29 @@ pub(in crate::cluster::sync) fn on_record(
 
 pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     let translations = &context.translations;
+    let mut resumed = BootTime::now();
     loop {
         let now = BootTime::now();
         let batch = translations.queue().take(now);
         let next_due = translations.queue().next_due();
         if let Some(keys) = batch {
             publish(&context, &keys);
-            yield_now().await;
+            if BootTime::now().since(resumed) >= TIME_SLICE {
+                yield_now().await;
+                resumed = BootTime::now();
+            }
         } else if let Some(due) = next_due {
             let _ = timeout(due.since(now), translations.queued.notified()).await;
         } else {
             translations.queued.notified().await;
         }
     }
+}
+
+/// How many connections an overloaded director has not looked up in time. A handover would end before their lookups.
+pub(in crate::cluster::sync) fn backlog(context: &Context) -> u64 {
+    let late = BootTime::from_origin(BootTime::now().since_origin().saturating_sub(MIN_AGE));
+    context.translations.queue().due_before(late).saturating_sub(BATCH) as u64
 }
 
 /// Passes the entries of the latest connections to the sender tasks at once, for a handover.

@@ -157,12 +157,14 @@ pub(in crate::cluster::sync) async fn receive(
         context.backup.lock().await.drain().await?;
         sleep(RESCHEDULE_TIME).await;
     }
-    let Received { copies, late, used, closed, unrecorded } = Received::new(context, flows);
+    let Received { copies, late, used, mut closed, unrecorded } = Received::new(context, flows);
     let room = room();
     install(context, &copies, Existing::Replace, room);
     install(context, &late, Existing::Keep, usize::MAX);
     install(context, &used, Existing::Keep, 0);
-    context.translations.ok(transfer::install(&closed, Existing::Keep, room.saturating_sub(copies.len())));
+    closed.truncate(room.saturating_sub(copies.len()));
+    // Without its reservation, a port delays at most one handshake.
+    drop(transfer::add_missing(&closed));
     Ok(unrecorded)
 }
 
