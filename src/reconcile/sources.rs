@@ -36,7 +36,9 @@ pub fn plan_rules(
         if let Some(service) = desired.services.get(&source.id)
             && source.is_translated()
         {
-            source.translated_until.get_or_insert(now + service.drain_timeout);
+            let latest = now + service.drain_timeout;
+            source.translated_until =
+                Some(source.translated_until.map_or(latest, |deadline| deadline.min(latest)));
         }
         source.translated_until.take_if(|deadline| *deadline <= now);
         let is_changing = source.translated_until.is_some() && desired.services.contains_key(&source.id);

@@ -278,16 +278,27 @@ impl Change<'_> {
 
     /// A node that is down cannot refuse the file in the trial, but would get it later.
     async fn check_sources(&self) -> anyhow::Result<()> {
-        let level = self.node.peers.as_ref().map(|peers| peers.report.borrow().view.format_level);
-        if level.is_none_or(|level| level >= SOURCES_LEVEL) {
+        let Some(peers) = &self.node.peers else { return Ok(()) };
+        if !self.has_separate_source(Arc::clone(&self.text)).await? {
             return Ok(());
         }
-        let config = self.describe(Arc::clone(&self.text)).await?;
+        let view = Box::new(peers.report.borrow().view.clone());
         ensure!(
-            !config.services.iter().any(VirtualService::has_separate_source),
+            view.format_level >= SOURCES_LEVEL,
             "a node has an earlier release, which accepts only a service's own addresses in `source_addresses`; upgrade all nodes first"
         );
+        // The level covers only the nodes that were heard. This node has no silence either.
+        let are_all_heard = view.nodes().filter(|(_, node)| node.silence.is_none()).count() <= 1;
+        ensure!(
+            are_all_heard || self.has_separate_source(self.node.text(self.former).await?).await?,
+            "a node that is down may have an earlier release, which accepts only a service's own addresses in `source_addresses`; \
+             start or remove that node first"
+        );
         Ok(())
+    }
+
+    async fn has_separate_source(&self, text: Text) -> anyhow::Result<bool> {
+        Ok(self.describe(text).await?.services.iter().any(VirtualService::has_separate_source))
     }
 
     /// The VIPs and services of a file. Empty if the file is invalid here.

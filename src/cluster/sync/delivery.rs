@@ -8,8 +8,9 @@ use ipvs::sync::{Fields, Messages, records};
 
 use super::Context;
 use super::mirror::{Replaced, Target};
+use super::translations::local::{self, OwnServers};
+use super::translations::may_be_translated;
 use super::translations::standby::{self, Ended};
-use super::translations::{local, may_be_translated};
 use crate::cluster::peers::PeerError;
 
 /// The size in bytes of a record for IPv4.
@@ -41,6 +42,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
     let mut mirror = context.feed.mirror();
     let now = BootTime::now();
     let mut messages = Messages::default();
+    let own_servers = OwnServers::new(&inputs);
     let mut targets = BTreeSet::new();
     for fields in connections {
         if inputs.has_source_nat && local::is_from_vip(context, &inputs, fields) {
@@ -63,6 +65,9 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
         if fields.is_udp() && target.destinations().any(|destination| inputs.removed.contains(&destination)) {
             continue;
         }
+        if own_servers.withhold(context, &inputs, &target) {
+            continue;
+        }
         if is_rescheduled && (fields.is_open() || fields.is_half_open()) {
             messages.push(&fields.into_active());
         }
@@ -82,6 +87,9 @@ pub(super) async fn restore(
     targets: &BTreeSet<Target>,
     before: BootTime,
 ) -> io::Result<()> {
+    let own_servers = OwnServers::new(&context.inputs.borrow());
+    let mut targets = targets.clone();
+    targets.retain(|target| !own_servers.withhold(context, &context.inputs.borrow(), target));
     let groups: BTreeSet<_> = targets.iter().map(|target| target.group).collect();
     let mut cursor = context.feed.mirror().cursor(|group| groups.contains(group));
     loop {

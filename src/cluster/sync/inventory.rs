@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::mirror::{Target, Translation};
 use super::report::Moved;
-use super::translations::local::OwnServers;
+use super::translations::local::{self, OwnServers};
 use super::{Context, conntrack, delivery};
 use crate::cluster::peers::PeerError;
 
@@ -84,6 +84,8 @@ impl Inventory {
         let kernel = Arc::clone(&context.inputs.borrow().kernel);
         let is_lost = |target: &Target| own.contains(&target.group) && target.destination(&kernel).is_some();
         self.lacking.extend(context.counters.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
+        let own_servers = OwnServers::new(&context.inputs.borrow());
+        self.lacking.retain(|target, _| !own_servers.withhold(context, &context.inputs.borrow(), target));
         let owned = context.owned.clone();
         let deadline = Instant::now() + MAX_DELAY;
         self.deadlines.insert(vip, deadline);
@@ -111,6 +113,7 @@ impl Inventory {
         let now = BootTime::now();
         for fields in part.iter().filter(|fields| fields.is_open()) {
             let survives = match mirror.get(fields, now) {
+                _ if local::is_from_vip(context, &inputs, fields) => false,
                 _ if own_servers.contain(context, &inputs, &Target::of(fields)) => false,
                 Some(entry) if entry.target().realserver == fields.realserver => {
                     entry.translation() != Translation::Missing

@@ -269,6 +269,9 @@ impl Receiver<'_> {
     async fn report(&mut self, total: u64) -> Result<(), PeerError> {
         let Tally { all: synced, active, .. } = self.count(&self.vips);
         let local = local::count(self.context, &self.vips);
+        // The kernel lacks the local UDP flows on purpose, which no repair should change.
+        let synced = synced + local.all - local.active;
+        let local = local.all;
         self.context.reporter.receiving(self.peer, |direction| {
             direction.set_counts(synced.saturating_sub(local), total, Instant::now())
         });

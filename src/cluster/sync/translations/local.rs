@@ -8,11 +8,12 @@ use std::io;
 use std::net::IpAddr;
 
 use failover::{BootTime, VipId};
+use ipvs::Protocol;
 use ipvs::sync::{Fields, Messages};
 
 use super::mirror_key;
 use super::services::SourceKind;
-use crate::cluster::sync::mirror::Target;
+use crate::cluster::sync::mirror::{Tally, Target};
 use crate::cluster::sync::{Context, Inputs};
 use crate::kernel::mirror::Established;
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
@@ -40,6 +41,18 @@ impl OwnServers {
         Self(inputs.kernel.own_addresses().into_iter().collect())
     }
 
+    /// Whether the kernel must not get the copies of a target. Each datagram would renew such a copy, and be dropped.
+    pub(in crate::cluster::sync) fn withhold(
+        &self,
+        context: &Context,
+        inputs: &Inputs,
+        target: &Target,
+    ) -> bool {
+        target.group.is_connection
+            && target.group.protocol == Some(Protocol::Udp)
+            && self.contain(context, inputs, target)
+    }
+
     /// Whether only their realserver keeps the connections of a target from continuing here.
     pub(in crate::cluster::sync) fn contain(
         &self,
@@ -48,22 +61,23 @@ impl OwnServers {
         target: &Target,
     ) -> bool {
         self.0.contains(&target.realserver.ip())
-            && threads::lock(&context.translations.services).source_kind(inputs, target)
-                == Some(SourceKind::Fixed)
+            && threads::lock(&context.translations.services)
+                .source_kind(inputs, target)
+                .is_some_and(|kind| kind != SourceKind::Masqueraded)
     }
 }
 
 /// The number of copies whose realserver is this director.
-pub(in crate::cluster::sync) fn count(context: &Context, vips: &BTreeSet<VipId>) -> u64 {
-    if context.translations.deferred().is_empty() {
-        return 0;
+pub(in crate::cluster::sync) fn count(context: &Context, vips: &BTreeSet<VipId>) -> Tally {
+    if !context.inputs.borrow().has_source_nat {
+        return Tally::default();
     }
     let own = context.own_connections(vips);
     let inputs = context.inputs.borrow();
     let servers = OwnServers::new(&inputs);
     let mut targets = context.feed.mirror().targets();
     targets.retain(|target, _| own.contains(&target.group) && servers.contain(context, &inputs, target));
-    targets.into_iter().map(|(target, count)| target.group.tally(count.into()).all).sum()
+    targets.into_iter().map(|(target, count)| target.group.tally(count.into())).sum()
 }
 
 /// Removes the deferred flows whose connections have ended.

@@ -10,7 +10,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::services::SourceKind;
-use super::{BATCH, flow_key, may_be_translated, mirror_key};
+use super::{BATCH, flow_key, mirror_key};
 use crate::cluster::sync::daemons::MASTER_DELAY;
 use crate::cluster::sync::mirror::{Entry, LIFETIME_TOLERANCE, Mirror, Translation};
 use crate::cluster::sync::{Context, Inputs, Update};
@@ -51,7 +51,7 @@ pub(in crate::cluster::sync) fn on_record(
         queue.push_update(flow_key(fields), due)
     } else {
         let Some(kind) = translations.source_kind(inputs, fields) else { return };
-        queue.push_first(flow_key(fields), due) && kind == SourceKind::Fixed
+        queue.push_first(flow_key(fields), due) && kind != SourceKind::Masqueraded
     };
     if !will_be_copied {
         mirror.set_translation(fields, Translation::Missing);
@@ -79,10 +79,15 @@ pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Resu
     }
 }
 
-/// How many connections an overloaded director has not looked up in time. A handover would end before their lookups.
+/// About how many connections an overloaded director has not looked up in time. A handover would end before their lookups.
 pub(in crate::cluster::sync) fn backlog(context: &Context) -> u64 {
     let late = BootTime::from_origin(BootTime::now().since_origin().saturating_sub(MIN_AGE));
-    context.translations.queue().due_before(late).saturating_sub(BATCH) as u64
+    let mirror = context.feed.mirror();
+    let queue = context.translations.queue();
+    // Each sampled connection stands for a batch. Most of the queue has usually ended.
+    let sample = queue.due_before(late).step_by(BATCH).skip(1);
+    let open = sample.filter(|key| mirror.get(&mirror_key(**key), late).is_some_and(Entry::is_counted));
+    (open.count() * BATCH) as u64
 }
 
 /// Passes the entries of the latest connections to the sender tasks at once, for a handover.
@@ -112,15 +117,9 @@ pub(in crate::cluster::sync) fn flows_of(
     if !inputs.has_source_nat {
         return Vec::new();
     }
-    let now = BootTime::now();
-    // A connection keeps its translation when a reload removes `source_nat` from its service.
-    let is_translated = |fields: &Fields<'_>| {
-        context.translations.source_kind(&inputs, fields).is_some()
-            || context.feed.mirror().get(fields, now).map(Entry::translation) == Some(Translation::Present)
-    };
     let all = records(bytes).flatten().map(Record::fields);
     let connections: Vec<_> = all
-        .filter(|fields| may_be_translated(&inputs, fields) && is_wanted(fields) && is_translated(fields))
+        .filter(|fields| is_wanted(fields) && context.translations.source_kind(&inputs, fields).is_some())
         .collect();
     drop(inputs);
     look_up(context, &connections)
@@ -183,15 +182,24 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
     let own_addresses = context.inputs.borrow().kernel.own_addresses();
     let mut flows = Vec::new();
     for (fields, entry) in connections.iter().zip(entries) {
+        let kind = context.translations.source_kind(&context.inputs.borrow(), fields);
+        if matches!(kind, None | Some(SourceKind::Draining))
+            && entry.is_none_or(|flow| flow.source == flow.client)
+        {
+            continue;
+        }
         let Some(mut flow) = entry.filter(|flow| !flow.is_untranslated()) else {
-            on_absent(context, &mut mirror, fields);
+            on_absent(kind, &mut mirror, fields);
             continue;
         };
         // Unlike a program on this director, a drill sends to the next owner.
         let is_program =
             own_addresses.contains(&flow.client.ip()) && !TEST_CLIENT_PORTS.contains(&flow.client.port());
-        let has_local_end = is_program || own_addresses.contains(&flow.realserver.ip());
-        let can_move = flow.is_valid(&context.addresses) && !has_local_end;
+        if is_program || own_addresses.contains(&flow.realserver.ip()) {
+            // Without its translation, the flow is invalid, and the peers count it as lost too.
+            flow.source = flow.client;
+        }
+        let can_move = flow.is_valid(&context.addresses);
         mirror.set_translation(fields, if can_move { Translation::Present } else { Translation::Missing });
         context.translations.ftp.notice(&flow);
         if fields.is_udp() {
@@ -206,8 +214,7 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
 }
 
 /// IPVS keeps a UDP flow longer than conntrack does. The client's next packet then gets a new entry on any director.
-fn on_absent(context: &Context, mirror: &mut Mirror, fields: &Fields<'_>) {
-    let kind = context.translations.source_kind(&context.inputs.borrow(), fields);
+fn on_absent(kind: Option<SourceKind>, mirror: &mut Mirror, fields: &Fields<'_>) {
     if kind == Some(SourceKind::Masqueraded) || fields.is_open() && !fields.is_udp() {
         mirror.set_translation(fields, Translation::Missing);
     } else if mirror.get(fields, BootTime::now()).map(Entry::translation) == Some(Translation::Present) {

@@ -55,9 +55,9 @@ impl Queue {
         ticks.into_iter().flatten().min().copied()
     }
 
-    /// The number of first lookups that were due before `time`.
-    pub(super) fn due_before(&self, time: BootTime) -> usize {
-        self.first.ticks.range(..time).map(|(_, keys)| keys.len()).sum()
+    /// The first lookups that were due before `time`.
+    pub(super) fn due_before(&self, time: BootTime) -> impl Iterator<Item = &FlowKey> {
+        self.first.ticks.range(..time).flat_map(|(_, keys)| keys)
     }
 
     /// Takes a batch that is due. First lookups precede the others.
@@ -125,7 +125,7 @@ mod tests {
         let mut queue = Queue::default();
         queue.push_renewal(key(1), at(1));
         queue.push_first(key(2), at(9));
-        assert_eq!([9, 10].map(|time| queue.due_before(at(time))), [0, 1]);
+        assert_eq!([9, 10].map(|time| queue.due_before(at(time)).count()), [0, 1]);
         assert_eq!(queue.take_first(), [key(2)]);
         assert_eq!(queue.next_due(), Some(at(1)));
     }

@@ -15,6 +15,8 @@ pub(super) enum SourceKind {
     Fixed,
     /// An address of the outgoing interface, which seldom moves.
     Masqueraded,
+    /// The service has lost its source NAT. Only its older connections are translated.
+    Draining,
 }
 
 /// An index of [`Inputs::sources`].
@@ -37,8 +39,7 @@ impl Services {
 fn kind_of(service: &ServiceSource) -> Option<SourceKind> {
     match &service.source {
         Source::Translated(addresses) if addresses.is_empty() => Some(SourceKind::Masqueraded),
-        // New connections are untranslated, and the mirror knows which older ones have a translation.
-        _ if service.translated_until.is_some() => None,
+        _ if service.translated_until.is_some() => Some(SourceKind::Draining),
         _ => service.is_translated().then_some(SourceKind::Fixed),
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use failover::{BootTime, VipId};
 use tokio::time::{sleep, timeout};
 
+use super::services::SourceKind;
 use super::{flow_key, local, standby};
 use crate::cluster::sync::Context;
 use crate::cluster::sync::mirror::{STEP, Translation};
@@ -38,10 +39,18 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
     }
     let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
     let ended = context.translations.ok(local::end_connections(context, vips).await).unwrap_or_default();
-    prompt(context, adopt(context, vips).await).await;
+    // The task outlives this function, which the arrival of another VIP cancels.
     if !ended.is_empty() {
-        sleep(RESET_DELAY).await;
-        send_tickles(ended).await;
+        tokio::spawn(reset(ended));
+    }
+    prompt(context, adopt(context, vips).await).await;
+}
+
+async fn reset(ended: Vec<Established>) {
+    sleep(RESET_DELAY).await;
+    for _ in 0..ROUNDS {
+        send_tickles(ended.clone()).await;
+        sleep(PAUSE).await;
     }
 }
 
@@ -81,7 +90,8 @@ async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
             if fields.has_ended() || fields.is_half_open() {
                 return;
             }
-            if !is_present && translations.source_kind(&context.inputs.borrow(), &fields).is_none() {
+            let kind = translations.source_kind(&context.inputs.borrow(), &fields);
+            if !is_present && matches!(kind, None | Some(SourceKind::Draining)) {
                 return;
             }
             let key = flow_key(&fields);
