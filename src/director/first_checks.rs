@@ -87,6 +87,12 @@ const fn fails(status: Status) -> bool {
 }
 
 impl Director {
+    /// Notes the services that a new version changes, and the present owners: a VIP can move before the first look at the checks.
+    pub(super) fn begin_first_checks(&mut self, new: &Config) {
+        self.changed_services = Some(ChangedServices::new(new, &self.config, self.realservers.health()));
+        self.is_failing_over();
+    }
+
     /// Whether a VIP is about to get a new owner or has just got one, whose first checks then count.
     fn is_failing_over(&mut self) -> bool {
         let changed = self.changed_services.as_mut().filter(|it| !it.names.is_empty());
@@ -96,7 +102,12 @@ impl Director {
         if changed.owners.replace(owners.clone()).is_some_and(|before| before != owners) {
             changed.moved_at = Some(Instant::now());
         }
-        changed.moved_at.is_some_and(|at| at.elapsed() < TAKEOVER)
+        // A node can have handed its VIPs over before this director loaded the version.
+        let has_node_left = view
+            .nodes()
+            .any(|(_, node)| node.status.leaving && node.silence.is_some_and(|silence| silence < TAKEOVER));
+        has_node_left
+            || changed.moved_at.is_some_and(|at| at.elapsed() < TAKEOVER)
             || view.vips.iter().filter(|vip| vip.reserved_for.is_none()).any(|vip| {
                 vip.owner == member.me
                     && !matches!(vip.lease, LeaseState::Held { since, .. } if since + TAKEOVER < now())

@@ -40,8 +40,7 @@ impl Director {
         match job {
             Job::Reload { cut, input, reply } => {
                 if let (Input::Version(_), Ok(new)) = (&input, &loaded) {
-                    self.changed_services =
-                        Some(ChangedServices::new(&new.config, &self.config, self.realservers.health()));
+                    self.begin_first_checks(&new.config);
                 }
                 let result = self.reload(loaded, cut, Cause::Reload).await;
                 self.loader.report_reload(&self.config, input, result.as_ref().err());
