@@ -4,7 +4,7 @@
 //! Netfilter applies NAT rules only to the first packet of a flow. A flow that started before a rule was added keeps its
 //! wrong source, and a flow that has the address of a VIP keeps it after the VIP has moved to another director. Such flows
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
-//! those that work are kept. [`services`] decides about the clients of services.
+//! those that work are kept. `services` decides about the clients of services.
 
 pub mod ftp;
 pub(super) mod liberal;
