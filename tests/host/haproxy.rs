@@ -60,6 +60,8 @@ async fn answer(agent: &TcpListener, line: &str) {
     loop {
         let (mut client, _) = agent.accept().await.unwrap();
         if client.read_u8().await.is_ok() {
+            // The line and its FIN share a segment. HAProxy's reading of a line without a newline otherwise depends on their distance.
+            socket2::SockRef::from(&client).set_tcp_cork(true).unwrap();
             return client.write_all(line.as_bytes()).await.unwrap();
         }
     }
