@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use failover::keys::KeyRing;
 use failover::stream::{GREETING_BYTES, Greeting};
 use harness::client::Connection;
 use harness::client::{Client, Load, Transport};
+use harness::director::LVSD;
 use harness::network::Node;
 use harness::realserver::Forward;
 use harness::repetitions;
@@ -441,12 +443,20 @@ fn connections_with_source_nat_survive_planned_moves() {
 /// A busy service has far more closed connections than open ones, and the handover must not wait for their transfer.
 #[test]
 fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
+    let cluster = move_source_nat_slowly(LVSD.as_ref());
+    assert!(!cluster.has_event(0, "sync_failed", "not confirmed in time"));
+}
+
+/// Moves open and many closed connections over a slow link. The program of the `witness` decides the format level.
+pub(super) fn move_source_nat_slowly(witness: &Path) -> ThreeDirectors {
     let mut cluster = ThreeDirectors::with_realservers(2);
     let _servers =
         [0, 1].map(|index| Responder::start(&cluster.realservers[index], ["0.0.0.0:1080".to_owned()]));
     // The transfer takes the link that becomes slow. Heartbeats also have the other link.
     drop_packets(&cluster.nodes[0], "input", "iifname eth0 tcp dport 694");
-    cluster.start_with(&(with_witness() + VIPS + SOURCE_NAT));
+    cluster.prepare(NAMES.len(), &(with_witness() + VIPS + SOURCE_NAT));
+    cluster.directors[2].install(witness);
+    cluster.launch();
     cluster.until_settled();
     cluster.client.set_sysctl("ipv4/ip_local_port_range", "20000 20999");
     drop(cluster.client.requests(&format!("{VIP}:1080"), 400));
@@ -468,8 +478,8 @@ fn closed_connections_with_source_nat_harm_no_open_connection_in_a_slow_move() {
         reusing_ports
     });
     until("the transfer has ended", || cluster.has_event(1, "connections_moved", ""));
-    assert!(!cluster.has_event(0, "sync_failed", "not confirmed in time"));
     after.assert_alive("the transfer");
+    cluster
 }
 
 /// After a handover that timed out, the flows arrive while the next owner forwards. A packet that finds no entry ends its connection.

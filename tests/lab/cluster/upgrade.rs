@@ -16,7 +16,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::next_owner::{network, service};
-use super::sync::raise_file_limit;
+use super::sync::{move_source_nat_slowly, raise_file_limit};
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 
@@ -229,6 +229,12 @@ fn source_nat_with_changed_ports_survives_moves_between_releases() {
             load.assert_alive(what);
         }
     }
+}
+
+#[test]
+fn a_dump_that_outlasts_its_handover_harms_no_open_connection() {
+    let cluster = move_source_nat_slowly(&RELEASES[0].program());
+    assert!(cluster.has_event(0, "sync_failed", "not confirmed in time"));
 }
 
 #[test]
