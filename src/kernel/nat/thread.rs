@@ -38,7 +38,7 @@ pub enum NatEvent {
     Failed(String),
     /// The NAT rules can be read and written again.
     Recovered,
-    /// The number of conntrack entries that were deleted, since their translation is obsolete.
+    /// The number of conntrack entries that were deleted, since their source address is obsolete.
     FlowsDeleted(usize),
 }
 
@@ -51,8 +51,9 @@ impl NatEvent {
             Self::Recovered => (Kind::RulesChanged, "can be read and written again".to_owned(), "rules"),
             Self::FlowsDeleted(count) => {
                 let flows = if count == 1 { "flow" } else { "flows" };
-                let text =
-                    format!("{count} {flows} deleted from conntrack, because their translation is obsolete");
+                let text = format!(
+                    "{count} {flows} deleted from conntrack, because their source address is obsolete"
+                );
                 (Kind::FlowsForgotten, text, "rules")
             }
         };
