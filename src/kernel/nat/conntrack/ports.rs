@@ -6,14 +6,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use ipvs::{Protocol, ServiceId};
-use netlink_sys::protocols::NETLINK_NETFILTER;
-use nix::libc;
 
-use super::service_flow::header;
-use super::{CTA_TUPLE_REPLY, GET, tuple};
+use super::transfer::{self, FlowKey};
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::{ServiceSource, Source};
-use crate::kernel::netlink::{NetlinkClient, is, malformed};
+use crate::kernel::netlink::malformed;
 
 /// Netfilter gives lower ports only to clients that have such a port themselves.
 const FIRST_PORT: u16 = 1024;
@@ -42,22 +39,10 @@ impl PortPool {
         // Packets to a local or unreachable server are not masqueraded.
         let Some(source) = source else { return Ok(0) };
         let protocol = u8::try_from(self.protocol.number()).map_err(malformed)?;
-        let mut requests = Vec::new();
-        for port in (FIRST_PORT..=u16::MAX).step_by(step.into()) {
-            let mut request = header(source).to_vec();
-            request.extend(tuple(CTA_TUPLE_REPLY, protocol, self.server, SocketAddr::new(source, port))?);
-            requests.push(request);
-        }
-        let mut client = NetlinkClient::open(NETLINK_NETFILTER)?;
-        let mut used = 0;
-        for answer in client.request_each(GET, 0, &requests)? {
-            match answer {
-                Ok(_) => used += u32::from(step),
-                Err(error) if is(&error, &[libc::ENOENT]) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(PORTS.min(used))
+        let reply = |port| FlowKey { protocol, client: self.server, service: SocketAddr::new(source, port) };
+        let replies: Vec<_> = (FIRST_PORT..=u16::MAX).step_by(step.into()).map(reply).collect();
+        let found: u32 = transfer::exist(&replies)?.into_iter().map(u32::from).sum();
+        Ok(PORTS.min(found * u32::from(step)))
     }
 }
 

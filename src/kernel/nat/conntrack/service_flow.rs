@@ -9,12 +9,12 @@ use nix::libc;
 
 use super::ftp::FtpFlow;
 use super::{
-    CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, HEADER, NESTED, append_attribute, attribute, nested, parse_flow, tuple,
+    CTA_STATUS, CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, HEADER, NESTED, append_attribute, attribute, nested,
+    parse_flow, tuple,
 };
 use crate::config::IpProtocol;
 use crate::kernel::netlink::malformed;
 
-pub(super) const CTA_STATUS: u16 = 3;
 const CTA_PROTOINFO: u16 = 4;
 const CTA_NAT_SRC: u16 = 6;
 const CTA_TIMEOUT: u16 = 7;

@@ -12,8 +12,8 @@ use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::ftp::FtpFlow;
-use super::service_flow::{CTA_STATUS, header, state};
-use super::{DELETE, GET, HEADER, append_attribute};
+use super::service_flow::{header, state};
+use super::{CTA_STATUS, DELETE, GET, HEADER, append_attribute};
 use crate::kernel::netlink::{NetlinkClient, is};
 
 pub use super::service_flow::{FlowKey, ServiceFlow};
