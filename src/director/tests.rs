@@ -716,8 +716,7 @@ async fn the_director_fails_when_one_of_its_threads_ends() {
         let config = Config::parse(&machine.path(), file(&[(1, &[1])]).as_bytes()).unwrap();
         let director = Director::start(config, parts).await.unwrap();
         let (_requests, inbox) = mpsc::channel(1);
-        let ended =
-            tokio::time::timeout(Duration::from_secs(20), Box::pin(Box::pin(director.run(inbox)))).await;
+        let ended = tokio::time::timeout(Duration::from_secs(20), Box::pin(director.run(inbox))).await;
         let error = ended.expect("the director ends").unwrap_err().to_string();
         assert!(error.contains(name), "{error}");
         assert_eq!(machine.table(), desired_table(&[(1, &[1])]), "the kernel must keep the services");

@@ -279,18 +279,21 @@ impl Change<'_> {
     /// A node that is down cannot refuse the file in the trial, but would get it later.
     async fn check_sources(&self) -> anyhow::Result<()> {
         let Some(peers) = &self.node.peers else { return Ok(()) };
+        let has_level = peers.report.borrow().view.format_level >= SOURCES_LEVEL;
+        // The level covers only the nodes that were heard. This node has no silence either.
+        let unheard = peers.report.borrow().view.nodes().filter(|(_, node)| node.silence.is_none()).count();
+        if has_level && unheard <= 1 {
+            return Ok(());
+        }
         if !self.has_separate_source(Arc::clone(&self.text)).await? {
             return Ok(());
         }
-        let view = Box::new(peers.report.borrow().view.clone());
         ensure!(
-            view.format_level >= SOURCES_LEVEL,
+            has_level,
             "a node has an earlier release, which accepts only a service's own addresses in `source_addresses`; upgrade all nodes first"
         );
-        // The level covers only the nodes that were heard. This node has no silence either.
-        let are_all_heard = view.nodes().filter(|(_, node)| node.silence.is_none()).count() <= 1;
         ensure!(
-            are_all_heard || self.has_separate_source(self.node.text(self.former).await?).await?,
+            self.has_separate_source(self.node.text(self.former).await?).await?,
             "a node that is down may have an earlier release, which accepts only a service's own addresses in `source_addresses`; \
              start or remove that node first"
         );
