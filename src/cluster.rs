@@ -57,7 +57,6 @@ use crate::support::events::Events;
 use crate::support::threads;
 use crate::support::watchdog::Watchdog;
 
-pub use driver::DROP_RESETS;
 pub use leases::not_enforced_text;
 pub use names::{Names, Tense};
 pub use os::now;
@@ -68,6 +67,7 @@ pub use report::{Announced, ClusterEvent, Command, Report};
 pub use settings::{ClusterSettings, SettingsError};
 pub(crate) use storage::rewrite_cib;
 pub use storage::{stored_cib, stored_node};
+pub use sync::DROP_RESETS;
 pub(crate) use takeover::adopt::pass_addresses;
 pub(crate) use takeover::stale::release_removed_vips;
 pub use takeover::stale::{StaleVips, is_only_realserver, release_expired_vips};

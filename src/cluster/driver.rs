@@ -25,7 +25,7 @@ use super::os::{self, Timer, Waker, now};
 use super::report::{Announced, ClusterEvent, Command, Report};
 use super::settings::ClusterSettings;
 use super::storage::{Identity, Recovered, Storage, Written};
-use super::sync::Vips;
+use super::sync::{DROP_RESETS, Vips};
 use super::takeover::addresses::Outcome;
 use super::takeover::adopt::adopt_vips;
 use super::takeover::interfaces::Linux;
@@ -45,9 +45,6 @@ const REPORT_DELAY: Duration = Duration::from_millis(800);
 const ANSWER_TIME_DIVISOR: u32 = 20;
 /// During a flood of datagrams, reading pauses for at most this fraction of `keepalive`, so that heartbeats are still read in time.
 const MAX_PAUSE_DIVISOR: u32 = 10;
-
-/// How long outgoing TCP resets are dropped after a planned move, because half-open connections are synchronised later than the VIP moves.
-pub const DROP_RESETS: Duration = Duration::from_secs(3);
 
 type ProposalReply = oneshot::Sender<Result<Version, ProposalError>>;
 

@@ -118,6 +118,9 @@ impl fmt::Debug for Handover {
     }
 }
 
+/// How long outgoing TCP resets are dropped after a planned move, because half-open connections are synchronised later than the VIP moves.
+pub const DROP_RESETS: Duration = Duration::from_secs(3);
+
 /// What the director tells the sync thread. Unlike new settings, a change does not restart the synchronisation.
 #[derive(Debug, Default)]
 pub struct Inputs {
@@ -127,7 +130,7 @@ pub struct Inputs {
     pub removed: Arc<Destinations>,
     /// The [format level](failover::wire) of the cluster.
     pub format_level: u8,
-    /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
+    /// Whether any of the `sources` is translated. Each record needs this answer, and a search would grow with the services.
     pub has_source_nat: bool,
     /// The source of each service, if any service needs NAT rules.
     pub sources: Arc<Vec<ServiceSource>>,

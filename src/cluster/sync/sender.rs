@@ -147,7 +147,7 @@ impl Sender<'_> {
                     report.as_mut().reset(schedule::next_report());
                     self.report().await?;
                 }
-                Some(result) = self.moves.searches.join_next() => {
+                Some(result) = self.moves.handshake_searches.join_next() => {
                     self.on_searched(result.unwrap_or_else(|error| Err(error.into()))).await?;
                 }
                 Ok(()) = confirmed.changed() => self.announce_state().await?,
@@ -161,7 +161,7 @@ impl Sender<'_> {
     /// Bulk work pauses during a handover and the search for its handshakes, for which clients wait.
     fn has_bulk_work(&self) -> bool {
         let has_cursor = self.moves.inventory.is_some() || self.recall.is_some() || self.copy.is_some();
-        has_cursor && self.moves.searches.is_empty()
+        has_cursor && self.moves.handshake_searches.is_empty()
     }
 
     async fn step(&mut self) -> Result<(), PeerError> {

@@ -66,7 +66,7 @@ impl Translations {
     }
 
     /// Logs only the first error. The counts of connections show the consequences.
-    fn ok<T>(&self, result: io::Result<T>) -> Option<T> {
+    fn log_failure<T>(&self, result: io::Result<T>) -> Option<T> {
         if let Err(error) = &result
             && !self.has_failed.swap(true, Ordering::Relaxed)
         {

@@ -26,7 +26,8 @@ use crate::cluster::sync::translations::{ftp, owner};
 pub(super) struct Moves {
     /// The handovers that the peer has not acknowledged yet.
     pub(super) pending: BTreeMap<VipId, Handover>,
-    pub(super) searches: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
+    /// The tasks that find the connections which the master daemon has not reported.
+    pub(super) handshake_searches: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
     /// The position in the inventory of `unsent`, which follows the searches.
     pub(super) inventory: Option<Cursor>,
     /// The VIPs that were handed over, and whose inventory has not ended.
@@ -89,7 +90,9 @@ impl Sender<'_> {
         self.moves.handed_over.extend(&vips);
         self.moves.inventory = None;
         self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
-        self.moves.searches.spawn(FormerOwner { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
+        self.moves
+            .handshake_searches
+            .spawn(FormerOwner { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
         Ok(())
     }
 
@@ -120,7 +123,7 @@ impl Sender<'_> {
             Err(error) => tracing::warn!(%error, "cannot find the last connections of a VIP that has moved"),
         }
         self.send_updates().await?;
-        if !self.moves.searches.is_empty() {
+        if !self.moves.handshake_searches.is_empty() {
             return Ok(());
         }
         self.moves.transferred = TransferredFlows::default();

@@ -69,7 +69,7 @@ pub(in crate::cluster::sync) async fn publish(context: &Context) {
     let addresses = context.addresses.clone();
     let listed = tokio::task::spawn_blocking(move || transfer::list_ftp(&addresses)).await;
     let listed = listed.unwrap_or_else(|error| Err(error.into()));
-    let Some(mut flows) = context.translations.ok(listed) else {
+    let Some(mut flows) = context.translations.log_failure(listed) else {
         sessions.may_exist.store(true, Ordering::Relaxed);
         return;
     };

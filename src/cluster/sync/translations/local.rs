@@ -13,10 +13,10 @@ use ipvs::sync::{Fields, Messages};
 
 use super::mirror_key;
 use super::services::SourceKind;
-use crate::cluster::sync::mirror::{Tally, Target};
+use crate::cluster::sync::mirror::{Mirror, STEP, Tally, Target};
 use crate::cluster::sync::{Context, Inputs};
 use crate::kernel::mirror::Established;
-use crate::kernel::nat::conntrack::transfer::ServiceFlow;
+use crate::kernel::nat::conntrack::transfer::{FlowKey, ServiceFlow};
 use crate::support::threads;
 
 /// The record of a closed connection whose packets go to this machine's TCP: `IP_VS_CONN_F_LOCALNODE | IP_VS_CONN_F_INACTIVE`,
@@ -81,13 +81,28 @@ pub(in crate::cluster::sync) fn count(context: &Context, vips: &BTreeSet<VipId>)
 }
 
 /// Removes the deferred flows whose connections have ended.
-pub(super) fn remove_ended(context: &Context) {
+pub(super) async fn remove_ended(context: &Context) {
+    let keys: Vec<_> = context.translations.deferred().keys().copied().collect();
+    for step in keys.chunks(STEP) {
+        remove_if_ended(context, step);
+        tokio::task::yield_now().await;
+    }
+}
+
+fn remove_if_ended(context: &Context, keys: &[FlowKey]) {
     let mirror = context.feed.mirror();
     let now = BootTime::now();
-    context.translations.deferred().retain(|key, flow| {
-        let Some(entry) = mirror.get(&mirror_key(*key), now) else { return false };
-        !entry.fields().has_ended() && entry.target().realserver == flow.realserver
-    });
+    let mut deferred = context.translations.deferred();
+    for key in keys {
+        if deferred.get(key).is_some_and(|flow| !is_open(&mirror, flow, now)) {
+            deferred.remove(key);
+        }
+    }
+}
+
+fn is_open(mirror: &Mirror, flow: &ServiceFlow, now: BootTime) -> bool {
+    let Some(entry) = mirror.get(&mirror_key(flow.key()), now) else { return false };
+    !entry.fields().has_ended() && entry.target().realserver == flow.realserver
 }
 
 /// Takes the deferred flows of these VIPs whose realserver is another machine.
@@ -124,9 +139,10 @@ fn take(
     vips: &BTreeSet<VipId>,
     is_wanted: impl Fn(&ServiceFlow) -> bool,
 ) -> Vec<ServiceFlow> {
-    remove_ended(context);
+    let mirror = context.feed.mirror();
+    let now = BootTime::now();
     let addresses = context.settings.addresses(vips);
     let mut deferred = context.translations.deferred();
     let taken = deferred.extract_if(|key, flow| addresses.contains(&key.service.ip()) && is_wanted(flow));
-    taken.map(|(_, flow)| flow).collect()
+    taken.map(|(_, flow)| flow).filter(|flow| is_open(&mirror, flow, now)).collect()
 }

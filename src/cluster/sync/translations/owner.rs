@@ -44,15 +44,16 @@ pub(in crate::cluster::sync) fn on_record(
     let translations = &context.translations;
     let due = if fields.is_udp() { not_before } else { not_before + MIN_AGE };
     let mut queue = translations.queue();
-    if queue.next_due().is_none_or(|next| due < next) {
-        translations.queued.notify_one();
-    }
+    let is_earliest = queue.next_due().is_none_or(|next| due < next);
     let will_be_copied = if matches!(known, Translation::Present | Translation::Missing) {
         queue.push_update(flow_key(fields), due)
     } else {
         let Some(kind) = translations.source_kind(inputs, fields) else { return };
         queue.push_first(flow_key(fields), due) && kind != SourceKind::Masqueraded
     };
+    if is_earliest {
+        translations.queued.notify_one();
+    }
     if !will_be_copied {
         mirror.set_translation(fields, Translation::Missing);
     }
@@ -171,7 +172,7 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
         return Vec::new();
     }
     let keys: Vec<_> = connections.iter().map(flow_key).collect();
-    let entries = context.translations.ok(transfer::look_up(&keys));
+    let entries = context.translations.log_failure(transfer::look_up(&keys));
     let mut mirror = context.feed.mirror();
     let Some(entries) = entries else {
         for fields in connections {

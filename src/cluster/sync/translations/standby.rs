@@ -39,7 +39,7 @@ pub(in crate::cluster::sync) struct Ended(Vec<(FlowKey, u32)>);
 impl Ended {
     /// An established entry would make IPVS drop the first SYN of a client that uses its port again.
     pub(in crate::cluster::sync) fn close(self, context: &Context) {
-        context.translations.ok(transfer::close(&self.0));
+        context.translations.log_failure(transfer::close(&self.0));
     }
 }
 
@@ -168,10 +168,10 @@ pub(in crate::cluster::sync) async fn receive(
     Ok(unrecorded)
 }
 
-/// Those of the flows that the kernel has.
+/// The flows whose realserver the kernel has in its entry.
 pub(in crate::cluster::sync) fn installed(context: &Context, flows: &[ServiceFlow]) -> TransferredFlows {
     let keys: Vec<_> = flows.iter().map(ServiceFlow::key).collect();
-    let entries = context.translations.ok(transfer::look_up(&keys)).unwrap_or_default();
+    let entries = context.translations.log_failure(transfer::look_up(&keys)).unwrap_or_default();
     let mut installed = TransferredFlows::default();
     for (flow, entry) in flows.iter().zip(entries) {
         if entry.is_some_and(|entry| entry.realserver == flow.realserver) {
@@ -182,7 +182,7 @@ pub(in crate::cluster::sync) fn installed(context: &Context, flows: &[ServiceFlo
 }
 
 pub(super) fn install(context: &Context, flows: &[ServiceFlow], existing: Existing, room: usize) {
-    let installed = context.translations.ok(transfer::install(flows, existing, room));
+    let installed = context.translations.log_failure(transfer::install(flows, existing, room));
     let installed = installed.unwrap_or_else(|| vec![false; flows.len()]);
     let mut mirror = context.feed.mirror();
     for (flow, is_installed) in flows.iter().zip(installed) {
@@ -213,7 +213,7 @@ pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::R
         let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
         if pause >= duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
             let start = Instant::now();
-            local::remove_ended(&context);
+            local::remove_ended(&context).await;
             present = count_present(&context).await;
             end = Instant::now();
             duration = end - start;
@@ -237,7 +237,7 @@ async fn count_present(context: &Context) -> u32 {
         if !step.await {
             return present;
         }
-        let found = context.translations.ok(transfer::exist(&keys)).unwrap_or_default();
+        let found = context.translations.log_failure(transfer::exist(&keys)).unwrap_or_default();
         for (key, exists) in keys.into_iter().zip(found) {
             if exists {
                 present += 1;

@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 
 use super::services::SourceKind;
 use super::{flow_key, local, standby};
-use crate::cluster::sync::Context;
 use crate::cluster::sync::mirror::{STEP, Translation};
+use crate::cluster::sync::{Context, DROP_RESETS};
 use crate::kernel::mirror::Established;
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey};
 use crate::kernel::segments::Tickle;
@@ -21,8 +21,6 @@ use crate::kernel::tickle;
 /// The pause before each round of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
 const PAUSE: Duration = Duration::from_secs(1);
 const ROUNDS: usize = 3;
-/// How long this director's own resets are still dropped after an inventory.
-const RESET_DELAY: Duration = Duration::from_secs(3);
 /// How long the tickles wait for a former owner that can still send the missing entries.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -38,7 +36,8 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
         return;
     }
     let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
-    let ended = context.translations.ok(local::end_connections(context, vips).await).unwrap_or_default();
+    let ended =
+        context.translations.log_failure(local::end_connections(context, vips).await).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
     if !ended.is_empty() {
         tokio::spawn(reset(ended));
@@ -47,7 +46,7 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
 }
 
 async fn reset(ended: Vec<Established>) {
-    sleep(RESET_DELAY).await;
+    sleep(DROP_RESETS).await;
     for _ in 0..ROUNDS {
         send_tickles(ended.clone()).await;
         sleep(PAUSE).await;
@@ -114,6 +113,6 @@ async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
 /// Protects the entries of idle connections from eviction. Returns the clients without an entry.
 fn assure(context: &Context, clients: Vec<Client>) -> impl Iterator<Item = Client> {
     let keys: Vec<_> = clients.iter().map(|client| client.key).collect();
-    let found = context.translations.ok(transfer::assure(&keys)).unwrap_or_default();
+    let found = context.translations.log_failure(transfer::assure(&keys)).unwrap_or_default();
     clients.into_iter().zip(found).filter(|(_, exists)| !exists).map(|(client, _)| client)
 }
