@@ -53,10 +53,11 @@ pub(super) fn answer_as_clients(router: &Node, service: SocketAddrV4) {
     install(router, "eth1", &reversal, &OF_CLIENT);
 }
 
-/// Real connections pass, since their sequence numbers are random.
+/// Real connections pass, since their sequence numbers are random. Frames that the switch floods during a failover get no answer: those
+/// answers would fill the neighbour table, which all namespaces share.
 fn install(node: &Node, interface: &str, reversal: &str, answers: &[Answer]) {
     let rules = answers.iter().map(Answer::rule).collect::<Vec<_>>().join("; ");
-    let forged = matching(ALL_VISITS);
+    let forged = format!("meta pkttype host {}", matching(ALL_VISITS));
     let table = format!(
         "table netdev reflector {{
             chain reflect {{ {reversal} fwd ip to ip daddr device {interface}; }}
