@@ -14,7 +14,7 @@ mod local_node;
 mod syn_log;
 mod tc;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -158,6 +158,8 @@ pub struct LeaseFilter {
     interfaces: BTreeMap<u32, &'static [Hook]>,
     /// By interface index, a description of another program's filter that runs before the lease filter.
     predecessors: BTreeMap<u32, String>,
+    /// The indices of the interfaces that [`Self::prepare`] has seen.
+    prepared: BTreeSet<u32>,
 }
 
 impl LeaseFilter {
@@ -188,6 +190,7 @@ impl LeaseFilter {
             leased: BTreeMap::new(),
             interfaces: BTreeMap::new(),
             predecessors: BTreeMap::new(),
+            prepared: BTreeSet::new(),
         })
     }
 
@@ -201,6 +204,15 @@ impl LeaseFilter {
         let slots = self.addresses.slots().map_err(Error::new("read the leases of the previous process"))?;
         let lease = |slot| self.leases.iter().find(|lease| lease.slot == slot);
         Ok(slots.into_iter().filter_map(|(address, slot)| Some((address, lease(slot)?))).collect())
+    }
+
+    /// Adds the filter's qdisc before a takeover needs it. The kernel stops the interface's queues meanwhile, and waits for a grace period
+    /// of RCU, which can take hundreds of milliseconds while it walks a large conntrack table.
+    pub fn prepare(&mut self, link: &Link) {
+        if link.mac.is_some() && self.prepared.insert(link.index) {
+            // `insert` tries again, and reports the error.
+            let _ = self.tc.hooks(link.index);
+        }
     }
 
     /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. Returns an error if packets can bypass the

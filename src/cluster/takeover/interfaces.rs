@@ -40,6 +40,9 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Whether the kernel can enforce leases.
     fn enforces_leases(&self) -> bool;
 
+    /// Does the slow part of [`enforce_lease`](Self::enforce_lease) in advance.
+    fn prepare_lease_filter(&mut self, link: &Link);
+
     /// Makes the kernel drop traffic for an address unless the lease is valid.
     fn enforce_lease(
         &mut self,
@@ -111,6 +114,12 @@ impl Interfaces for Linux {
 
     fn leased_addresses(&mut self) -> Result<BTreeMap<IpAddr, Lease>, lease_filter::Error> {
         self.lease_filter.as_ref().map_or_else(|| Ok(BTreeMap::new()), LeaseFilter::addresses)
+    }
+
+    fn prepare_lease_filter(&mut self, link: &Link) {
+        if let Some(filter) = &mut self.lease_filter {
+            filter.prepare(link);
+        }
     }
 
     fn enforce_lease(

@@ -282,6 +282,17 @@ fn filters_of_others_that_run_first_are_named() {
 }
 
 #[test]
+fn a_standby_has_the_qdisc_before_its_takeover_and_no_filter() {
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    cluster.start_with(&format!("{CLUSTER}{VIPS}"));
+    cluster.until_owner(0);
+    let standby = &cluster.nodes[1];
+    assert!(!cluster.has_event(1, "vip_acquired", ""));
+    assert!(standby.run(["tc", "qdisc", "show", "dev", "eth0"]).contains("clsact"));
+    assert_eq!(standby.run(["tc", "filter", "show", "dev", "eth0", "ingress"]).trim(), "");
+}
+
+#[test]
 fn a_hanging_director_loses_the_vip_until_it_recovers() {
     let mut cluster = ThreeDirectors::new();
     cluster.start();

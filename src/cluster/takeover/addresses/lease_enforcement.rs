@@ -79,6 +79,11 @@ impl<I: Interfaces> VipAddresses<I> {
             self.enforce(&address, lease);
         }
         self.serve();
+        for interface in self.interfaces() {
+            if let Some(link) = self.links.get(&interface) {
+                self.interfaces.prepare_lease_filter(link);
+            }
+        }
     }
 
     /// The addresses of acquired VIPs that are on this node, with their leases.

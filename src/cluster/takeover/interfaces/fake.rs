@@ -169,6 +169,8 @@ impl Interfaces for Fake {
         false
     }
 
+    fn prepare_lease_filter(&mut self, _: &Link) {}
+
     fn remove_lease_filter(&mut self, _: &Link) {}
 
     fn serve(&mut self, _: Served) -> Result<(), lease_filter::Error> {
