@@ -64,6 +64,9 @@ pub(super) struct SharedMessages {
     reported: BTreeSet<Incident>,
     /// When this director last resolved each incident, as long as that message can still wait for its receiver.
     resolved: BTreeMap<Incident, Instant>,
+    /// The lasting outages that this director has found while it was cut off, and whose incidents are in `resolved`. They are sent after its
+    /// return, when its checks count again, because the resolution may have arrived after the reports of the other directors.
+    postponed: BTreeMap<Incident, Vec<Delivery>>,
     waiting: Vec<Waiting>,
     /// Whether this director has been online for [`SETTLE_TIME`].
     has_settled: bool,
@@ -133,6 +136,9 @@ impl SharedMessages {
             self.drop_ended_outages();
         }
         for Waiting { delivery, sender: earlier, follows_own_report } in mem::take(&mut self.waiting) {
+            if is_end(&delivery.message) {
+                self.postponed.remove(&Incident::of(&delivery.message));
+            }
             let is_of_checks = is_of_checks(delivery.message.occasion);
             let is_of_owner = is_of_outage(delivery.message.occasion)
                 && directors.sampled_by_owners.contains(&delivery.message.service);
@@ -147,7 +153,11 @@ impl SharedMessages {
             };
             let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
             if is_excluded(&directors.me) {
-                due.extend(follows_own_report.then_some(delivery));
+                if follows_own_report {
+                    due.push(delivery);
+                } else {
+                    self.postpone(delivery);
+                }
                 continue;
             }
             // Choose no sender while the preferred director has worse connectivity: it may only have noticed a failure first.
@@ -176,8 +186,23 @@ impl SharedMessages {
                 sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),
             }
         }
+        if !directors.is_isolated && !cut_off.contains(&directors.me) && !self.cut_off.is_behind(directors.me)
+        {
+            due.extend(mem::take(&mut self.postponed).into_values().flatten());
+        }
         self.note_sent(&due, now);
+        self.postponed.retain(|incident, _| self.resolved.contains_key(incident));
         due
+    }
+
+    /// Keeps the last message of each alert that opens the incident of an outage. Drops other messages.
+    fn postpone(&mut self, delivery: Delivery) {
+        let Delivery { alert, message } = &delivery;
+        if alert.action.has_incidents() && is_of_outage(message.occasion) && !is_follow_up(alert, message) {
+            let postponed = self.postponed.entry(Incident::of(message)).or_default();
+            postponed.retain(|earlier| earlier.alert != *alert);
+            postponed.push(delivery);
+        }
     }
 
     /// Whether a message opens an incident that this director has resolved. For example, a director without its uplink delivers that

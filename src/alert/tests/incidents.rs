@@ -299,3 +299,30 @@ fn a_director_that_is_cut_off_follows_its_late_resolution_with_the_next_outage()
     assert_eq!(cluster.observe(2, 50, &[down("owned")]), ["service_up owned"]);
     assert_eq!(cluster.observe(2, 51, &[unserved("owned")]), ["service_down owned"]);
 }
+
+#[test]
+fn a_director_that_returns_reopens_what_it_has_resolved_if_its_checks_still_fail() {
+    let file =
+        "[[alert]]\non = ['down']\nwebhook = 'https://example.com/'\nformat = 'pagerduty'\nrouting_key = 'k'";
+    let table = [
+        ("the second outage lasts", [10..30, 40..90], vec![10, 30, 69, 90]),
+        ("the checks pass after the return", [10..30, 40..65], vec![10, 30]),
+        ("the resolution has waited for a sender", [10..15, 20..90], vec![10, 24, 69, 90]),
+        ("nothing was resolved", [0..0, 40..200], Vec::new()),
+    ];
+    for (case, outages, expected) in table {
+        let mut cluster = Cluster::with(&config(file).alerts[0]);
+        let mut sent = Vec::new();
+        for second in 0..100 {
+            // The director counts as cut off from second 24 to second 68.
+            cluster.has_interfaces[2] = !(11..60).contains(&second);
+            let is_total = outages.iter().any(|outage| outage.contains(&second));
+            let sample = if is_total { unserved("http") } else { down("http") };
+            for message in cluster.observe(2, second, &[sample]) {
+                assert_eq!(message, ["service_down http", "service_up http"][sent.len() % 2], "{case}");
+                sent.push(second);
+            }
+        }
+        assert_eq!(sent, expected, "{case}");
+    }
+}
