@@ -1,7 +1,7 @@
-//! Finds services with `source_nat` whose source address stays behind when their VIP moves.
+//! Finds services with `source_nat` whose connections cannot survive a move of their VIP.
 
 use failover::Role;
-use ipvs::{Family, ServiceId};
+use ipvs::{Family, Forward, ServiceId};
 
 use super::gateway::{SeparateGateway, leader};
 use crate::{Config, Diagnostic, Vip, VirtualService};
@@ -17,8 +17,24 @@ impl Config {
         for service in self.services.iter().filter(|service| service.source_nat) {
             warnings.extend(self.masquerade_warning(service, Family::V4));
             warnings.extend(self.masquerade_warning(service, Family::V6));
+            warnings.extend(self.director_warning(service));
         }
         warnings
+    }
+
+    /// IPVS cannot continue an inherited NAT connection to a local address. Of a director's addresses, the file has only the links.
+    fn director_warning(&self, service: &VirtualService) -> Option<Diagnostic> {
+        self.failover_vip_of(service)?;
+        let mut by_nat =
+            service.realservers.iter().filter(|server| server.destination.forward == Forward::Masquerade);
+        let director = by_nat.find_map(|server| self.director_at(server.endpoint.address()))?;
+        let what = format!(
+            "director {} is also a realserver: with `source_nat`, its connections cannot survive a move from or to that director",
+            director.name
+        );
+        let help =
+            "write forward = \"dr\" and remove `source_nat`, or use realservers that are not directors";
+        Some(service.warning(what, help).into_advice())
     }
 
     fn masquerade_warning(&self, service: &VirtualService, family: Family) -> Option<Diagnostic> {
@@ -90,6 +106,15 @@ mod tests {
         assert!(remedy(&FILE.replace("10.0.0.31", "10.0.1.31")).unwrap().starts_with("add a [[vip]]"));
         assert_eq!(remedy(&FILE.replace("10.0.0.31", "192.0.2.31")), None);
         assert_eq!(remedy(&FILE.replace("name = 'b'", "name = 'b', role = 'witness'")), None);
+    }
+
+    #[test]
+    fn a_realserver_on_a_director_causes_a_warning() {
+        let file = FILE.replace("10.0.0.31", "192.0.2.31").replace("203.0.113.2", "192.0.2.31");
+        assert!(remedy(&file).unwrap().starts_with("write forward = \"dr\""));
+        assert_eq!(remedy(&file.replace("'nat'", "'dr'").replace("source_nat = true", "")), None);
+        let on_witness = "name = 'b', links = ['203.0.113.2'] }, { name = 'w', role = 'witness'";
+        assert_eq!(remedy(&file.replace("name = 'b'", on_witness)), None);
     }
 
     #[test]
