@@ -12,6 +12,7 @@ use harness::realserver::{Forward, endpoint};
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
 use harness::topology::{Topology, VIP6, service};
 use harness::wait::until;
+use lvsd::kernel::nat::conntrack::transfer::{self, Existing};
 
 use super::ports::flush_ruleset;
 
@@ -148,6 +149,31 @@ fn active_and_passive_transfers_survive_moves() {
         download_in_all_modes(&cluster.client, &endpoint(VIP, port));
     }
     cluster.run(1, ["doctor"]);
+}
+
+/// After a handover that timed out, the last entry of a session arrives while the next owner forwards with an earlier copy.
+#[test]
+fn a_late_entry_advances_the_sequence_offsets_and_never_reverts_them() {
+    let (cluster, _vsftpd) = start_cluster(CLUSTER);
+    let owner = &cluster.nodes[0];
+    let mut session = Session::open(&cluster.client, 2121, true);
+    let control_entry = || {
+        let flows = owner.enter(|| transfer::list_ftp(&[VIP.parse().unwrap()].into())).unwrap();
+        flows.into_iter().find(|flow| flow.service.port() == 2121).unwrap()
+    };
+    session.command("PASV", "227");
+    let earlier = control_entry();
+    session.command("PASV", "227");
+    let later = control_entry();
+    assert_ne!(earlier.ftp, later.ftp);
+
+    owner.enter(|| transfer::add(&[earlier])).unwrap();
+    for flow in [later, earlier] {
+        assert_eq!(owner.enter(|| transfer::install(&[flow], Existing::Keep, 0)).unwrap(), [true]);
+        assert_eq!(control_entry().ftp, later.ftp);
+    }
+    let data = session.begin_download();
+    session.end_download(data);
 }
 
 #[test]

@@ -58,11 +58,33 @@ impl FtpFlow {
             Self::Control(directions) => {
                 let mut attributes = nested(CTA_HELP, &[(CTA_HELP_NAME, HELPER)])?;
                 for (kind, values) in CTA_SEQ_ADJ.into_iter().zip(directions) {
-                    let [position, before, after] = values.map(u32::to_be_bytes);
-                    attributes.extend(nested(kind, &[(1, &position), (2, &before), (3, &after)])?);
+                    attributes.extend(offsets(kind, values)?);
                 }
                 Ok(attributes)
             }
         }
     }
+
+    /// The attributes that update `known` in each direction in which this control connection has a later replacement.
+    pub(super) fn later_offsets(self, known: Self) -> io::Result<Vec<u8>> {
+        let mut attributes = Vec::new();
+        let (Self::Control(directions), Self::Control(known)) = (self, known) else { return Ok(attributes) };
+        for ((kind, values), known) in CTA_SEQ_ADJ.into_iter().zip(directions).zip(known) {
+            let Some(position) = last_replacement(values) else { continue };
+            if last_replacement(known).is_none_or(|former| position.wrapping_sub(former).cast_signed() > 0) {
+                attributes.extend(offsets(kind, values)?);
+            }
+        }
+        Ok(attributes)
+    }
+}
+
+/// Equal offsets mean that nothing has shifted the sequence numbers, as in the kernel's `nf_ct_seqadj_set`.
+fn last_replacement([position, before, after]: [u32; 3]) -> Option<u32> {
+    (before != after).then_some(position)
+}
+
+fn offsets(kind: u16, values: [u32; 3]) -> io::Result<Vec<u8>> {
+    let [position, before, after] = values.map(u32::to_be_bytes);
+    nested(kind, &[(1, &position), (2, &before), (3, &after)])
 }

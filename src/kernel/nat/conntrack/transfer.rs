@@ -39,7 +39,8 @@ const CREATE_ATTEMPTS: usize = 3;
 pub enum Existing {
     /// Refreshes an entry with the same translation, since conntrack would refuse newer sequence numbers, and replaces other entries.
     Replace,
-    /// Replaces only closed and untranslated entries, and only by open flows. The other entries can be in use.
+    /// Replaces only closed and untranslated entries, and only by open flows. The other entries can be in use, and only get
+    /// later sequence offsets of FTP.
     Keep,
 }
 
@@ -160,7 +161,8 @@ fn refresh(flows: &[ServiceFlow], existing: Existing) -> io::Result<Vec<bool>> {
         let can_update = entry.is_closed == flow.is_closed && !matches!(flow.ftp, Some(FtpFlow::Control(_)));
         entry.reply_key() == flow.reply_key() && (existing == Existing::Keep || can_update)
     };
-    let pairs = flows.iter().zip(look_up(&keys)?);
+    let entries = look_up(&keys)?;
+    let pairs = flows.iter().zip(&entries);
     let mut staying: Vec<bool> =
         pairs.map(|(flow, entry)| entry.is_some_and(|entry| can_stay(flow, entry))).collect();
     if existing == Existing::Replace {
@@ -171,8 +173,24 @@ fn refresh(flows: &[ServiceFlow], existing: Existing) -> io::Result<Vec<bool>> {
         for ((_, stays), answer) in updated.into_iter().zip(answers) {
             *stays = answer.is_ok();
         }
+    } else {
+        advance_offsets(flows, &entries)?;
     }
     Ok(staying)
+}
+
+/// Updates the control connections of FTP in which the former owner has replaced an address since it sent their copies.
+fn advance_offsets(flows: &[ServiceFlow], entries: &[Option<ServiceFlow>]) -> io::Result<()> {
+    let mut updates = Vec::new();
+    for (flow, entry) in flows.iter().zip(entries) {
+        let Some(entry) = entry else { continue };
+        let (Some(received), Some(known)) = (flow.ftp, entry.ftp) else { continue };
+        let offsets = received.later_offsets(known)?;
+        if entry.reply_key() == flow.reply_key() && !offsets.is_empty() {
+            updates.push(flow.key().request(&offsets));
+        }
+    }
+    send(NEW, ACKNOWLEDGE, updates.into_iter()).map(drop)
 }
 
 /// Whether a flow is open, and no connection needs the entries that have its tuples.
