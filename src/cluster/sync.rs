@@ -36,6 +36,7 @@ mod handshakes;
 mod inventory;
 mod listing;
 mod mirror;
+mod own_checks;
 mod persistence;
 mod receiver;
 mod report;

@@ -93,11 +93,11 @@ impl CounterReader {
     }
 
     pub(super) async fn read(&self) -> anyhow::Result<Arc<Counters>> {
-        let before = self.feed.mirror().targets();
+        let before = self.feed.own_checks.other_targets(&self.feed.mirror());
         let connection = Arc::clone(&self.connection);
         let listing = tokio::task::spawn_blocking(move || threads::lock(&connection).list()).await??;
         // Connections that began or ended while the counters were read are not lacking.
-        let mut mirrored = self.feed.mirror().targets();
+        let mut mirrored = self.feed.own_checks.other_targets(&self.feed.mirror());
         for (target, count) in &mut mirrored {
             *count = before.get(target).copied().unwrap_or_default().min(*count);
         }

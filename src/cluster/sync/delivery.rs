@@ -8,6 +8,7 @@ use ipvs::sync::{Fields, Messages, records};
 
 use super::Context;
 use super::mirror::{Replaced, Target};
+use super::own_checks::is_own_check;
 use super::translations::local::{self, OwnServers};
 use super::translations::may_be_translated;
 use super::translations::standby::{self, Ended};
@@ -54,6 +55,10 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
         } else {
             Replaced::default()
         };
+        if is_own_check(&inputs, fields) {
+            context.feed.own_checks.insert(fields);
+            continue;
+        }
         if may_be_translated(&inputs, fields) {
             standby::on_record(context, &inputs, &mut mirror, fields, translation, ended);
         }
@@ -95,7 +100,8 @@ pub(super) async fn restore(
     loop {
         let mut messages = Messages::default();
         let step = context.feed.visit(&mut cursor, |entry| {
-            if entry.is_counted() && entry.observed() <= before && targets.contains(entry.target()) {
+            let is_due = entry.is_counted() && entry.observed() <= before && targets.contains(entry.target());
+            if is_due && !is_own_check(&context.inputs.borrow(), &entry.fields()) {
                 messages.push(&entry.fields());
             }
         });

@@ -13,6 +13,7 @@ use tokio::task::yield_now;
 
 use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
 use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
+use super::own_checks::OwnChecks;
 use super::translations::{self, may_be_translated};
 use super::{Context, Update, schedule};
 use crate::support::threads;
@@ -28,6 +29,7 @@ pub(super) struct Feed {
     pub(super) interface: u32,
     master: AsyncMutex<MasterSocket>,
     mirror: Mutex<Mirror>,
+    pub(super) own_checks: OwnChecks,
     /// The addresses of which the mirror is known to have all connections.
     confirmed: watch::Sender<BTreeSet<IpAddr>>,
 }
@@ -35,7 +37,13 @@ pub(super) struct Feed {
 impl Feed {
     pub(super) fn open(interface: u32) -> io::Result<Self> {
         let master = AsyncMutex::new(MasterSocket::open(interface)?);
-        Ok(Self { interface, master, mirror: Mutex::default(), confirmed: watch::Sender::default() })
+        Ok(Self {
+            interface,
+            master,
+            mirror: Mutex::default(),
+            own_checks: OwnChecks::default(),
+            confirmed: watch::Sender::default(),
+        })
     }
 
     pub(super) fn mirror(&self) -> MutexGuard<'_, Mirror> {

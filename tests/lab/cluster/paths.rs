@@ -1,14 +1,18 @@
 //! All directors take a realserver out of service that its clients do not reach.
 
 use std::fs;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use harness::director::LVSD;
 use harness::realserver::{Forward, endpoint};
 use harness::responder::Responder;
-use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
-use harness::wait::until;
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
+use harness::wait::{throughout, until};
 use lvsd::status::{Health, RealserverState};
+use socket2::{Domain, Socket, Type};
+
+use super::translations::has_forecast;
 
 const VIP6: &str = "fd00:71::205";
 const METHODS: [Forward; 6] =
@@ -111,4 +115,32 @@ fn a_standby_learns_of_a_broken_path_although_nobody_looks_at_a_status() {
         until("the standby follows the owner", || serves(1) == expected);
         assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
     }
+}
+
+#[test]
+fn a_check_that_has_reached_the_owner_is_no_lost_connection() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let service = endpoint(VIP, 81);
+    Forward::Dr.prepare(&cluster.realservers[0], &[VIP]);
+    let _server = Responder::start(&cluster.realservers[0], [service.as_str(), "192.168.71.220:81"]);
+    cluster.start_with(&format!(
+        "{CLUSTER}{VIPS}[[service]]\nname = 'dns'\nvip = 'web'\nport = 81\nprotocol = 'udp'\nforward = 'dr'\n\
+         realservers = ['192.168.71.220']\n\
+         monitor = {{ type = 'udp', send = '?', matches = '.', via = 'vip', interval = '1s', timeout = '1s' }}\n"
+    ));
+    cluster.until_settled();
+    let source_of_check = || {
+        let table = cluster.nodes[1].run(["ipvsadm", "-Lnc"]);
+        table.split_whitespace().find(|word| word.starts_with("192.168.71.22:"))?.parse::<SocketAddr>().ok()
+    };
+    until("the standby has checked", || source_of_check().is_some());
+    let socket = cluster.realservers[1].enter(|| Socket::new(Domain::IPV4, Type::DGRAM, None)).unwrap();
+    socket.set_ip_transparent_v4(true).unwrap();
+    socket.bind(&source_of_check().unwrap().into()).unwrap();
+    UdpSocket::from(socket).send_to(b"?", &service).unwrap();
+
+    until("the flow would survive", || has_forecast(&cluster, 1, 1));
+    throughout(Duration::from_secs(3), "the flow would survive", || has_forecast(&cluster, 1, 1));
+    let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("; 1 of 1 connection"), "{output:?}");
 }

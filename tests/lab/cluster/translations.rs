@@ -68,7 +68,7 @@ fn copies(cluster: &ThreeDirectors) -> u64 {
 }
 
 /// Whether the owner says that so many of its connections would survive a move.
-fn has_forecast(cluster: &ThreeDirectors, surviving: u64, total: u64) -> bool {
+pub(super) fn has_forecast(cluster: &ThreeDirectors, surviving: u64, total: u64) -> bool {
     let standby = cluster.status(0).cluster.unwrap().nodes.remove(1);
     standby.sync.is_some_and(|sync| {
         let SyncDirection { connections, connections_total, .. } = sync.sent;
