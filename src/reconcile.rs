@@ -245,17 +245,19 @@ impl Reconciler {
             &self.observed,
             &self.directors,
         );
-        let origins = monitors.values().flatten().filter_map(|it| it.origin.address.zip(it.origin.through()));
-        // The sources of former checks stay, since their flows outlive them. The number of marks limits the set.
-        Arc::make_mut(&mut self.check_sources).extend(
-            origins.flat_map(|(address, (_, mark))| {
-                mark.range().map(move |port| SocketAddr::new(address, port))
-            }),
+        let sources = path_checks::sources(
+            config,
+            &self.paths.examined,
+            &self.state.path_slots,
+            &self.paths.hops,
+            &self.observed,
         );
+        // The sources of former checks stay, since their flows outlive them. The number of marks limits the set.
+        Arc::make_mut(&mut self.check_sources).extend(sources);
         monitors
     }
 
-    /// The source addresses and ports that checks through VIPs have used.
+    /// The source addresses and ports that checks through VIPs can have used.
     #[must_use]
     pub fn check_sources(&self) -> Arc<BTreeSet<SocketAddr>> {
         Arc::clone(&self.check_sources)

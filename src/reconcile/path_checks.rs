@@ -269,6 +269,24 @@ pub(super) fn requirements(
     (table, sources)
 }
 
+/// The source addresses and ports of checks through VIPs. A standby includes the owner's checks, since it can have run them before a restart.
+pub(super) fn sources(
+    config: &Config,
+    examined: &BTreeSet<Name>,
+    slots: &PathSlots,
+    hops: &Hops,
+    kernel: &KernelState,
+) -> Vec<SocketAddr> {
+    let vips = config.vip_addresses().collect();
+    let mut sources = Vec::new();
+    for check in wanted(config, examined) {
+        let Some(address) = check.source(hops, &vips, kernel) else { continue };
+        let Some(mark) = check.slot(slots) else { continue };
+        sources.extend(mark.range().map(|port| SocketAddr::new(address, port)));
+    }
+    sources
+}
+
 /// The monitors for checks through VIPs, as this machine can run them now. `directors` has the addresses of other directors besides their
 /// heartbeat `links`.
 #[must_use]

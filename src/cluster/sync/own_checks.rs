@@ -1,7 +1,8 @@
 //! UDP flows that the owner of a VIP has taken for clients, although they are this director's checks through that VIP.
 //!
-//! A former owner checks a realserver on the next owner until it notices the move. A copy of that flow must not reach this kernel, where it
-//! would steer later checks from its port to another realserver. The mirror keeps the flow, so that both directors count the same.
+//! A check of a realserver on another director passes that director's IPVS if the VIP has just moved there, or if its lvsd is starting.
+//! A copy of that flow must not reach this kernel, where it would steer later checks from its port to another realserver. The mirror keeps
+//! the flow, so that both directors count the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
