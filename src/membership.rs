@@ -5,4 +5,5 @@
 pub mod admission;
 pub mod founding;
 pub mod joining;
+pub mod ping_host;
 pub mod token;

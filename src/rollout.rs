@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
 //! | `commands` | `confirm`, `rollback` and `history` |
-//! | `members`, `rotation` | versions with other nodes, and a new key for the heartbeats |
+//! | `members`, `rotation` | versions with other nodes or the tie-break of a pair, and a new key for the heartbeats |
 //! | `restart`, `outdated` | files that only a restart can load, and files that a restart must not load |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
@@ -109,6 +109,7 @@ impl Rollout {
         tokio::spawn(follow::run(Arc::clone(&self.0), active, later));
         if let Some(peers) = &self.0.peers {
             tokio::spawn(callee::serve(Arc::clone(&self.0), peers.calls.incoming(Topic::Rollout)));
+            tokio::spawn(members::tie_break::run(Arc::clone(&self.0)));
         }
     }
 }

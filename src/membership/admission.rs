@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::joining::{Applicant, Request, Step, TIMEOUT, Welcome};
+use super::ping_host;
 use super::token::{Bearer, Refusal, Token, Tokens};
 use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
 use crate::kernel::random;
@@ -135,14 +136,17 @@ impl Admission {
                 };
                 Ok((serde_json::to_value(welcome)?, Vec::new()))
             }
-            Step::Try(Applicant { name, links }) => {
-                let new = NewMember { name, role, links, key };
+            Step::Try(Applicant { name, links, tie_break }) => {
+                let new = NewMember { name, role, links, key, tie_break };
                 let file = self.rollout.file_with(&new).await?;
+                if let Some(host) = tie_break {
+                    ping_host::check(host, "the director").await?;
+                }
                 self.record(Kind::OperatorCommand, format!("{} at {from} has fetched the file", new.name));
                 Ok((Value::Null, file))
             }
-            Step::Add(Applicant { name, links }) => {
-                let new = NewMember { name, role, links, key };
+            Step::Add(Applicant { name, links, tie_break }) => {
+                let new = NewMember { name, role, links, key, tie_break };
                 let file = self.rollout.add_member(&new).await;
                 if !is_member && (file.is_ok() || self.member_with(key).is_some()) {
                     lock(&self.tokens).bind(&Bearer { is_member: true, ..*bearer }, from);

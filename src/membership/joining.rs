@@ -43,6 +43,9 @@ pub(super) enum Step {
 pub struct Applicant {
     pub name: String,
     pub links: Vec<IpAddr>,
+    /// The ping host of `--tie-break`. Earlier releases ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie_break: Option<IpAddr>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Versions that change the nodes in the file. Only `lvsd cluster` makes them, and no node reverts them.
 
 mod remove;
+pub(super) mod tie_break;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ pub struct NewMember {
     pub role: Role,
     pub links: Vec<IpAddr>,
     pub key: [u8; 32],
+    /// The ping host, if the machine forms a pair with a tie-break.
+    pub tie_break: Option<IpAddr>,
 }
 
 impl Rollout {
@@ -60,17 +63,24 @@ impl Rollout {
     async fn admit(&self, new: &NewMember, dry_run: bool) -> anyhow::Result<Vec<u8>> {
         let _turn = self.0.membership.lock().await;
         let members = Members::read(&self.0).await?;
-        let text = match members.entry_for(new)? {
-            None => members.text,
-            Some(entry) => {
-                if !dry_run {
-                    members.edit_voters(|_| {}).await?;
-                }
-                let comment = Some(format!("{} joins as a {}", entry.name, entry.role.name()));
-                let nodes = [members.nodes.clone(), vec![entry]].concat();
-                members.change(&nodes, Options { dry_run, comment, ..Options::default() }).await?
+        let mut nodes = members.nodes.clone();
+        let mut text = Arc::clone(&members.text);
+        let mut comment = format!("{} adds tie_break", new.name);
+        if let Some(entry) = members.entry_for(new)? {
+            comment = format!("{} joins as a {}", entry.name, entry.role.name());
+            nodes.push(entry);
+            text = members.text_with(&nodes).await?;
+        }
+        if let Some(host) = new.tie_break {
+            text = tie_break::add(text, &nodes, host).await?;
+        }
+        if text != members.text {
+            if !dry_run {
+                members.edit_voters(|_| {}).await?;
             }
-        };
+            let options = Options { dry_run, comment: Some(comment), ..Options::default() };
+            text = members.publish(text, &nodes, options).await?;
+        }
         Ok(if new.role == Role::Witness { reduced(text).await? } else { text }.to_vec())
     }
 }
@@ -137,7 +147,7 @@ impl<'a> Members<'a> {
     /// The entry that the file needs for a new member. `None` if the file has that entry.
     fn entry_for(
         &self,
-        NewMember { name, role, links, key }: &NewMember,
+        NewMember { name, role, links, key, .. }: &NewMember,
     ) -> anyhow::Result<Option<config::Node>> {
         let name = Name::new(&name.to_ascii_lowercase())
             .context("the name of the node is no host name; use --node")?;
@@ -195,13 +205,22 @@ impl<'a> Members<'a> {
 
     /// Applies the current file with other nodes, and returns that file.
     async fn change(&self, nodes: &[config::Node], options: Options) -> anyhow::Result<Text> {
+        let text = self.text_with(nodes).await?;
+        self.publish(text, nodes, options).await
+    }
+
+    async fn text_with(&self, nodes: &[config::Node]) -> anyhow::Result<Text> {
         let (text, list) = (Arc::clone(&self.text), nodes.to_vec());
         let text = tokio::task::spawn_blocking(move || edit::with_nodes(&text, &list)).await?;
-        let text: Text = text.context("lvsd cannot edit [cluster] nodes in the file")?.into();
+        Ok(text.context("lvsd cannot edit [cluster] nodes in the file")?.into())
+    }
+
+    /// Applies an edit of the current file, and returns that text. Those of `nodes` that are heard must accept it.
+    async fn publish(&self, text: Text, nodes: &[config::Node], options: Options) -> anyhow::Result<Text> {
         let names = nodes.iter().map(|it| it.name.to_string()).collect();
         let members = Some(MemberChange { names, former: checksum(&self.text) });
         let options = Options { force: true, base: Some(self.version), members, ..options };
-        let report = apply::run(self.node, Arc::clone(&text), Origin::Apply, options).await;
+        let report = Box::pin(apply::run(self.node, Arc::clone(&text), Origin::Apply, options)).await;
         ensure!(report.done, report.message);
         Ok(text)
     }

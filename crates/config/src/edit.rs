@@ -1,8 +1,9 @@
-//! Changes the nodes in the text of `lvsd.toml`. The encoding, the comments and all other settings stay as the operator wrote them.
+//! Changes the nodes and the tie-break in the text of `lvsd.toml`. The encoding, the comments and all other settings stay as they are.
 
 mod expected;
 #[cfg(test)]
 mod tests;
+mod tie_break;
 mod tokens;
 
 use std::fmt;
@@ -20,6 +21,8 @@ use crate::section::{Section, Value, one_or_many};
 use crate::{FILE, source, text};
 use tokens::{Tokens, usual_newline};
 
+pub use tie_break::{with_tie_break, without_tie_break};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
     #[error("the file has no valid list of nodes; `lvsd check` shows why")]
@@ -28,6 +31,12 @@ pub enum EditError {
         "the edit would change other values too; write `nodes` as a list with one node in each line, and try again"
     )]
     OtherValues,
+    #[error("[cluster] has other ping hosts; name one of those, or change `ping` in the file first")]
+    OtherPingHosts,
+    #[error(
+        "lvsd cannot add `tie_break` to the file; write the cluster's keys below a line [cluster], and try again"
+    )]
+    NoHeader,
 }
 
 /// A key of a node's table, with its value.

@@ -68,7 +68,8 @@ fn join_commands(socket: &Path) -> anyhow::Result<String> {
     Ok(format!(
         "Failover needs two more machines. On the second director, run:\n\n  {}\n\nOn a witness, run:\n\n  {}\n\n\
          Each token works once, for 15 minutes. A director's token amounts to root on all directors.\n\
-         For a third director, `lvsd cluster token` makes another one.",
+         For a third director, `lvsd cluster token` makes another one.\n\
+         With only two machines, add `--tie-break ROUTER_ADDRESS` to the first command, at the risk of two owners of a VIP.",
         command(false)?,
         command(true)?
     ))

@@ -5,6 +5,7 @@
 
 mod checks;
 mod files;
+mod pair;
 mod start;
 mod state;
 
@@ -41,6 +42,11 @@ pub(in crate::cli) struct Options {
     /// Join as a witness, which votes but serves nothing.
     #[arg(long)]
     witness: bool,
+    /// Form a pair that fails over without a third node: a director decides alone while it reaches this address, such as the router's.
+    ///
+    /// If both directors reach the ping host but not each other, both take the VIPs. lvsd removes the tie-break once three nodes vote.
+    #[arg(long, value_name = "PING_HOST", conflicts_with = "witness")]
+    tie_break: Option<IpAddr>,
     /// An address of this machine for heartbeats, once for each link of the cluster [default: chosen by routing].
     #[arg(long = "link", value_name = "ADDRESS")]
     links: Vec<IpAddr>,
@@ -113,10 +119,20 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
     let past = checks::past(&machine, &joiner, &welcome)?;
     if past == Past::Joined {
         checks::same_links(&machine, &options.links)?;
+        let mut output = vec![format!("{name} is a {role} of the cluster {cluster} already")];
+        if let Some(host) = options.tie_break {
+            pair::add_tie_break(&machine.file, &joiner, host)?;
+            output.push(pair::RISK.to_owned());
+        }
         start.prepare()?;
-        return Ok(format!("{name} is a {role} of the cluster {cluster} already\n{}", start.run()?));
+        output.push(start.run()?);
+        return Ok(output.join("\n"));
     }
-    let applicant = Applicant { name: name.clone(), links: checks::links(&options.links, &welcome.links)? };
+    let applicant = Applicant {
+        name: name.clone(),
+        links: checks::links(&options.links, &welcome.links)?,
+        tie_break: options.tie_break,
+    };
     let next = next_step(&enter(&machine, &joiner, &applicant, past, &start)?);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let started = start.run().map_err(|error| unfinished(&name, &error))?;
@@ -135,7 +151,8 @@ fn enter(
     let draft = block_on(joiner.fetch_file(applicant))?;
     let fitness = machine
         .parse(&draft)
-        .and_then(|(config, cluster)| checks::fitness(machine, config, &cluster, &applicant.links));
+        .and_then(|(config, cluster)| checks::fitness(machine, config, &cluster, &applicant.links))
+        .and_then(|()| pair::check(applicant, &draft));
     fitness.map_err(|error| {
         anyhow!("{error:#}\nThe cluster is unchanged. Correct this, and repeat the command.")
     })?;
@@ -168,7 +185,10 @@ fn next_step(cluster: &Cluster) -> &'static str {
     if cluster.nodes.iter().filter(|it| it.role == Role::Director).count() < 2 {
         "There is no failover yet: it needs a second director. `lvsd cluster token` on the director prints the command."
     } else if cluster.nodes.len() < 3 && cluster.tie_break.is_none() {
-        "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command."
+        "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command.\n\
+         With only two machines, repeat this command with `--tie-break ROUTER_ADDRESS`, at the risk of two owners of a VIP."
+    } else if cluster.nodes.len() < 3 {
+        pair::RISK
     } else {
         "The cluster has enough nodes for failover. `lvsd status` shows which of them vote."
     }

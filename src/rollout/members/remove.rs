@@ -55,6 +55,7 @@ impl Rollout {
         members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
         let steps = async {
+            members.end_tie_break(&members.without(leaver)).await?;
             members.retire(leaver).await?;
             let members = Members::read(&self.0).await?;
             let options = Options { user, comment: Some(format!("{name} is removed")), ..Options::default() };

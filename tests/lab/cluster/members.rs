@@ -6,4 +6,5 @@ mod founding;
 mod joining;
 mod life_cycle;
 mod operator_errors;
+mod pair;
 mod streams;

@@ -20,6 +20,22 @@ pub(super) fn with_text(original: &[u8], toml: &str) -> Value {
     file
 }
 
+pub(super) fn with_cluster_keys(original: &[u8], toml: &str) -> Value {
+    let mut file = Value::parse(original);
+    if let Some(cluster) = entry(&mut file, "cluster") {
+        merge(cluster, toml);
+    }
+    file
+}
+
+pub(super) fn without_cluster_key(original: &[u8], key: &str) -> Value {
+    let mut file = Value::parse(original);
+    if let Some(Value::Table(entries)) = entry(&mut file, "cluster") {
+        entries.retain(|(name, _)| name != key);
+    }
+    file
+}
+
 pub(super) fn with_nodes(original: &[u8], nodes: &[Node]) -> Value {
     let mut file = Value::parse(original);
     if let Some(Value::List(list)) = entry(&mut file, "cluster").and_then(|cluster| entry(cluster, "nodes")) {

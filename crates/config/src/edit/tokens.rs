@@ -68,6 +68,18 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    /// Adds a line below the line in which a value ends.
+    pub(super) fn add_line_below(&mut self, value: &Value<'_>, line: &str) {
+        let line = format!("{}{}{line}", self.newline, self.indentation(self.first(value)));
+        self.append(self.line_end(self.last(value)) - 1, &line);
+    }
+
+    /// Whether exactly this comment follows a value in its line.
+    pub(super) fn has_comment(&self, value: &Value<'_>, comment: &str) -> bool {
+        let next = self.skip(self.last(value) + 1, &[Whitespace]);
+        self.list.get(next).is_some_and(|token| token.text.trim_end() == comment)
+    }
+
     /// Removes a value with its key.
     pub(super) fn remove_pair(&mut self, value: &Value<'_>) {
         let start = self.start_after(self.first(value), &[Newline, Comma, LeftCurlyBracket]);

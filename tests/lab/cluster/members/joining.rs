@@ -11,7 +11,7 @@ use harness::wait::until;
 use nix::sys::signal::Signal;
 
 /// A cluster of one, and two new machines.
-fn machines(network: &ThreeDirectors) -> [Machine; 3] {
+pub(super) fn machines(network: &ThreeDirectors) -> [Machine; 3] {
     let mut machines = [1, 2, 3].map(|number| Machine::new(network, number));
     machines[0].lvsd.write(ALONE);
     machines[0].start();
@@ -20,7 +20,7 @@ fn machines(network: &ThreeDirectors) -> [Machine; 3] {
 }
 
 #[track_caller]
-fn assert_refused(machine: &Machine, arguments: &str, reason: &str) {
+pub(super) fn assert_refused(machine: &Machine, arguments: &str, reason: &str) {
     let before = fs::read(machine.lvsd.config()).ok();
     let error = machine.try_join(1, arguments);
     assert!(error.contains(reason), "{error}");

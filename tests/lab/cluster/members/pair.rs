@@ -1,0 +1,89 @@
+//! `lvsd cluster join --tie-break`.
+
+use harness::members::Machine;
+use harness::three_directors::ThreeDirectors;
+use harness::wait::until;
+use nix::sys::signal::Signal;
+
+use super::joining::{assert_refused, machines};
+
+/// The arguments of a join with the router as the ping host.
+fn pair_with(member: &Machine) -> String {
+    member.lvsd.token("") + " --tie-break 192.168.71.1"
+}
+
+fn until_voters(machines: &[&Machine], count: usize) {
+    until("the nodes vote", || {
+        machines.iter().all(|machine| {
+            machine.status().cluster.is_some_and(|cluster| cluster.quorate && cluster.voters == Some(count))
+        })
+    });
+}
+
+fn has_tie_break(machine: &Machine) -> bool {
+    machine.status().cluster.expect("a cluster").tie_break.is_some()
+}
+
+#[test]
+fn one_join_forms_a_pair_that_survives_its_founder() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, mut second, _] = machines(&network);
+    let before = first.lvsd.file();
+    let token = first.lvsd.token("");
+    for (host, reason) in [
+        ("192.168.71.31", "is an address of the director"),
+        ("192.168.71.32", "is an address of lb2"),
+        ("192.168.71.177", "answers no ping"),
+    ] {
+        assert_refused(&second, &format!("{token} --tie-break {host}"), reason);
+    }
+    assert_eq!(first.lvsd.file(), before);
+
+    let arguments = pair_with(&first);
+    for _ in 0..2 {
+        let output = second.try_join(0, &arguments);
+        assert!(output.contains("both take the VIPs"), "{output}");
+    }
+    second.start();
+    until_voters(&[&first, &second], 2);
+    first.lvsd.stop(Signal::SIGKILL);
+    until("the survivor has the VIP", || second.has_vip());
+}
+
+#[test]
+fn a_repeated_join_adds_the_tie_break_and_the_third_vote_ends_it() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, mut third] = machines(&network);
+    second.try_join(0, &first.lvsd.token(""));
+    second.try_join(0, &pair_with(&first));
+    second.start();
+    until_voters(&[&first, &second], 2);
+    until("both directors have the tie-break", || has_tie_break(&first) && has_tie_break(&second));
+    assert_refused(&third, &pair_with(&first), "only for a cluster of two directors");
+
+    third.try_join(0, &(first.lvsd.token(" --witness") + " --witness"));
+    assert!(has_tie_break(&first), "the third node has no vote yet");
+    third.start();
+    until_voters(&[&first, &second, &third], 3);
+    until("no node has the tie-break", || ![&first, &second, &third].into_iter().any(has_tie_break));
+    assert!(!second.lvsd.file().contains("tie_break"));
+}
+
+#[test]
+fn a_removal_does_not_revive_a_tie_break_that_is_left() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, mut third] = machines(&network);
+    second.try_join(0, &pair_with(&first));
+    third.try_join(0, &first.lvsd.token(""));
+    third.start();
+    // An edit that is not loaded yet prevents the automatic removal.
+    let edited = third.lvsd.file() + "# unfinished\n";
+    std::fs::write(third.lvsd.config(), &edited).unwrap();
+    second.start();
+    until_voters(&[&first, &second, &third], 3);
+    until("the removal has failed", || first.lvsd.log().contains("edited by hand"));
+    assert_eq!(third.lvsd.file(), edited);
+
+    first.lvsd.expect_exit(0, "cluster remove lb3 --force");
+    assert!(!has_tie_break(&first) && !has_tie_break(&second));
+}
