@@ -10,6 +10,7 @@ use super::Rollout;
 use super::apply::{self, NODES_REMEDY, Options};
 use super::callee::nodes_of;
 use super::history::History;
+use super::members::tie_break;
 use super::message::{Message, Text};
 use super::outcome::{Outcome, Report};
 use super::storage::Storage;
@@ -67,6 +68,7 @@ impl Rollout {
             apply::prepare(&self.0).await?;
             options.base = options.base.or_else(|| self.0.revision().map(|it| it.version));
             let text = self.0.text(self.earlier_file(name).await?).await?;
+            tie_break::check_rollback(&self.0, Arc::clone(&text)).await?;
             let adapted = self.with_present_nodes(&text).await?;
             Ok((adapted.is_some(), adapted.unwrap_or(text)))
         };

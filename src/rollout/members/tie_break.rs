@@ -26,8 +26,8 @@ use crate::rollout::peers::Peers;
 use crate::rollout::storage::checksum;
 use crate::support::events::Kind;
 
-/// The pause after a failed removal doubles from the shortest to the longest, since each attempt tries the file on all nodes.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before a removal doubles from the shortest to the longest, since each attempt tries the file on all nodes.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
 /// The pause at which a failure gets its event. Earlier attempts can meet an election or another change.
 const REPORTED_PAUSE: Duration = Duration::from_secs(16);
@@ -48,6 +48,20 @@ async fn without(text: Text) -> Option<Text> {
 /// `View::voters` is no substitute: it also counts a promotion that is not committed.
 fn has_three_voters(view: &View) -> bool {
     view.latest_document().cib().voters.as_ref().is_some_and(|voters| voters.nodes.len() >= 3)
+}
+
+/// Refuses a rollback that only undoes the removal. It would succeed, and leave the change that the operator wants to undo.
+pub(in crate::rollout) async fn check_rollback(node: &Node, earlier: Text) -> anyhow::Result<()> {
+    let Some(peers) = &node.peers else { return Ok(()) };
+    if !has_three_voters(&peers.report.borrow().view) {
+        return Ok(());
+    }
+    let Some(text) = without(earlier).await else { return Ok(()) };
+    ensure!(
+        node.revision().is_none_or(|revision| revision.file != checksum(&text)),
+        "that version differs only in the tie_break that lvsd removes once three nodes vote; name an earlier version of `lvsd history`"
+    );
+    Ok(())
 }
 
 impl Members<'_> {
@@ -80,6 +94,13 @@ pub(in crate::rollout) async fn run(node: Arc<Node>) {
             pause = MIN_PAUSE;
             continue;
         }
+        let Some(revision) = node.revision().filter(|revision| !revision.is_provisional()) else { continue };
+        // The command that has made this version fails if it sees a later version before its own result.
+        sleep(pause).await;
+        rounds.mark_changed();
+        if node.revision() != Some(revision) {
+            continue;
+        }
         if let Err(error) = Box::pin(remove(&node)).await {
             // The error can quote the file, which not all readers of events may see.
             tracing::info!("tie_break is not removed yet: {error:#}");
@@ -88,9 +109,7 @@ pub(in crate::rollout) async fn run(node: Arc<Node>) {
                 node.events.record(Kind::Warned, node.file.display().to_string(), what, "cluster");
             }
         }
-        sleep(pause).await;
         pause = MAX_PAUSE.min(pause * 2);
-        rounds.mark_changed();
     }
 }
 

@@ -63,10 +63,17 @@ fn a_repeated_join_adds_the_tie_break_and_the_third_vote_ends_it() {
 
     third.try_join(0, &(first.lvsd.token(" --witness") + " --witness"));
     assert!(has_tie_break(&first), "the third node has no vote yet");
+    let copy = first.lvsd.config().with_file_name("copy.toml");
+    std::fs::write(&copy, first.lvsd.file() + "# changed\n").unwrap();
     third.start();
     until_voters(&[&first, &second, &third], 3);
     until("no node has the tie-break", || ![&first, &second, &third].into_iter().any(has_tie_break));
     assert!(!second.lvsd.file().contains("tie_break"));
+
+    first.lvsd.expect_exit(0, &format!("apply {}", copy.display()));
+    until("the line of the copy is removed", || !first.lvsd.file().contains("tie_break"));
+    let refusal = first.lvsd.expect_exit(1, "rollback");
+    assert!(refusal.contains("differs only in the tie_break"), "{refusal}");
 }
 
 #[test]
