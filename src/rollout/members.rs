@@ -215,7 +215,7 @@ impl<'a> Members<'a> {
         Ok(text.context("lvsd cannot edit [cluster] nodes in the file")?.into())
     }
 
-    /// Applies an edit of the current file, and returns that text. Those of `nodes` that are heard must accept it.
+    /// Applies an edit of the current file, and returns that text. Each of the `nodes` that is heard must accept the text.
     async fn publish(&self, text: Text, nodes: &[config::Node], options: Options) -> anyhow::Result<Text> {
         let names = nodes.iter().map(|it| it.name.to_string()).collect();
         let members = Some(MemberChange { names, former: checksum(&self.text) });
