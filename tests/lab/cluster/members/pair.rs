@@ -68,7 +68,9 @@ fn a_repeated_join_adds_the_tie_break_and_the_third_vote_ends_it() {
     third.start();
     until_voters(&[&first, &second, &third], 3);
     until("no node has the tie-break", || ![&first, &second, &third].into_iter().any(has_tie_break));
-    assert!(!second.lvsd.file().contains("tie_break"));
+    until("the files follow", || {
+        [&first, &second].iter().all(|machine| !machine.lvsd.file().contains("tie_break"))
+    });
 
     first.lvsd.expect_exit(0, &format!("apply {}", copy.display()));
     until("the line of the copy is removed", || !first.lvsd.file().contains("tie_break"));
