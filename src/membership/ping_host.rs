@@ -20,5 +20,5 @@ pub async fn check(host: IpAddr, machine: &str) -> anyhow::Result<()> {
 
 fn is_own_address(host: IpAddr) -> anyhow::Result<bool> {
     let kernel = Addresses::open()?.read()?;
-    Ok(host.is_loopback() || kernel.addresses.iter().any(|address| address.net.addr() == host))
+    Ok(host.is_loopback() || kernel.own_addresses().contains(&host))
 }
