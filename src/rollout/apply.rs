@@ -279,12 +279,16 @@ impl Change<'_> {
     /// A node that is down cannot refuse the file in the trial, but would get it later.
     async fn check_sources(&self) -> anyhow::Result<()> {
         let Some(peers) = &self.node.peers else { return Ok(()) };
-        let has_level = peers.report.borrow().view.format_level >= SOURCES_LEVEL;
-        // The level covers only the nodes that were heard. This node has no silence either.
-        let unheard = peers.report.borrow().view.nodes().filter(|(_, node)| node.silence.is_none()).count();
-        if has_level && unheard <= 1 {
-            return Ok(());
-        }
+        let has_level = {
+            let view = &peers.report.borrow().view;
+            let has_level = view.format_level >= SOURCES_LEVEL;
+            // The level covers only the nodes that were heard. This node has no silence either.
+            let unheard = view.nodes().filter(|(_, node)| node.silence.is_none()).count();
+            if has_level && unheard <= 1 {
+                return Ok(());
+            }
+            has_level
+        };
         if !self.has_separate_source(Arc::clone(&self.text)).await? {
             return Ok(());
         }
