@@ -38,7 +38,7 @@ pub enum NatEvent {
     Failed(String),
     /// The NAT rules can be read and written again.
     Recovered,
-    /// The number of conntrack entries that were deleted, since their source address is obsolete.
+    /// The number of conntrack entries that were deleted, since their translation is obsolete.
     FlowsDeleted(usize),
 }
 

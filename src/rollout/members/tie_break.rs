@@ -76,7 +76,7 @@ impl Members<'_> {
     }
 }
 
-/// The task that removes the tie-break. It looks after each round of the follower, and so after each new file or document.
+/// The task that removes the tie-break. Each round of the follower wakes the task, which thus sees each new file or document.
 pub(in crate::rollout) async fn run(node: Arc<Node>) {
     let Some(peers) = &node.peers else { return };
     let mut rounds = node.finished.subscribe();

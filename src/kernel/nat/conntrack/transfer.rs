@@ -157,7 +157,7 @@ pub fn install(flows: &[ServiceFlow], existing: Existing, room: usize) -> io::Re
 fn refresh(flows: &[ServiceFlow], existing: Existing) -> io::Result<Vec<bool>> {
     let keys: Vec<_> = flows.iter().map(ServiceFlow::key).collect();
     let can_stay = |flow: &ServiceFlow, entry: ServiceFlow| {
-        // The helper of FTP remembers sequence numbers that no request can update.
+        // Besides the offsets, the helper of FTP remembers the ends of lines, which no request can update.
         let can_update = entry.is_closed == flow.is_closed && !matches!(flow.ftp, Some(FtpFlow::Control(_)));
         entry.reply_key() == flow.reply_key() && (existing == Existing::Keep || can_update)
     };
