@@ -29,6 +29,7 @@ mod conntrack;
 mod counters;
 mod daemons;
 mod delivery;
+mod ended;
 mod expiry;
 mod feed;
 mod former_owner;
@@ -457,6 +458,7 @@ impl Worker {
         tasks.spawn(feed::sweep(Arc::clone(&context)));
         tasks.spawn(audit::run(Arc::clone(&context)));
         tasks.spawn(unbound::run(Arc::clone(&context)));
+        tasks.spawn(ended::run(Arc::clone(&context)));
         tasks.spawn(persistence::run(Arc::clone(&context)));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
         tasks.spawn(counters::repeat(Arc::clone(&context)));

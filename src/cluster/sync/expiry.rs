@@ -77,7 +77,7 @@ async fn forget(context: &Context, destinations: &Destinations) {
     let realservers: BTreeSet<_> = destinations.iter().map(|(_, realserver)| realserver.address()).collect();
     let ended = BootTime::now();
     // A realserver that returns at once has new connections before the cursor is at its end.
-    let keeps = |entry: Entry<'_>| {
+    let keeps = |entry: &Entry<'_>| {
         let target = entry.target();
         entry.observed() > ended
             || !realservers.contains(&target.realserver.ip())
@@ -85,7 +85,18 @@ async fn forget(context: &Context, destinations: &Destinations) {
     };
     let mut cursor = context.feed.mirror().cursor(|_| true);
     while !cursor.is_at_end() {
-        context.feed.mirror().retain(&mut cursor, ended, keeps);
+        let mut clients = Vec::new();
+        context.feed.mirror().retain(&mut cursor, ended, |entry| {
+            if keeps(&entry) {
+                return true;
+            }
+            let fields = entry.fields();
+            if fields.is_tcp() && fields.is_open() {
+                clients.extend(Established::of(&fields));
+            }
+            false
+        });
+        context.feed.ended.remember(ended, clients);
         tokio::task::yield_now().await;
     }
 }

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::task::yield_now;
 
 use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
+use super::ended::Ended;
 use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
 use super::own_checks::OwnChecks;
 use super::translations::{self, may_be_translated};
@@ -32,6 +33,7 @@ pub(super) struct Feed {
     pub(super) own_checks: OwnChecks,
     /// The addresses of which the mirror is known to have all connections.
     confirmed: watch::Sender<BTreeSet<IpAddr>>,
+    pub(super) ended: Ended,
 }
 
 impl Feed {
@@ -43,6 +45,7 @@ impl Feed {
             mirror: Mutex::default(),
             own_checks: OwnChecks::default(),
             confirmed: watch::Sender::default(),
+            ended: Ended::default(),
         })
     }
 
@@ -141,6 +144,7 @@ pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
     let mut cursor = Cursor::default();
     loop {
         tokio::time::sleep_until(schedule::next_read()).await;
+        feed.ended.expire(BootTime::now());
         if feed.mirror().take_overflow() {
             feed.doubt(|_| true);
         }

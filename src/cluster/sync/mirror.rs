@@ -137,7 +137,12 @@ impl Mirror {
     }
 
     /// Removes the entries of the cursor's next step that have expired or that `keeps` rejects.
-    pub(super) fn retain(&mut self, cursor: &mut Cursor, now: BootTime, keeps: impl Fn(Entry<'_>) -> bool) {
+    pub(super) fn retain(
+        &mut self,
+        cursor: &mut Cursor,
+        now: BootTime,
+        mut keeps: impl FnMut(Entry<'_>) -> bool,
+    ) {
         let mut last = None;
         if let Some(group) = cursor.groups.front().and_then(|id| self.groups.get_mut(id)) {
             self.len -= group.len();

@@ -213,6 +213,29 @@ fn realservers_that_die_for_everybody_move_nothing_and_end_their_connections() {
 }
 
 #[test]
+fn the_next_owner_tells_the_waiting_clients_that_the_former_owner_has_missed() {
+    let cluster = start(FAST, "");
+    let reset = time_of_reset(connection_to(&cluster.client, DB, "rs3"));
+    let mut other = connection_to(&cluster.client, DB, "rs4");
+    until("the standby has the connections", || {
+        cluster.nodes[1]
+            .run(["ipvsadm", "-Lcn"])
+            .lines()
+            .filter(|line| line.contains(DB) && line.contains("ESTABLISHED"))
+            .count()
+            == 2
+    });
+    drop_packets(&cluster.nodes[0], "postrouting", "tcp sport 81");
+    cluster.realservers[2].eth(0).cut();
+    until("the standby has ended its copy", || cluster.has_event(1, "connections_expired", "192.168.71.222"));
+    assert!(!reset.is_finished());
+
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    reset.join().unwrap();
+    assert_eq!(other.request().unwrap(), "rs4");
+}
+
+#[test]
 fn an_outage_is_reported_as_the_owner_sees_it() {
     let cluster = start(FAST, ALERT);
     let webhook = Webhook::start(&cluster.station, 8000, None);

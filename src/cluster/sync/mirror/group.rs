@@ -229,7 +229,7 @@ impl Group {
         &mut self,
         after: Option<Key>,
         now: BootTime,
-        keeps: impl Fn(Entry<'_>) -> bool,
+        mut keeps: impl FnMut(Entry<'_>) -> bool,
     ) -> Option<Key> {
         let mut rejected = Vec::new();
         let last = self.visit(after, now, |entry| {

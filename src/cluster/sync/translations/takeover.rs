@@ -11,16 +11,12 @@ use tokio::time::{sleep, timeout};
 
 use super::services::SourceKind;
 use super::{flow_key, local, standby};
+use crate::cluster::sync::Context;
+use crate::cluster::sync::ended::{PAUSE, ROUNDS, reset, send_tickles};
 use crate::cluster::sync::mirror::{STEP, Translation};
-use crate::cluster::sync::{Context, DROP_RESETS};
 use crate::kernel::mirror::Established;
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey};
-use crate::kernel::segments::Tickle;
-use crate::kernel::tickle;
 
-/// The pause before each round of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
-const PAUSE: Duration = Duration::from_secs(1);
-const ROUNDS: usize = 3;
 /// How long the tickles wait for a former owner that can still send the missing entries.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,23 +35,8 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
     let ended =
         context.translations.log_failure(local::end_connections(context, vips).await).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
-    if !ended.is_empty() {
-        tokio::spawn(reset(ended));
-    }
+    tokio::spawn(reset(move || ended));
     prompt(context, adopt(context, vips).await).await;
-}
-
-async fn reset(ended: Vec<Established>) {
-    sleep(DROP_RESETS).await;
-    for _ in 0..ROUNDS {
-        send_tickles(ended.clone()).await;
-        sleep(PAUSE).await;
-    }
-}
-
-async fn send_tickles(connections: Vec<Established>) {
-    let send = move || tickle::send_all(Tickle::SynAck, &connections, &BTreeSet::new());
-    drop(tokio::task::spawn_blocking(send).await);
 }
 
 async fn prompt(context: &Context, mut waiting: Vec<Client>) {

@@ -1,0 +1,87 @@
+//! Gets the waiting clients of ended connections a reset after a takeover.
+//!
+//! Only the owner of a VIP can prompt clients. If the VIP moves while the connections of a dead realserver end, the former owner has lost
+//! the address, and the next owner has already deleted its copies. Each director therefore remembers these clients for a while.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use failover::{BootTime, VipId};
+use tokio::time::sleep;
+
+use super::{Context, DROP_RESETS};
+use crate::kernel::mirror::Established;
+use crate::kernel::segments::Tickle;
+use crate::kernel::tickle;
+use crate::support::threads;
+
+/// Covers the owner's search (15 s), its flush (30 s), the prompts for a million clients (20 s), and a failover.
+const MEMORY: Duration = Duration::from_secs(120);
+/// The pause between two rounds of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const ROUNDS: usize = 3;
+
+/// The connections that lvsd has ended lately.
+#[derive(Default)]
+pub(super) struct Ended(Mutex<Vec<Batch>>);
+
+struct Batch {
+    time: BootTime,
+    connections: Box<[Established]>,
+}
+
+impl Ended {
+    pub(super) fn remember(&self, time: BootTime, connections: Vec<Established>) {
+        if !connections.is_empty() {
+            threads::lock(&self.0).push(Batch { time, connections: connections.into() });
+        }
+    }
+
+    pub(super) fn expire(&self, now: BootTime) {
+        threads::lock(&self.0).retain(|batch| now < batch.time + MEMORY);
+    }
+
+    /// The connections stay remembered, since their VIP can leave and return before all clients are prompted.
+    fn at(&self, addresses: &BTreeSet<IpAddr>) -> Vec<Established> {
+        let batches = threads::lock(&self.0);
+        let all = batches.iter().flat_map(|batch| &batch.connections);
+        all.filter(|connection| addresses.contains(&connection.virtual_.address())).copied().collect()
+    }
+}
+
+/// Prompts the remembered clients of each VIP that this director acquires.
+pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut owned = context.owned.clone();
+    let mut former = context.owned();
+    loop {
+        owned.changed().await?;
+        let present: BTreeSet<VipId> = owned.borrow_and_update().keys().copied().collect();
+        let acquired = context.settings.addresses(&(&present - &former));
+        former = present;
+        if !acquired.is_empty() {
+            let feed = Arc::clone(&context.feed);
+            tokio::spawn(reset(move || feed.ended.at(&acquired)));
+        }
+    }
+}
+
+/// Waits until the lease filter lets resets pass, and prompts the clients that `select` returns then.
+pub(super) async fn reset(select: impl FnOnce() -> Vec<Established>) {
+    sleep(DROP_RESETS).await;
+    let connections = select();
+    if connections.is_empty() {
+        return;
+    }
+    for _ in 0..ROUNDS {
+        send_tickles(connections.clone()).await;
+        sleep(PAUSE).await;
+    }
+}
+
+/// This kind of tickle does not harm a new connection from the same port.
+pub(super) async fn send_tickles(connections: Vec<Established>) {
+    let send = move || tickle::send_all(Tickle::SynAck, &connections, &BTreeSet::new());
+    drop(tokio::task::spawn_blocking(send).await);
+}
