@@ -155,6 +155,7 @@ impl Match {
             | Self::CheckMarks
             | Self::ForLocalNode(_)
             | Self::ToAbsent(..)
+            | Self::ToLoopback(..)
             | Self::Leaving(..)
             | Self::Misrouted
             | Self::OwnClient(..) => false,

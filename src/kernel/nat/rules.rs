@@ -77,6 +77,8 @@ pub enum Match {
     OwnClient(PortGroup),
     /// Packets to those of these addresses that this machine does not have.
     ToAbsent(Family, Vec<IpAddr>),
+    /// Packets to these VIPs, which this machine has only as a realserver.
+    ToLoopback(Family, Vec<IpAddr>),
     /// Packets to these addresses whose route leaves this machine.
     Leaving(Family, Vec<IpAddr>),
     /// Packets after [`Action::TagMisrouted`].
@@ -196,7 +198,9 @@ impl fmt::Display for Rule {
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
             Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
             Match::ForLocalNode(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
-            Match::ToAbsent(_, vips) => write!(f, "own packets to {} on another director", listed(vips, 5))?,
+            Match::ToAbsent(_, vips) | Match::ToLoopback(_, vips) => {
+                write!(f, "own packets to {} on another director", listed(vips, 5))?
+            }
             Match::Leaving(_, servers) => {
                 write!(f, "packets to {} that would leave this machine", listed(servers, 5))?
             }
@@ -272,6 +276,7 @@ impl Match {
             Self::ToAbsent(family, vips) => {
                 format!("{} fib daddr type != local", standby::destinations_text(*family, vips))
             }
+            Self::ToLoopback(family, vips) => standby::destinations_text(*family, vips),
             Self::Leaving(family, servers) => {
                 format!("{} oifname != \"lo\"", standby::destinations_text(*family, servers))
             }

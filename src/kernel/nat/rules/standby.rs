@@ -2,7 +2,7 @@
 //!
 //! The standby's own IPVS schedules these clients. With a VIP as their source, the answers would go to the owner, so they are masqueraded.
 //! Only a route lookup before IPVS shows that the VIP is elsewhere, and a priority carries the result to the NAT chain. The rules are thus
-//! the same on owner and standby. They miss a standby that has the VIP on `lo`, since its routes are like those of the owner.
+//! the same on owner and standby. Only a standby with the VIP on `lo` needs a further rule, since its routes are like those of the owner.
 //!
 //! If IPVS selects the standby itself, the packet keeps its route to the VIP's owner. A chain of the type `route` finds a new route only if
 //! it has changed the packet: an earlier rule therefore inverts the destination, and that chain restores it.
@@ -26,6 +26,8 @@ pub(super) const MISROUTED: &str = "4c56:5344";
 pub(super) struct Standby {
     /// The addresses of the services whose source is a VIP.
     vips: BTreeSet<IpAddr>,
+    /// The `vips` that this machine has on `lo` and on no other interface.
+    on_loopback: BTreeSet<IpAddr>,
     /// The servers of the services with `source_nat`.
     servers: BTreeSet<IpAddr>,
     /// Those `servers` that are this machine.
@@ -48,9 +50,27 @@ impl Standby {
     /// Returns whether the rules change.
     pub(super) fn observe(&mut self, kernel: &KernelState) -> bool {
         let own = kernel.addresses.iter().map(|address| address.net.addr());
-        let own_servers =
+        let own_servers: BTreeSet<_> =
             own.filter(|address| !address.is_loopback() && self.servers.contains(address)).collect();
-        std::mem::replace(&mut self.own_servers, own_servers) != self.own_servers
+        let on_loopback = self.only_on_loopback(kernel);
+        let is_changed = own_servers != self.own_servers || on_loopback != self.on_loopback;
+        self.own_servers = own_servers;
+        self.on_loopback = on_loopback;
+        is_changed
+    }
+
+    fn only_on_loopback(&self, kernel: &KernelState) -> BTreeSet<IpAddr> {
+        let loopback = kernel.loopback();
+        let mut on_loopback = BTreeSet::new();
+        let mut owned = BTreeSet::new();
+        for address in kernel.addresses.iter().filter(|address| self.vips.contains(&address.net.addr())) {
+            if Some(&address.interface) == loopback {
+                on_loopback.insert(address.net.addr());
+            } else {
+                owned.insert(address.net.addr());
+            }
+        }
+        &on_loopback - &owned
     }
 
     pub(super) fn rules(&self) -> Vec<Rule> {
@@ -58,6 +78,9 @@ impl Standby {
         let tag = |matches| Rule::new(Chain::StandbyClients, matches, Action::TagStandbyClient);
         for family in [Family::V4, Family::V6] {
             rules.extend(of_family(&self.vips, family).map(|vips| tag(Match::ToAbsent(family, vips))));
+            rules.extend(
+                of_family(&self.on_loopback, family).map(|vips| tag(Match::ToLoopback(family, vips))),
+            );
             if let Some(servers) = of_family(&self.own_servers, family) {
                 rules.push(Rule::new(
                     Chain::OutputAfterIpvs,

@@ -22,6 +22,18 @@ fn service(name: &str, keys: &str) -> String {
 
 #[test]
 fn programs_on_all_directors_are_served() {
+    assert_programs_are_served("");
+}
+
+#[test]
+fn programs_are_served_on_a_standby_that_has_the_vip_as_a_realserver() {
+    assert_programs_are_served(
+        "[[service]]\nname = 'direct'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'none'\n\
+         realservers = ['192.168.71.22', 'fd00:71::22']\n",
+    );
+}
+
+fn assert_programs_are_served(further_service: &str) {
     let mut cluster = ThreeDirectors::with_realservers(0);
     let host = cluster.add_host("rs", 30);
     let mut servers = Vec::new();
@@ -36,6 +48,7 @@ fn programs_on_all_directors_are_served() {
         VIPS.replace("/24\"", &format!("/24\", \"{VIP6}/64\"")),
         service("plain", &format!("port = 80\n{realservers}")),
         service("marked", &format!("port = '8000-8099'\n{realservers}")),
+        further_service.to_owned(),
     ];
     cluster.start_with(&file.concat());
     cluster.until_settled();
