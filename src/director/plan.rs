@@ -96,6 +96,7 @@ impl ReloadPlan {
                 .iter()
                 .map(ToString::to_string)
                 .chain(self.kernel.side_effects())
+                .chain(self.kernel.untranslated_flows())
                 .chain(explain_marks(changes))
                 .collect(),
             ..Preview::default()

@@ -159,6 +159,7 @@ impl Director {
             let ReloadPlan { overrides, override_changes, health, service_changes, routed_vips, kernel } =
                 self.plan(&config, BTreeSet::new(), cut)?;
             let mut message = kernel.moved_clients();
+            message.extend(kernel.untranslated_flows());
             let has_only_settings =
                 !differences.is_empty() && kernel.changes.is_empty() && kernel.later.is_empty();
             match self.reconciler.apply(kernel, cause).await {

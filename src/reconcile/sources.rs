@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use failover::BootTime;
-use ipvs::{Op, ServiceId};
+use ipvs::{Op, Protocol, ServiceId};
 
-use super::Reconciler;
 use super::desired::{Desired, sysctls};
 use super::state::State;
-use crate::config::Config;
-use crate::kernel::nat::{RuleSet, ServiceSource};
+use super::{Plan, Reconciler};
+use crate::config::{Config, PortGroup};
+use crate::kernel::nat::{RuleSet, ServiceSource, Source};
 use crate::kernel::{KernelChange, KernelState, Sysctl, is_path_check};
 use crate::support::events::Cause;
 
@@ -57,6 +57,35 @@ pub fn plan_rules(
 pub(super) fn track_connections(desired: &mut Desired, state: &State) {
     desired.tracks_for_drains =
         state.has_source_nat() && desired.sysctls.insert(Sysctl::IpvsConntrack, true.into()).is_none();
+}
+
+impl Plan {
+    /// A line of text for each service whose present UDP flows will not get its new source NAT.
+    ///
+    /// IPVS decides at the first packet whether conntrack sees a flow (`IP_VS_CONN_F_NFCT`), and can only end all flows of a realserver
+    /// together. lvsd leaves that to the operator, since the flows that work would change their realserver.
+    #[must_use]
+    pub fn untranslated_flows(&self) -> Vec<String> {
+        if !self.changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into())) {
+            return Vec::new();
+        }
+        let used: BTreeSet<ServiceId> = self.before.connections.keys().map(|(id, _)| *id).collect();
+        let mut names = BTreeSet::new();
+        for service in self.state.sources.iter().filter(|service| used.contains(&service.id)) {
+            let ports = PortGroup::of(service.id, &self.state.marks);
+            let may_have_udp = ports.is_none_or(|group| group.ports.protocols.contains(&Protocol::Udp));
+            if may_have_udp && matches!(service.source, Source::Translated(_)) {
+                names.extend(self.desired.services.get(&service.id).map(|info| &info.name));
+            }
+        }
+        let line = |name| {
+            format!(
+                "service {name}: present UDP flows keep their client's address; if such clients get no answers, run \
+                 `lvsd realserver disable` and `enable` for one realserver after the other"
+            )
+        };
+        names.into_iter().map(line).collect()
+    }
 }
 
 impl Reconciler {

@@ -59,6 +59,33 @@ fn no_conntrack_entry_from_before_a_change_prevents_answers() {
 }
 
 #[test]
+fn the_first_source_nat_keeps_working_udp_flows_and_names_the_remedy_for_others() {
+    let topology = Topology::new();
+    let client = &topology.client;
+    let (server, address, address6) = topology.realserver_node(Forward::Nat);
+    let _server = Responder::start(&server, [endpoint(&address, 80), endpoint(&address6, 80)]);
+    server.run(["ip", "-4", "route", "delete", "default"]);
+    let director = topology.start_director(&services(80, ""));
+    until("IPv6 works", || client.request(&endpoint(VIP6, 80)).is_ok());
+    let working = client.datagrams_to(&endpoint(VIP6, 80));
+    working.request().unwrap();
+    let unanswered = client.datagrams_to(&endpoint(VIP, 80));
+    unanswered.set_timeout(Duration::from_millis(300));
+    unanswered.request().unwrap_err();
+
+    let output = director.reload(&config(&services(80, "source_nat = true")));
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(text.contains("service web-80: present UDP flows keep"), "{text}");
+    working.request().unwrap();
+
+    for command in ["disable", "enable"] {
+        assert!(director.lvsd(["realserver", command, "web-80", "192.168.73.101"]).status.success());
+    }
+    until("the flow is answered", || unanswered.request().is_ok());
+    working.request().unwrap();
+}
+
+#[test]
 fn translated_connections_drain_when_the_last_source_nat_is_removed() {
     let topology = Topology::new();
     let client = &topology.client;
