@@ -1,7 +1,7 @@
 //! Finds out whether a check has failed only because source NAT has taken all ports towards its realserver.
 //!
 //! The clients of a dead realserver take all ports, too. A handshake from a low port, for which clients do not compete, tells the two
-//! cases apart.
+//! cases apart. With UDP and SCTP, the answers to the latest clients do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -68,6 +68,11 @@ impl PortShortage {
             if monitor.origin.through().is_none() && !matches!(monitor.check, Check::Exec(_)) {
                 return true;
             }
+        }
+        if pool.protocol != Protocol::Tcp
+            && matches!(spawn_blocking(move || pool.is_unanswered()).await, Ok(Ok(true)))
+        {
+            return false;
         }
         // No handshake has repeated the step that failed, so ports that are only scarce must not hide a fault.
         let estimate = spawn_blocking(move || pool.estimate_used(FINE_STEP));

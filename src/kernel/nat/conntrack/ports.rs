@@ -1,6 +1,7 @@
 //! Estimates how many source ports towards a server are in use, by looking some of them up. Unlike a dump, that takes the same time with
 //! any number of entries.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -23,6 +24,11 @@ pub(crate) const EXHAUSTED: u32 = PORTS * 19 / 20;
 /// Makes 1,024 lookups, with a standard error of at most 1.6 % of all ports.
 pub(crate) const FINE_STEP: u16 = 63;
 
+/// How many of the latest sampled flows show whether a server answers. At the rate that exhausts the ports, they began within a second.
+const LATEST_FLOWS: usize = 32;
+/// Fewer flows can all be waiting for answers that are on their way.
+const MIN_FLOWS: usize = 4;
+
 /// The flows that compete for the same ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PortPool {
@@ -35,14 +41,27 @@ pub(crate) struct PortPool {
 impl PortPool {
     /// Looks up one port in `step`, which must be odd: Linux clients prefer even ports.
     pub(crate) fn estimate_used(self, step: u16) -> io::Result<u32> {
+        let found: u32 = transfer::exist(&self.sample(step)?)?.into_iter().map(u32::from).sum();
+        Ok(PORTS.min(found * u32::from(step)))
+    }
+
+    /// Whether the server has answered less than a quarter of its latest new flows.
+    pub(crate) fn is_unanswered(self) -> io::Result<bool> {
+        let mut latest = transfer::exchanges(&self.sample(FINE_STEP)?)?;
+        latest.sort_unstable_by_key(|exchange| Reverse(exchange.timeout));
+        latest.truncate(LATEST_FLOWS);
+        let answered = latest.iter().filter(|exchange| exchange.is_answered).count();
+        Ok(latest.len() >= MIN_FLOWS && answered * 4 < latest.len())
+    }
+
+    /// The tuples of the server's replies to one port in `step`.
+    fn sample(self, step: u16) -> io::Result<Vec<FlowKey>> {
         let source = self.source.or_else(|| next_hop(self.server.ip(), None)?.source);
         // Packets to a local or unreachable server are not masqueraded.
-        let Some(source) = source else { return Ok(0) };
+        let Some(source) = source else { return Ok(Vec::new()) };
         let protocol = u8::try_from(self.protocol.number()).map_err(malformed)?;
         let reply = |port| FlowKey { protocol, client: self.server, service: SocketAddr::new(source, port) };
-        let replies: Vec<_> = (FIRST_PORT..=u16::MAX).step_by(step.into()).map(reply).collect();
-        let found: u32 = transfer::exist(&replies)?.into_iter().map(u32::from).sum();
-        Ok(PORTS.min(found * u32::from(step)))
+        Ok((FIRST_PORT..=u16::MAX).step_by(step.into()).map(reply).collect())
     }
 }
 

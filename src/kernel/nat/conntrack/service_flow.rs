@@ -38,6 +38,30 @@ const CLOSE_INIT: u8 = 4;
 /// `IP_CT_TCP_FLAG_BE_LIBERAL`: accepts all sequence numbers.
 const LIBERAL: u8 = 8;
 
+/// `IPS_SEEN_REPLY` and `IPS_ASSURED`
+const SEEN_REPLY: u32 = 1 << 1;
+const ASSURED: u32 = 1 << 2;
+
+/// An entry that has not become a stream. All such entries of a protocol begin with the same timeout.
+pub(super) struct Exchange {
+    /// The remaining lifetime in seconds.
+    pub(super) timeout: u32,
+    pub(super) is_answered: bool,
+}
+
+impl Exchange {
+    /// `None` for a stream.
+    pub(super) fn parse(body: &[u8]) -> io::Result<Option<Self>> {
+        let attributes = body.get(HEADER..).unwrap_or_default();
+        let number = |kind| attribute(attributes, kind)?.map_or(Ok(0), parse_u32_be).map_err(malformed);
+        let status = number(CTA_STATUS)?;
+        if status & ASSURED != 0 {
+            return Ok(None);
+        }
+        Ok(Some(Self { timeout: number(CTA_TIMEOUT)?, is_answered: status & SEEN_REPLY != 0 }))
+    }
+}
+
 /// A flow from a client through a service with NAT. In an active transfer of FTP, client and realserver change roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceFlow {

@@ -12,7 +12,7 @@ use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::ftp::FtpFlow;
-use super::service_flow::{header, state};
+use super::service_flow::{Exchange, header, state};
 use super::{CTA_STATUS, DELETE, GET, HEADER, append_attribute};
 use crate::kernel::netlink::{NetlinkClient, is};
 
@@ -96,6 +96,15 @@ pub fn look_up(keys: &[FlowKey]) -> io::Result<Vec<Option<ServiceFlow>>> {
 /// Whether each key has an entry.
 pub fn exist(keys: &[FlowKey]) -> io::Result<Vec<bool>> {
     Ok(get(keys)?.iter().map(Option::is_some).collect())
+}
+
+/// The entries of these keys that are not streams yet.
+pub(super) fn exchanges(keys: &[FlowKey]) -> io::Result<Vec<Exchange>> {
+    let mut exchanges = Vec::new();
+    for body in get(keys)?.into_iter().flatten() {
+        exchanges.extend(Exchange::parse(&body)?);
+    }
+    Ok(exchanges)
 }
 
 /// Keeps a full table from evicting the entries of these keys. Returns whether each key has an entry.

@@ -8,6 +8,7 @@ use harness::flood::{TrafficGenerator, Visit};
 use harness::limit::Limit;
 use harness::network::Node;
 use harness::realserver::{Forward, Realserver};
+use harness::three_directors::drop_packets;
 use harness::topology::{Topology, VIP, named_service, service};
 use harness::wait::until;
 use lvsd::status::RealserverState;
@@ -28,12 +29,18 @@ fn file(realserver: &Realserver, more: &str) -> String {
     )
 }
 
-/// Sends a masqueraded SYN from each port, which is cheaper without IPVS. The realserver ignores it for its wrong checksum.
-fn fill_ports(director: &Node, realserver: &Realserver) {
-    let socket = director.enter(|| Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::TCP))).unwrap();
+/// A socket whose packets take ports of the director's address towards the realserver, which is cheaper without IPVS.
+fn masqueraded_socket(director: &Node, protocol: Protocol) -> Socket {
+    let socket = director.enter(|| Socket::new(Domain::IPV4, Type::RAW, Some(protocol))).unwrap();
     socket.bind(&SocketAddr::from(([192, 168, 71, 21], 0)).into()).unwrap();
     let chain = "type nat hook postrouting priority 100; ip saddr 192.168.71.21 masquerade;";
     director.run(["nft", &format!("table ip lab {{ chain filler {{ {chain} }}; }}")]);
+    socket
+}
+
+/// Sends a SYN from each port. The realserver ignores it for its wrong checksum.
+fn fill_ports(director: &Node, realserver: &Realserver) {
+    let socket = masqueraded_socket(director, Protocol::TCP);
     let server = SockAddr::from(SocketAddr::new(realserver.address.parse().unwrap(), 0));
     for port in 1024..=u16::MAX {
         let mut header = etherparse::TcpHeader::new(port, 80, 1, 1000);
@@ -78,6 +85,31 @@ fn exhausted_ports_are_named_and_harm_only_new_clients() {
     until("a dead realserver is noticed without a free port", || {
         matches!(state(), RealserverState::Down | RealserverState::Held)
     });
+}
+
+#[test]
+fn clients_that_take_all_ports_do_not_hide_a_dead_udp_server() {
+    let topology = Topology::new();
+    let realserver = topology.realserver(Forward::Nat);
+    let keys = "vip = 'web'\nport = 80\nprotocol = 'udp'\nsource_nat = true\n\
+                monitor = { type = 'udp', send = '?', matches = '.', via = 'vip', interval = '1s', timeout = '1s', fall = 8 }";
+    let director = topology.start_director(&named_service("dns", keys, [realserver.toml()]));
+    let _limit = Limit::set("netfilter/nf_conntrack_max", 200_000);
+    topology.director.set_sysctl("netfilter/nf_conntrack_udp_timeout", "600");
+    let state = || status(&director).services[0].realservers[0].state;
+    until("the realserver is up", || state() == RealserverState::Up);
+
+    let socket = masqueraded_socket(&topology.director, Protocol::UDP);
+    let server = SockAddr::from(SocketAddr::new(realserver.address.parse().unwrap(), 0));
+    let send_from = |source_port| {
+        let header = etherparse::UdpHeader { source_port, destination_port: 80, length: 8, checksum: 0 };
+        // Conntrack drops a datagram for which it finds no port.
+        let _ = socket.send_to(&header.to_bytes(), &server);
+    };
+    drop_packets(&realserver.node, "input", "udp dport 80");
+    (1024..=u16::MAX).for_each(send_from);
+    assert_eq!(state(), RealserverState::Up, "the checks have failed too early for this test");
+    until("the realserver is down", || matches!(state(), RealserverState::Down | RealserverState::Held));
 }
 
 #[test]
