@@ -103,6 +103,8 @@ pub struct Handover {
     /// The [format level](failover::wire) of the cluster.
     format_level: u8,
     syn_log: Option<&'static SynLog>,
+    /// The open FTP sessions at the start of the handover.
+    ftp_sessions: u64,
     done: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -176,6 +178,7 @@ impl Vips {
             to,
             format_level,
             syn_log: None,
+            ftp_sessions: 0,
             done: Some(Box::new(done)),
         })));
     }
@@ -520,6 +523,7 @@ impl Context {
     fn hand_over(&self, mut handover: Handover) {
         handover.syn_log =
             self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
+        handover.ftp_sessions = translations::ftp::count_sessions(self, handover.vip);
         let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
         let (vip, to) = (handover.vip, handover.to);
         if stream.is_none_or(|stream| stream.handovers.try_send(handover).is_err()) {

@@ -345,7 +345,7 @@ impl Sender<'_> {
             Message::Local(local) => self.synced_local = local,
             Message::Synced(synced) => self.on_synced(synced, now),
             Message::Recall(vips) => self.recall = Some(self.cursor(&vips.into_iter().collect())),
-            Message::HandedOver(vip) => drop(self.moves.pending.remove(&vip)),
+            Message::HandedOver(vip) => self.on_handed_over(vip),
             Message::Moved { vip, synced, total, .. } => self.on_compared(vip, synced, total),
             Message::Received { vip, connections } => self.on_received(vip, connections),
             // Ignore other message kinds: only a later lvsd release sends them to the sending director.

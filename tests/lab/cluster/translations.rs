@@ -11,7 +11,7 @@ use harness::limit::Limit;
 use harness::network::Node;
 use harness::realserver::endpoint;
 use harness::responder::Responder;
-use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, with_witness};
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
 use harness::topology::named_service;
 use harness::wait::{TIMEOUT, until};
 use lvsd::status::cluster::SyncDirection;
@@ -162,6 +162,23 @@ fn a_power_loss_breaks_no_ftp_session_or_transfer() {
         let next = session.begin_download();
         session.end_download(next);
     }
+}
+
+#[test]
+fn no_ftp_session_is_known_to_survive_a_handover_that_times_out() {
+    let (cluster, _vsftpd) = ftp::start_cluster(&with_witness());
+    let _sessions = ftp::Session::open_each_kind(&cluster.client);
+    sleep(SYNC_DELAY);
+
+    drop_packets(&cluster.nodes[1], "input", "tcp sport 694");
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]));
+        cluster.until_owner(1);
+        accept_all(&cluster.nodes[1]);
+    });
+    until("the move is reported", || cluster.directors[0].log().contains("of 4 connections"));
+    let log = cluster.directors[0].log();
+    assert!(log.contains("0 of 4 connections are known to have survived"), "{log}");
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub(super) struct Moves {
     /// All VIPs that were handed over on this stream.
     handed_over: BTreeSet<VipId>,
     expected: BTreeMap<VipId, Expected>,
+    /// The FTP sessions of each handover that has timed out. The next owner may have forwarded them with outdated sequence offsets.
+    late_ftp_sessions: BTreeMap<VipId, u64>,
     /// The conntrack entries that were sent for the running searches.
     transferred: TransferredFlows,
     /// Whether the peer compares the connections of moved VIPs with its own.
@@ -96,6 +98,13 @@ impl Sender<'_> {
         Ok(())
     }
 
+    pub(super) fn on_handed_over(&mut self, vip: VipId) {
+        let Some(handover) = self.moves.pending.remove(&vip) else { return };
+        // A VIP is released after this acknowledgement, or after a timeout.
+        let is_late = !self.context.owned().contains(&vip);
+        self.moves.late_ftp_sessions.insert(vip, if is_late { handover.ftp_sessions } else { 0 });
+    }
+
     /// Sends connections that the master daemon has not reported. The next owner of their VIP would ignore them as `Records`.
     pub(super) async fn on_found(&mut self, found: &[u8]) -> Result<(), PeerError> {
         let owned = self.context.own_connections(&self.context.owned());
@@ -151,10 +160,13 @@ impl Sender<'_> {
 
     /// Reports a move after the peer has continued `synced` of the `total` open connections in the inventory.
     pub(super) fn on_compared(&mut self, vip: VipId, synced: u64, total: u64) {
-        let moved = match self.moves.expected.remove(&vip) {
+        let mut moved = match self.moves.expected.remove(&vip) {
             Some(expected) => expected.result(self.context, vip, self.peer, total.saturating_sub(synced)),
             None => Moved { vip, to: self.peer, at: Instant::now(), synced, total, is_verified: false },
         };
+        let doubtful = self.moves.late_ftp_sessions.remove(&vip).unwrap_or_default();
+        moved.synced = moved.synced.saturating_sub(doubtful);
+        moved.is_verified &= doubtful == 0;
         self.context.report_moved(moved);
         self.context
             .reporter

@@ -1,15 +1,18 @@
 //! Lists the conntrack entries of FTP while sessions exist. Neither a transfer nor a rewritten command causes a record of the master daemon.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use failover::VipId;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{sleep, timeout_at};
 
 use crate::cluster::sync::{Context, Update, schedule};
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
+use crate::support::threads;
 
 /// How often unchanged entries are sent again.
 const RENEWAL: Duration = Duration::from_secs(60);
@@ -25,6 +28,8 @@ pub(super) struct Sessions {
     needs_all: AtomicBool,
     /// The entries that the peers have, without timeouts. The lock keeps listings in their order.
     sent: Mutex<HashMap<FlowKey, ServiceFlow>>,
+    /// The open sessions of the last listing, by virtual address.
+    open: std::sync::Mutex<BTreeMap<IpAddr, u64>>,
 }
 
 impl Sessions {
@@ -32,6 +37,19 @@ impl Sessions {
     pub(super) fn notice(&self, flow: &ServiceFlow) {
         if flow.ftp.is_some() && !self.may_exist.swap(true, Ordering::Relaxed) {
             self.first_session.notify_one();
+        }
+    }
+
+    fn count(&self, addresses: &BTreeSet<IpAddr>) -> u64 {
+        let open = threads::lock(&self.open);
+        addresses.iter().filter_map(|address| open.get(address)).sum()
+    }
+
+    fn set_counts(&self, flows: &[ServiceFlow]) {
+        let mut open = threads::lock(&self.open);
+        open.clear();
+        for session in flows.iter().filter(|flow| !flow.is_closed && flow.control_connection().is_none()) {
+            *open.entry(session.virtual_address()).or_default() += 1;
         }
     }
 }
@@ -53,6 +71,11 @@ pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Resu
     }
 }
 
+/// The open sessions at a VIP of this director.
+pub(in crate::cluster::sync) fn count_sessions(context: &Context, vip: VipId) -> u64 {
+    context.translations.ftp.count(&context.settings.addresses(&[vip].into()))
+}
+
 /// Makes the next listing pass unchanged entries on too.
 pub(in crate::cluster::sync) fn send_all_next(context: &Context) {
     context.translations.ftp.needs_all.store(true, Ordering::Relaxed);
@@ -64,6 +87,7 @@ pub(in crate::cluster::sync) async fn publish(context: &Context) {
     let mut sent = sessions.sent.lock().await;
     if context.owned().is_empty() || !sessions.may_exist.swap(false, Ordering::Relaxed) {
         sent.clear();
+        sessions.set_counts(&[]);
         return;
     }
     let addresses = context.addresses.clone();
@@ -74,6 +98,7 @@ pub(in crate::cluster::sync) async fn publish(context: &Context) {
         return;
     };
     sessions.may_exist.fetch_or(!flows.is_empty(), Ordering::Relaxed);
+    sessions.set_counts(&flows);
 
     let served = context.settings.addresses(&context.owned());
     let needs_all = sessions.needs_all.swap(false, Ordering::Relaxed);

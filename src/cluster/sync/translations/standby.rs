@@ -188,6 +188,14 @@ pub(super) fn install(context: &Context, flows: &[ServiceFlow], existing: Existi
     for (flow, is_installed) in flows.iter().zip(installed) {
         let translation = if is_installed { Translation::Present } else { Translation::Missing };
         mirror.set_translation(&mirror_key(flow.key()), translation);
+        // A transfer of FTP has no connection of its own, so its session counts as lost.
+        if let Some((client, service)) = flow.control_connection()
+            && !is_installed
+            && !flow.is_closed
+        {
+            let session = FlowKey { client, service, ..flow.key() };
+            mirror.set_translation(&mirror_key(session), Translation::Missing);
+        }
         context.translations.ftp.notice(flow);
     }
 }
