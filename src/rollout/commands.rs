@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail, ensure};
 use failover::rollout::{Checksum, Origin};
 use futures_util::future::join_all;
+use tokio::task::spawn_blocking;
 
 use super::Rollout;
 use super::apply::{self, NODES_REMEDY, Options};
@@ -17,6 +18,13 @@ use super::storage::Storage;
 use crate::config::Difference;
 use crate::config::edit::with_nodes;
 use crate::support::events::{Cause, Kind};
+
+/// An earlier file as a rollback applies it.
+struct Adapted {
+    text: Text,
+    /// The end of the command's message.
+    note: &'static str,
+}
 
 impl Rollout {
     /// Keeps the version that awaits its confirmation. Repeating the command is harmless.
@@ -68,54 +76,53 @@ impl Rollout {
             apply::prepare(&self.0).await?;
             options.base = options.base.or_else(|| self.0.revision().map(|it| it.version));
             let text = self.0.text(self.earlier_file(name).await?).await?;
-            tie_break::check_rollback(&self.0, Arc::clone(&text)).await?;
-            let adapted = self.with_present_nodes(&text).await?;
-            Ok((adapted.is_some(), adapted.unwrap_or(text)))
+            self.with_present_members(text).await
         };
-        let (has_replaced_nodes, text) = match text.await {
+        let Adapted { text, note } = match text.await {
             Ok(found) => found,
             Err(error) => return Report::default().refused(&error),
         };
         let mut report = apply::run(&self.0, text, Origin::Rollback, options).await;
-        if has_replaced_nodes && report.outcome != Outcome::Refused {
-            report
-                .message
-                .push_str("\nthe earlier version had other [cluster] nodes; the present nodes stay");
+        if report.outcome != Outcome::Refused {
+            report.message.push_str(note);
         }
         report
     }
 
-    /// An earlier file with the nodes of the current version. `None` if the file stays as it is.
-    async fn with_present_nodes(&self, text: &Text) -> anyhow::Result<Option<Text>> {
+    /// Keeps what joins and removals have written: the nodes of the current version, and its tie-break.
+    async fn with_present_members(&self, earlier: Text) -> anyhow::Result<Adapted> {
         let node = &*self.0;
+        let unchanged = Adapted { text: Arc::clone(&earlier), note: "" };
+        let Some(peers) = &node.peers else { return Ok(unchanged) };
         // The edit adds ids, with which a cluster has no quorum unless its CIB names the voters.
-        if node.peers.as_ref().is_none_or(|it| it.proposer.committed().cib().voters.is_none()) {
-            return Ok(None);
+        if peers.proposer.committed().cib().voters.is_none() {
+            return Ok(unchanged);
         }
-        let earlier = nodes_of(text).await;
-        let earlier =
-            earlier.with_context(|| format!("that version has no valid [cluster] nodes. {NODES_REMEDY}"))?;
         let current = node.revision().map_or_else(|| node.state().active, |it| it.file);
         let current = node.text(current).await?;
-        let present = nodes_of(&current).await;
-        let Some(present) = present.filter(|it| *it != earlier) else { return Ok(None) };
-        // A former member leaves the file first, since a successor with its name would inherit its links and role.
-        let mut staying = present.clone();
-        staying.retain(|it| earlier.iter().any(|old| old.id == it.id));
-        let text = Arc::clone(text);
-        let edited = tokio::task::spawn_blocking(move || {
-            // Without any `[[cluster.nodes]]` left, the file would have no list to extend.
-            let text = with_nodes(&text, &staying)
-                .and_then(|it| with_nodes(&it, &present))
-                .or_else(|_| with_nodes(&text, &present));
-            let text = text.context("lvsd cannot edit [cluster] nodes in that version")?;
-            ensure!(
-                !Difference::between(&current, &text).is_empty(),
-                "that version differs only in [cluster] nodes. {NODES_REMEDY}"
-            );
-            Ok(Some(text.into()))
-        });
-        edited.await?
+
+        let with_nodes = with_present_nodes(&earlier, &current).await?;
+        let has_other_nodes = with_nodes.is_some();
+        let text = with_nodes.unwrap_or(earlier);
+        let text = match tie_break::for_rollback(peers, Arc::clone(&text), Arc::clone(&current)).await? {
+            Some(text) => text,
+            None if has_other_nodes => text,
+            None => return Ok(unchanged),
+        };
+
+        let compared = Arc::clone(&text);
+        let is_current = spawn_blocking(move || Difference::between(&current, &compared).is_empty()).await?;
+        if has_other_nodes {
+            ensure!(!is_current, "that version differs only in [cluster] nodes. {NODES_REMEDY}");
+            let note = "\nthe earlier version had other [cluster] nodes; the present nodes stay";
+            return Ok(Adapted { text, note });
+        }
+        ensure!(
+            !is_current,
+            "that version differs only in the tie_break of a join, which follows the number of voters; \
+             name an earlier version of `lvsd history`"
+        );
+        Ok(Adapted { text, note: "\nthe tie_break of the join stays as the present voters need it" })
     }
 
     async fn earlier_file(&self, name: Option<&str>) -> anyhow::Result<Checksum> {
@@ -150,4 +157,24 @@ impl Rollout {
         others.into_iter().flatten().for_each(|(other, _)| history.merge(other));
         Ok(History { current: node.revision().map(|it| it.version), ..history })
     }
+}
+
+/// An earlier file with the nodes of the current version. `None` if the file stays as it is.
+async fn with_present_nodes(text: &Text, current: &Text) -> anyhow::Result<Option<Text>> {
+    let earlier = nodes_of(text).await;
+    let earlier =
+        earlier.with_context(|| format!("that version has no valid [cluster] nodes. {NODES_REMEDY}"))?;
+    let present = nodes_of(current).await;
+    let Some(present) = present.filter(|it| *it != earlier) else { return Ok(None) };
+    // A former member leaves the file first, since a successor with its name would inherit its links and role.
+    let mut staying = present.clone();
+    staying.retain(|it| earlier.iter().any(|old| old.id == it.id));
+    let text = Arc::clone(text);
+    let edited = spawn_blocking(move || {
+        // Without any `[[cluster.nodes]]` left, the file would have no list to extend.
+        with_nodes(&text, &staying)
+            .and_then(|it| with_nodes(&it, &present))
+            .or_else(|_| with_nodes(&text, &present))
+    });
+    Ok(Some(edited.await?.context("lvsd cannot edit [cluster] nodes in that version")?.into()))
 }

@@ -21,7 +21,7 @@ use crate::section::{Section, Value, one_or_many};
 use crate::{FILE, source, text};
 use tokens::{Tokens, usual_newline};
 
-pub use tie_break::{with_tie_break, without_tie_break};
+pub use tie_break::{tie_break_host, with_tie_break, without_tie_break};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use failover::Role;
 use failover::core::View;
 use tokio::task::spawn_blocking;
@@ -50,18 +50,23 @@ fn has_three_voters(view: &View) -> bool {
     view.latest_document().cib().voters.as_ref().is_some_and(|voters| voters.nodes.len() >= 3)
 }
 
-/// Refuses a rollback that only undoes the removal. It would succeed, and leave the change that the operator wants to undo.
-pub(in crate::rollout) async fn check_rollback(node: &Node, earlier: Text) -> anyhow::Result<()> {
-    let Some(peers) = &node.peers else { return Ok(()) };
-    if !has_three_voters(&peers.report.borrow().view) {
-        return Ok(());
+/// Gives an earlier file the tie-break that the present voters need, since a rollback undoes no join. `None` if the file stays as it is.
+pub(in crate::rollout) async fn for_rollback(
+    peers: &Peers,
+    earlier: Text,
+    current: Text,
+) -> anyhow::Result<Option<Text>> {
+    if has_three_voters(&peers.report.borrow().view) {
+        return Ok(without(earlier).await);
     }
-    let Some(text) = without(earlier).await else { return Ok(()) };
-    ensure!(
-        node.revision().is_none_or(|revision| revision.file != checksum(&text)),
-        "that version differs only in the tie_break that lvsd removes once three nodes vote; name an earlier version of `lvsd history`"
-    );
-    Ok(())
+    let edit = move || -> anyhow::Result<Option<Text>> {
+        let Some(host) = edit::tie_break_host(&current) else { return Ok(None) };
+        let text = edit::with_tie_break(&earlier, host).with_context(|| {
+            format!("the pair needs its tie_break by {host}, which lvsd cannot add to that version")
+        })?;
+        Ok((*text != *earlier).then(|| text.into()))
+    };
+    spawn_blocking(edit).await?
 }
 
 impl Members<'_> {

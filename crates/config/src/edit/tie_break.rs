@@ -43,6 +43,17 @@ pub fn with_tie_break(bytes: &[u8], host: IpAddr) -> Result<Vec<u8>, EditError> 
         .map_err(|_| EditError::NoHeader)
 }
 
+/// The first ping host of a file whose `tie_break` is that of [`with_tie_break`].
+#[must_use]
+pub fn tie_break_host(bytes: &[u8]) -> Option<IpAddr> {
+    without_tie_break(bytes)?;
+    let text = text::decode(bytes);
+    let file = DeTable::parse(&text).ok()?.into_inner();
+    let hosts = file.get("cluster")?.get_ref().get("ping")?.get_ref().get("hosts")?;
+    let first = one_or_many(hosts).first()?;
+    value::address(first.get_ref()).ok()
+}
+
 /// Removes the `tie_break` that [`with_tie_break`] has added. The ping hosts stay. Returns `None` if the file has no such line.
 #[must_use]
 pub fn without_tie_break(bytes: &[u8]) -> Option<Vec<u8>> {

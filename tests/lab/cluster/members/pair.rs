@@ -51,6 +51,28 @@ fn one_join_forms_a_pair_that_survives_its_founder() {
 }
 
 #[test]
+fn a_rollback_past_the_join_keeps_the_tie_break() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, _] = machines(&network);
+    let copy = first.lvsd.config().with_file_name("copy.toml");
+    let apply = |text: String| {
+        std::fs::write(&copy, text).unwrap();
+        first.lvsd.expect_exit(0, &format!("apply {}", copy.display()));
+    };
+    apply(first.lvsd.file() + "\n[host]\ntcp_timeout = '20m'\n");
+    let history: serde_json::Value =
+        serde_json::from_str(&first.lvsd.expect_exit(0, "history --json")).unwrap();
+    apply(first.lvsd.file().replace("'20m'", "'30m'"));
+    second.try_join(0, &pair_with(&first));
+    second.start();
+    until_voters(&[&first, &second], 2);
+
+    first.lvsd.expect_exit(0, &format!("rollback {}", history["current"]));
+    assert!(first.lvsd.file().contains("'20m'"));
+    assert!(has_tie_break(&first) && has_tie_break(&second));
+}
+
+#[test]
 fn a_repeated_join_adds_the_tie_break_and_the_third_vote_ends_it() {
     let network = ThreeDirectors::with_realservers(2);
     let [first, mut second, mut third] = machines(&network);
