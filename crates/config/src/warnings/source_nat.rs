@@ -1,4 +1,6 @@
-//! Finds services with `source_nat` whose connections cannot survive a move of their VIP.
+//! Finds services with `source_nat` whose realservers cannot answer, or whose connections cannot survive a move of their VIP.
+
+use std::collections::BTreeSet;
 
 use failover::Role;
 use ipvs::{Family, Forward, ServiceId};
@@ -8,18 +10,49 @@ use crate::{Config, Diagnostic, Vip, VirtualService};
 
 impl Config {
     pub(crate) fn source_nat_warnings(&self) -> Vec<Diagnostic> {
+        let mut warnings = self.own_source_warnings();
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let directors = nodes.filter(|node| node.role == Role::Director).count();
         if directors < 2 || self.vips.is_empty() || !self.syncs_connections() {
-            return Vec::new();
+            return warnings;
         }
-        let mut warnings = Vec::new();
         for service in self.services.iter().filter(|service| service.source_nat) {
             warnings.extend(self.masquerade_warning(service, Family::V4));
             warnings.extend(self.masquerade_warning(service, Family::V6));
             warnings.extend(self.director_warning(service));
         }
         warnings
+    }
+
+    /// A realserver of direct routing or a tunnel has the service's address itself, and cannot answer packets from that address.
+    fn own_source_warnings(&self) -> Vec<Diagnostic> {
+        if !self.services.iter().any(|service| service.source_nat) {
+            return Vec::new();
+        }
+        let mut held = BTreeSet::new();
+        for (service, server) in self.realservers() {
+            if matches!(server.destination.forward, Forward::Route | Forward::Tunnel(_)) {
+                held.extend(service.endpoints().map(|vip| (server.endpoint.address(), vip.address())));
+            }
+        }
+        let warning = |service: &VirtualService| {
+            let sources = service.first_ids.iter().flat_map(|id| self.nat_sources(service, *id));
+            let sources: BTreeSet<_> = sources.collect();
+            let (server, source) = service.realservers.iter().find_map(|server| {
+                let source =
+                    sources.iter().find(|source| held.contains(&(server.endpoint.address(), **source)))?;
+                Some((&server.name, *source))
+            })?;
+            let what = format!(
+                "realserver {server} cannot answer: `source_nat` uses {source}, which that machine has itself for direct routing or a tunnel"
+            );
+            Some(
+                service
+                    .warning(what, "add another address to the vip, and name it in `source_addresses`")
+                    .into_advice(),
+            )
+        };
+        self.services.iter().filter(|service| service.source_nat).filter_map(warning).collect()
     }
 
     /// IPVS cannot continue an inherited NAT connection to a local address. Of a director's addresses, the file has only the links.
@@ -106,6 +139,22 @@ mod tests {
         assert!(remedy(&FILE.replace("10.0.0.31", "10.0.1.31")).unwrap().starts_with("add a [[vip]]"));
         assert_eq!(remedy(&FILE.replace("10.0.0.31", "192.0.2.31")), None);
         assert_eq!(remedy(&FILE.replace("name = 'b'", "name = 'b', role = 'witness'")), None);
+    }
+
+    #[test]
+    fn a_realserver_that_has_the_source_itself_causes_a_warning() {
+        let cannot_answer = |direct: &str| {
+            let text = format!(
+                "{}[[service]]\nname = 'd'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'ping'\nrealservers = ['{direct}']",
+                FILE.replace("10.0.0.31", "192.0.2.31")
+            );
+            let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
+            warnings
+                .iter()
+                .any(|warning| warning.message.contains("cannot answer: `source_nat` uses 192.0.2.1"))
+        };
+        assert!(cannot_answer("192.0.2.31"));
+        assert!(!cannot_answer("192.0.2.32"));
     }
 
     #[test]
