@@ -69,9 +69,10 @@ impl Plan {
         if !self.changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into())) {
             return Vec::new();
         }
-        let used: BTreeSet<ServiceId> = self.before.connections.keys().map(|(id, _)| *id).collect();
+        // The counters of connections can be outdated, so each existing service counts.
         let mut names = BTreeSet::new();
-        for service in self.state.sources.iter().filter(|service| used.contains(&service.id)) {
+        for service in self.state.sources.iter().filter(|service| self.before.table.contains_key(&service.id))
+        {
             let ports = PortGroup::of(service.id, &self.state.marks);
             let may_have_udp = ports.is_none_or(|group| group.ports.protocols.contains(&Protocol::Udp));
             if may_have_udp && matches!(service.source, Source::Translated(_)) {

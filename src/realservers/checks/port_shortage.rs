@@ -69,8 +69,9 @@ impl PortShortage {
                 return true;
             }
         }
+        let must_answer = monitor.check.can_test_path();
         if pool.protocol != Protocol::Tcp
-            && matches!(spawn_blocking(move || pool.is_unanswered()).await, Ok(Ok(true)))
+            && matches!(spawn_blocking(move || pool.has_stopped_answering(must_answer)).await, Ok(Ok(true)))
         {
             return false;
         }

@@ -185,18 +185,21 @@ pub(super) fn install(context: &Context, flows: &[ServiceFlow], existing: Existi
     let installed = context.translations.log_failure(transfer::install(flows, existing, room));
     let installed = installed.unwrap_or_else(|| vec![false; flows.len()]);
     let mut mirror = context.feed.mirror();
+    let mut lost_sessions = Vec::new();
     for (flow, is_installed) in flows.iter().zip(installed) {
         let translation = if is_installed { Translation::Present } else { Translation::Missing };
         mirror.set_translation(&mirror_key(flow.key()), translation);
+        context.translations.ftp.notice(flow);
         // A transfer of FTP has no connection of its own, so its session counts as lost.
         if let Some((client, service)) = flow.control_connection()
             && !is_installed
             && !flow.is_closed
         {
-            let session = FlowKey { client, service, ..flow.key() };
-            mirror.set_translation(&mirror_key(session), Translation::Missing);
+            lost_sessions.push(FlowKey { client, service, ..flow.key() });
         }
-        context.translations.ftp.notice(flow);
+    }
+    for session in lost_sessions {
+        mirror.set_translation(&mirror_key(session), Translation::Missing);
     }
 }
 

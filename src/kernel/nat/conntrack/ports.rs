@@ -45,13 +45,17 @@ impl PortPool {
         Ok(PORTS.min(found * u32::from(step)))
     }
 
-    /// Whether the server has answered less than a quarter of its latest new flows.
-    pub(crate) fn is_unanswered(self) -> io::Result<bool> {
-        let mut latest = transfer::exchanges(&self.sample(FINE_STEP)?)?;
-        latest.sort_unstable_by_key(|exchange| Reverse(exchange.timeout));
-        latest.truncate(LATEST_FLOWS);
-        let answered = latest.iter().filter(|exchange| exchange.is_answered).count();
-        Ok(latest.len() >= MIN_FLOWS && answered * 4 < latest.len())
+    /// Whether the server has answered less than a quarter of its latest new flows. Some protocols have no answers, so an older flow
+    /// must have got one, unless the server `must_answer`.
+    pub(crate) fn has_stopped_answering(self, must_answer: bool) -> io::Result<bool> {
+        let mut exchanges = transfer::exchanges(&self.sample(FINE_STEP)?)?;
+        if !must_answer && !exchanges.iter().any(|exchange| exchange.is_answered) {
+            return Ok(false);
+        }
+        exchanges.sort_unstable_by_key(|exchange| Reverse(exchange.timeout));
+        exchanges.truncate(LATEST_FLOWS);
+        let answered = exchanges.iter().filter(|exchange| exchange.is_answered).count();
+        Ok(exchanges.len() >= MIN_FLOWS && answered * 4 < exchanges.len())
     }
 
     /// The tuples of the server's replies to one port in `step`.

@@ -22,7 +22,7 @@ fn service(name: &str, keys: &str) -> String {
 
 #[test]
 fn programs_on_all_directors_are_served() {
-    assert_programs_are_served("");
+    assert_programs_are_served("", &[1, 0]);
 }
 
 #[test]
@@ -30,10 +30,12 @@ fn programs_are_served_on_a_standby_that_has_the_vip_as_a_realserver() {
     assert_programs_are_served(
         "[[service]]\nname = 'direct'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'none'\n\
          realservers = ['192.168.71.22', 'fd00:71::22']\n",
+        // A server with the VIP on `lo` cannot answer the owner, whose source NAT uses that VIP.
+        &[1],
     );
 }
 
-fn assert_programs_are_served(further_service: &str) {
+fn assert_programs_are_served(further_service: &str, clients: &[usize]) {
     let mut cluster = ThreeDirectors::with_realservers(0);
     let host = cluster.add_host("rs", 30);
     let mut servers = Vec::new();
@@ -52,7 +54,7 @@ fn assert_programs_are_served(further_service: &str) {
     ];
     cluster.start_with(&file.concat());
     cluster.until_settled();
-    for node in [&cluster.nodes[1], &cluster.nodes[0]] {
+    for node in clients.iter().map(|index| &cluster.nodes[*index]) {
         for (vip, port) in [(VIP, 80), (VIP6, 80), (VIP, 8000), (VIP6, 8000)] {
             let server = endpoint(vip, port);
             let mut answers = node.requests(&server, 2);
