@@ -104,18 +104,23 @@ impl Rollout {
         let with_nodes = with_present_nodes(&earlier, &current).await?;
         let has_other_nodes = with_nodes.is_some();
         let text = with_nodes.unwrap_or(earlier);
-        let text = match tie_break::for_rollback(peers, Arc::clone(&text), Arc::clone(&current)).await? {
-            Some(text) => text,
-            None if has_other_nodes => text,
-            None => return Ok(unchanged),
-        };
+        let text =
+            match tie_break::for_rollback(peers, Arc::clone(&text), Arc::clone(&current), has_other_nodes)
+                .await?
+            {
+                Some(text) => text,
+                None if has_other_nodes => text,
+                None => return Ok(unchanged),
+            };
 
         let compared = Arc::clone(&text);
         let is_current = spawn_blocking(move || Difference::between(&current, &compared).is_empty()).await?;
         if has_other_nodes {
             ensure!(!is_current, "that version differs only in [cluster] nodes. {NODES_REMEDY}");
-            let note = "\nthe earlier version had other [cluster] nodes; the present nodes stay";
-            return Ok(Adapted { text, note });
+            return Ok(Adapted {
+                text,
+                note: "\nthe earlier version had other [cluster] nodes; the present nodes stay",
+            });
         }
         ensure!(
             !is_current,

@@ -55,12 +55,24 @@ pub(in crate::rollout) async fn for_rollback(
     peers: &Peers,
     earlier: Text,
     current: Text,
+    has_other_nodes: bool,
 ) -> anyhow::Result<Option<Text>> {
     if has_three_voters(&peers.report.borrow().view) {
         return Ok(without(earlier).await);
     }
     let edit = move || -> anyhow::Result<Option<Text>> {
-        let Some(host) = edit::tie_break_host(&current) else { return Ok(None) };
+        let Some(host) = edit::tie_break_host(&current) else {
+            // The tie-break of another pair was never meant for the present voters.
+            return Ok(if has_other_nodes {
+                edit::without_tie_break(&earlier).map(Text::from)
+            } else {
+                None
+            });
+        };
+        // The rollback may be meant to undo a change of the ping hosts.
+        if edit::tie_break_host(&earlier).is_some() {
+            return Ok(None);
+        }
         let text = edit::with_tie_break(&earlier, host).with_context(|| {
             format!("the pair needs its tie_break by {host}, which lvsd cannot add to that version")
         })?;

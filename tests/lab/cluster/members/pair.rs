@@ -61,7 +61,7 @@ fn a_rollback_past_the_join_keeps_the_tie_break() {
     };
     apply(first.lvsd.file() + "\n[host]\ntcp_timeout = '20m'\n");
     let history: serde_json::Value =
-        serde_json::from_str(&first.lvsd.expect_exit(0, "history --json")).unwrap();
+        serde_json::from_slice(&first.lvsd.lvsd(["history", "--json"]).stdout).unwrap();
     apply(first.lvsd.file().replace("'20m'", "'30m'"));
     second.try_join(0, &pair_with(&first));
     second.start();
