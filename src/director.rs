@@ -300,6 +300,7 @@ impl Director {
             self.realservers.next_override_end(),
             (!self.config.services.is_empty()).then(|| self.realservers.next_save()),
             self.routed_vips.next_timeout(),
+            self.vip_programs.next_timeout(Instant::now()),
             self.alerts.next_timeout(),
             self.status.next_timeout(),
         ];
@@ -333,7 +334,15 @@ impl Director {
         let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked).or(outdated);
         let mut coverage = self.realservers.peers().coverage(&self.config, health);
         coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
-        let status = LocalStatus { not_ready, connectivity, routed_vips, coverage, ..LocalStatus::default() };
+        let reachability = self.vip_programs.assignments(Instant::now());
+        let status = LocalStatus {
+            not_ready,
+            connectivity,
+            routed_vips,
+            coverage,
+            reachability,
+            ..LocalStatus::default()
+        };
         member.report_monitors(self.realservers.checks().vip_results(&self.config, health));
         member.report_readiness(status, self.realservers.checks());
         member.report_to_peers(

@@ -51,6 +51,7 @@ pub mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod tickle;
+mod vip_routes;
 mod wakeups;
 mod watched_file;
 
@@ -89,6 +90,8 @@ pub use state::{
 };
 pub use sysctl::Sysctl;
 pub use table_poll::TablePoll;
+pub(crate) use vip_routes::remove_routing_entries;
+pub use vip_routes::{Addition, RoutingEntry};
 pub use wakeups::Wakeups;
 
 /// The minimum time between two polls for kernel changes by other programs.
@@ -151,6 +154,20 @@ pub trait Kernel: Send + 'static {
 
     /// Looks up the route to each address, and returns the routes in the same order.
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError>;
+
+    /// Lists the routes and policy rules that have lvsd's protocol number.
+    fn routing_entries(&mut self) -> io::Result<BTreeSet<RoutingEntry>> {
+        Ok(BTreeSet::new())
+    }
+
+    /// Adds a route or policy rule, and never replaces another.
+    fn add_routing_entry(&mut self, _entry: &RoutingEntry) -> io::Result<Addition> {
+        Ok(Addition::Foreign)
+    }
+
+    fn remove_routing_entry(&mut self, _entry: &RoutingEntry) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Reads the kernel settings that lvsd does not manage, including the sysctls of the given interfaces.
     fn host(&self, _interfaces: &BTreeSet<&Interface>) -> Host {

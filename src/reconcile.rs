@@ -20,6 +20,7 @@
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
 //! - `routed_vips` decides which routed VIPs this director advertises.
 //! - `sources` keeps the source NAT and the marks of draining services.
+//! - `vip_routes` keeps the routes and policy rules of the VIPs that are on this director.
 //! - `release` removes everything that lvsd owns.
 
 mod apply;
@@ -37,6 +38,7 @@ mod release;
 pub mod routed_vips;
 mod sources;
 pub mod state;
+mod vip_routes;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -68,12 +70,14 @@ use expiry::Expiry;
 use local_node::LocalNode;
 use path_checks::Hops;
 use paths::{Paths, RoutingProblem};
+use vip_routes::VipRoutes;
 
 pub use apply::ApplyError;
 pub use describe::summary;
 pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
 pub use sources::plan_rules;
+pub use vip_routes::RouteProblem;
 
 /// How often the connections of draining realservers are counted.
 pub(crate) const DRAIN_CHECK: Duration = Duration::from_millis(500);
@@ -111,6 +115,7 @@ pub struct Reconciler {
     conflicts: Conflicts,
     address_watch: AddressWatch,
     expiry: Box<Expiry>,
+    vip_routes: Box<VipRoutes>,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
@@ -187,6 +192,7 @@ impl Reconciler {
             conflicts: Conflicts::default(),
             address_watch: AddressWatch::default(),
             expiry: Box::default(),
+            vip_routes: Box::default(),
             next_drain_check: None,
             next_renewal: None,
             next_retry: None,
@@ -436,6 +442,15 @@ impl Reconciler {
         self.repair(config, decisions, Cause::Drift);
     }
 
+    /// Repairs at once what has changed outside IPVS, which the `kernel` thread would report up to 100 ms later.
+    pub fn repair_host(&mut self, config: &Config, decisions: &Decisions) {
+        let observed = self.kernel.lock().observe_host(&self.sysctls(&self.desired));
+        if !observed.is_ok_and(|observed| Arc::ptr_eq(&observed, &self.observed) || observed == self.observed)
+        {
+            self.repair(config, decisions, Cause::Drift);
+        }
+    }
+
     fn repair(&mut self, config: &Config, decisions: &Decisions, cause: Cause) {
         match self.observe_again(config, decisions) {
             Ok(observed) => self.converge(observed, cause),
@@ -473,8 +488,14 @@ impl Reconciler {
             .address_watch
             .poll_timeout()
             .and_then(|at| (instant + at.since(now)).checked_sub(now.since(at)));
-        let timeouts =
-            [self.next_drain_check, self.next_renewal, self.next_retry, announcement, self.expiry.timeout()];
+        let timeouts = [
+            self.next_drain_check,
+            self.next_renewal,
+            self.next_retry,
+            announcement,
+            self.expiry.timeout(),
+            self.vip_routes.next_poll,
+        ];
         timeouts.into_iter().flatten().min()
     }
 
@@ -501,6 +522,11 @@ impl Reconciler {
         }
         if self.next_retry.take_if(|due| *due <= now).is_some() {
             self.repair(config, decisions, Cause::Retry);
+        }
+        if self.vip_routes.next_poll.is_some_and(|due| due <= now) {
+            // A route can be gone because its VIP has just left.
+            self.repair_host(config, decisions);
+            self.update_vip_routes(now);
         }
     }
 
@@ -617,10 +643,15 @@ impl Reconciler {
         {
             self.request_rules();
         }
-        self.has_moved |= observed.addresses != self.observed.addresses;
+        if observed.addresses != self.observed.addresses {
+            self.has_moved = true;
+            // The gateway or the source of a route can need the address of another VIP.
+            self.vip_routes.next_poll = None;
+        }
         if std::mem::replace(&mut self.observed, observed).links != self.observed.links {
             self.watch_addresses();
         }
+        self.update_vip_routes(Instant::now());
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));

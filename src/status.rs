@@ -252,6 +252,15 @@ pub struct Vip {
     pub with: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub monitors: Vec<VipMonitor>,
+    /// The directors to which no host answers on the VIP's interface.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub isolated: Vec<String>,
+    /// Whether the owner still lacks the provider's assignment, which its `on_acquire` with `retry` requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pending: bool,
+    /// The directors on which such an `on_acquire` has failed `migration_threshold` times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assignment_failed: Vec<String>,
 }
 
 impl Vip {
@@ -259,6 +268,12 @@ impl Vip {
     #[must_use]
     pub fn has_moved(&self) -> bool {
         self.owner.is_some() && self.previous_owner.is_some() && self.owner != self.previous_owner
+    }
+
+    /// Whether no host answers the owner on the VIP's interface.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| self.isolated.contains(owner))
     }
 
     /// Whether the VIP was on a node when that node fell silent.

@@ -29,7 +29,7 @@ pub struct Arp {
     pub operation: Operation,
     pub sender_mac: [u8; 6],
     pub sender: Ipv4Addr,
-    /// The target hardware address; zero in an ARP request.
+    /// The target hardware address; zero in a broadcast request.
     pub target_mac: [u8; 6],
     pub target: Ipv4Addr,
 }
@@ -51,12 +51,21 @@ impl Arp {
     /// Encodes the ARP packet as an Ethernet broadcast frame.
     #[must_use]
     pub fn broadcast(&self) -> Vec<u8> {
+        self.frame(BROADCAST)
+    }
+
+    /// Encodes the ARP packet as an Ethernet frame to its target hardware address.
+    #[must_use]
+    pub fn unicast(&self) -> Vec<u8> {
+        self.frame(self.target_mac)
+    }
+
+    fn frame(&self, destination: [u8; 6]) -> Vec<u8> {
         let Self { operation, sender_mac, sender, target_mac, target } = *self;
         let operation =
             if operation == Operation::Reply { ArpOperation::REPLY } else { ArpOperation::REQUEST };
         let (sender_ipv4, target_ipv4) = (sender.octets(), target.octets());
-        let ethernet =
-            Ethernet2Header { source: sender_mac, destination: BROADCAST, ether_type: EtherType::ARP };
+        let ethernet = Ethernet2Header { source: sender_mac, destination, ether_type: EtherType::ARP };
         let arp = ArpEthIpv4Packet { operation, sender_mac, sender_ipv4, target_mac, target_ipv4 };
         [&ethernet.to_bytes()[..], &arp.to_bytes()].concat()
     }

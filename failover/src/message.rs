@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::boot_id::BootId;
 use crate::cib::{self, Digest, DocumentId};
 use crate::coverage::Coverage;
+use crate::reachability::Reachabilities;
 use crate::types::{
     Connectivity, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
 };
@@ -95,6 +96,7 @@ pub struct NodeStatus {
     pub coverage: Vec<Coverage>,
     /// Filled in and taken out by the [channel](crate::channel), so always empty in the core.
     pub sightings: Sightings,
+    pub reachability: Reachabilities,
 }
 
 /// What a node knows about the machines that run as the other nodes.

@@ -4,8 +4,9 @@
 //! computation on both, without I/O or a clock. It takes each VIP after the VIPs that its colocations and orders refer to, and gives it to
 //! the eligible node with the greatest `Priority`. An `Allocation` holds the result and explains it.
 //!
-//! Monitors, readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a
-//! working owner to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
+//! Monitors, reachability, readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a
+//! VIP from a working owner to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the
+//! ranking.
 
 mod constraints;
 mod priority;
@@ -13,6 +14,7 @@ mod scores;
 #[cfg(test)]
 mod tests;
 
+use crate::reachability::Network;
 use crate::score::Score;
 use crate::types::{MAX_NODES, NodeId};
 use crate::types::{Placement, PlacementReason, Placements, VipFault};
@@ -139,18 +141,22 @@ impl<'a> Allocation<'a> {
         {
             return;
         }
-        let ready = || {
-            eligible().filter(|it| {
-                (it.fitness, it.failing_monitors, it.readiness)
-                    == (best.fitness, best.failing_monitors, best.readiness)
-            })
+        let rank = |it: &Priority| {
+            (it.fitness, it.isolated_vips, it.is_assignable, it.failing_monitors, it.readiness)
         };
+        let ready = || eligible().filter(|it| rank(it) == rank(best));
         let pings = |it: &Priority| self.input.nodes.get(it.node.0.index()).and_then(|node| node.pings);
-        let unconnected =
-            ready().all(|it| pings(it) == Some(0)) || ready().all(|it| it.connectivity.realservers == 0);
+        let unconnected = ready().all(|it| pings(it) == Some(0))
+            || ready().all(|it| it.connectivity.realservers == 0)
+            || self.owner.is_some_and(|owner| self.has_lost_network(owner));
         let may_stay = |it: &&Priority| it.is_owner && (it.moved || self.vip.moved_to.is_none());
         let owner = ready().find(may_stay).filter(|_| unconnected && !best.fitness.keeps);
         (self.node, self.unconnected) = (Some(owner.unwrap_or(best).node.0), owner.is_some());
+    }
+
+    fn has_lost_network(&self, node: NodeId) -> bool {
+        let Some(facts) = self.input.nodes.get(node.index()) else { return false };
+        self.constraints.group(self.vip).any(|member| facts.reachability.of(member).network == Network::Lost)
     }
 
     /// Whether a director still lacks the first result of one of the VIP's monitors.
@@ -194,10 +200,14 @@ impl<'a> Allocation<'a> {
         let fault = priority(from).zip(priority(to)).and_then(|(from, to)| {
             let follower =
                 (from.fitness.faulty_followers < to.fitness.faulty_followers).then_some(VipFault::Follower);
-            follower.or_else(|| (from.failing_monitors < to.failing_monitors).then_some(VipFault::Monitor))
+            let assignment = (!from.is_assignable && to.is_assignable).then_some(VipFault::FailedTooOften);
+            let monitor = (from.failing_monitors < to.failing_monitors).then_some(VipFault::Monitor);
+            follower.or(assignment).or(monitor)
         });
         let connectivity = |node: NodeId| {
-            self.candidates.get(node.index()).map(|it| (it.serves, it.services, it.connectivity))
+            self.candidates
+                .get(node.index())
+                .map(|it| (it.serves, it.isolated_vips, it.services, it.connectivity))
         };
         reasons.next().unwrap_or_else(|| {
             if self.vip.moved_to == Some(to) {

@@ -286,9 +286,11 @@ pub enum NotReady {
 /// Why a node cannot own a VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum VipFault {
-    /// The interface has no carrier, is down or does not exist.
+    /// The interface has no carrier or is down. Below format level 5, the interface can also be missing.
     #[strum(to_string = "its interface has no carrier")]
     LinkDown,
+    #[strum(to_string = "its interface is missing")]
+    NoInterface,
     /// A host that is not a director answers for one of the VIP's addresses.
     #[strum(to_string = "another host uses an address of the vip")]
     AddressInUse,

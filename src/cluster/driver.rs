@@ -15,7 +15,9 @@ use failover::cib::{Document, Version};
 use failover::core::{
     Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown, View, VipView,
 };
-use failover::{BootId, BootTime, LinkId, NodeId, NodeSet, NotReady, Role, VipId};
+use failover::{
+    BootId, BootTime, LinkId, NodeId, NodeSet, NotReady, Reachabilities, Reachability, Role, VipId,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handovers::Handovers;
@@ -75,6 +77,7 @@ pub(super) struct Driver {
     watchdog: Watchdog,
     director_status: LocalStatus,
     monitors: MonitorResults,
+    reachability: Reachabilities,
     /// This node's status as last passed to the failover core, kept to detect changes.
     reported_status: Option<LocalStatus>,
     /// The reply channels of pending CIB proposals, by ticket number.
@@ -180,6 +183,7 @@ impl Driver {
                 ..LocalStatus::default()
             },
             monitors: MonitorResults::default(),
+            reachability: Reachabilities::default(),
             reported_status: None,
             proposals: BTreeMap::new(),
             last_ticket: 0,
@@ -388,7 +392,7 @@ impl Driver {
             && self.foreign.remove(&node)
         {
             let config = self.settings.takeover_config(&self.foreign);
-            self.send_to_takeover(takeover::Command::Configure(config));
+            self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
         }
         match notice {
             // Other hosts may have been partitioned together with the returning node, and so have missed the announcements of VIPs.
@@ -440,7 +444,10 @@ impl Driver {
     fn process_commands(&mut self) -> bool {
         loop {
             match self.commands.try_recv() {
-                Ok(Command::SetStatus(status)) => self.director_status = status,
+                Ok(Command::SetStatus(status)) => {
+                    self.director_status = status;
+                    self.update_reachability();
+                }
                 Ok(Command::Announce) => self.send_to_takeover(takeover::Command::AnnounceAll),
                 Ok(Command::SetMonitors(results)) => self.monitors = results,
                 Ok(Command::Propose { base, document, reply }) => {
@@ -465,7 +472,8 @@ impl Driver {
         self.channel.set_members(&settings.core.members().collect::<Vec<_>>(), &settings.keys);
         self.links.set_peers(now(), &settings.peers);
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
-        self.send_to_takeover(takeover::Command::Configure(settings.takeover_config(&self.foreign)));
+        let config = settings.takeover_config(&self.foreign);
+        self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
         let core = Box::new(settings.core.clone());
         self.settings = settings;
         self.handle(Event::Reconfigured(core));
@@ -494,12 +502,21 @@ impl Driver {
         }
     }
 
+    /// Combines the networks, which the takeover thread tests, with the assignments, which the director knows.
+    fn update_reachability(&mut self) {
+        let assignments = &self.director_status.reachability;
+        let networks = self.takeover_status.networks.iter();
+        let vips = networks.map(|&(vip, network)| (vip, Reachability { network, ..assignments.of(vip) }));
+        self.reachability = Reachabilities::new(vips.collect());
+    }
+
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
         status.not_ready = self.watchdog.hung().map(|_| NotReady::Hung).or(status.not_ready);
         status.verdicts = self.monitors.verdicts(now());
         status.config_digest = self.settings.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
+        status.reachability.clone_from(&self.reachability);
         status.recovery.is_untested = self.takeover_status.has_untested_link;
         if self.reported_status.as_ref() != Some(&status) {
             self.reported_status = Some(status.clone());
@@ -531,6 +548,7 @@ impl Driver {
                         self.next_report = BootTime::default();
                     }
                     self.takeover_status = status;
+                    self.update_reachability();
                 }
             }
         }

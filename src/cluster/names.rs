@@ -107,6 +107,7 @@ pub enum Tense {
 fn past_fault(fault: VipFault) -> String {
     let text = match fault {
         VipFault::LinkDown => "its interface had no carrier",
+        VipFault::NoInterface => "its interface was missing",
         VipFault::AddressInUse => "another host used an address of the vip",
         VipFault::NotConfigured => "its file did not declare the vip",
         VipFault::Monitor => "a monitor of the vip did not pass",

@@ -137,9 +137,9 @@ impl Report {
 pub struct Announced {
     /// How many announcements were sent since the VIP was acquired.
     pub times: u64,
-    /// The neighbours that were sent ARP requests from the VIP's addresses.
+    /// The neighbours that were sent ARP requests or neighbour solicitations from the VIP's addresses.
     pub asked: Vec<IpAddr>,
-    /// The neighbours that replied to ARP requests from the VIP, and so know the VIP's new location.
+    /// The neighbours that replied to these requests, and so know the VIP's new location.
     pub confirmed: Vec<IpAddr>,
 }
 

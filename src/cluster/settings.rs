@@ -10,7 +10,7 @@ use failover::{NodeId, Role, VipId};
 use sha2::{Digest, Sha256};
 
 use super::{Names, peers};
-use crate::config::{Cluster, Config, Node, Server, VirtualService};
+use crate::config::{Cluster, Config, Interface, Node, Server, VirtualService};
 use crate::kernel::InterfaceAddress;
 
 /// The configuration of the cluster thread.
@@ -29,6 +29,10 @@ pub struct ClusterSettings {
     /// The hosts that every node pings to measure its connectivity.
     pub ping_hosts: Vec<IpAddr>,
     pub(super) realservers: BTreeSet<IpAddr>,
+    /// See [`TakeoverConfig::gateways`].
+    gateways: BTreeSet<(Interface, IpAddr)>,
+    /// See [`TakeoverConfig::unprobed`].
+    unprobed: BTreeSet<IpAddr>,
     pub(super) config_digest: u64,
     /// The settings of the sync thread.
     pub(super) sync: peers::Settings,
@@ -89,6 +93,12 @@ pub(super) struct TakeoverConfig {
     pub(super) peers: BTreeSet<Ipv4Addr>,
     pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) ping_hosts: Vec<IpAddr>,
+    /// Like `peers`, with the addresses of both families.
+    pub(super) nodes: BTreeSet<IpAddr>,
+    /// The gateways in the `routes` of VIPs, each with its interface.
+    pub(super) gateways: BTreeSet<(Interface, IpAddr)>,
+    /// The addresses of the VIPs with `arp_probe = false`, for which the network itself answers.
+    pub(super) unprobed: BTreeSet<IpAddr>,
     /// A node that is silent for so long is considered dead.
     pub(super) deadtime: Duration,
 }
@@ -155,6 +165,7 @@ impl ClusterSettings {
             vips: vips.iter().map(vip).collect(),
             connections: role == Role::Director && config.syncs_connections(),
         };
+        let routes = config.vips.iter().flat_map(|vip| &vip.routes);
         Ok(Some(Self {
             cluster: cluster.name.to_string(),
             node: names.node(me),
@@ -166,6 +177,8 @@ impl ClusterSettings {
             vips,
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
+            gateways: routes.filter_map(|route| Some((route.interface.clone(), route.via?))).collect(),
+            unprobed: config.unprobed_addresses(),
             config_digest: config_digest(config),
             sync,
             adopt: false,
@@ -191,7 +204,10 @@ impl ClusterSettings {
         let links = peers.flat_map(|(_, links)| links);
         TakeoverConfig {
             vips: self.vips.clone(),
-            peers: links.filter_map(v4).collect(),
+            peers: links.clone().filter_map(v4).collect(),
+            nodes: links.copied().collect(),
+            gateways: self.gateways.clone(),
+            unprobed: self.unprobed.clone(),
             realservers: self.realservers.clone(),
             ping_hosts: self.ping_hosts.clone(),
             deadtime: self.core.deadtime,

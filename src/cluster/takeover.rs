@@ -5,13 +5,14 @@
 //! `Command`s and polls for each `Reply` through `TakeoverThread`.
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
-//! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links that have regained their carrier.
+//! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links. `hosts` chooses whom it asks.
 //! - `unheard` leaves VIPs to directors that answer for them, but that no node has ever heard.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
 
 pub(super) mod addresses;
 pub(super) mod adopt;
+mod hosts;
 pub(super) mod interfaces;
 pub(super) mod neighbours;
 pub(super) mod stale;
@@ -36,6 +37,7 @@ use crate::kernel::lease_filter::Lease;
 use crate::kernel::nat::{Outcome as RulesOutcome, Revision, Rules};
 use crate::kernel::rtnetlink::Error;
 use addresses::{Outcome, VipAddresses};
+use hosts::Hosts;
 use interfaces::{Interfaces, Linux};
 use neighbours::{ArpEvent, Neighbours, ProbeResult};
 use unheard::{UnheardDirectors, Verdict};
@@ -50,6 +52,8 @@ const PROBE_TIMEOUT: (Duration, Duration) = (Duration::from_millis(5), Duration:
 const PROBE_VALID: Duration = Duration::from_secs(1);
 /// The time between two attempts to add an address that a reload gave to an acquired VIP.
 const ADDITION_RETRY: Duration = Duration::from_secs(1);
+/// How often the default gateways are looked up while addresses stay the same. Routes can change too often to follow each change.
+const GATEWAY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Takeover<I = Linux> {
     addresses: VipAddresses<I>,
@@ -68,8 +72,10 @@ pub(super) struct Takeover<I = Linux> {
     additions: BTreeMap<VipId, Addition>,
     /// The VIPs with an address that an unknown host uses, each with the end of [`ADDRESS_IN_USE_HOLD`].
     in_use: BTreeMap<VipId, BootTime>,
-    /// The hosts that must confirm new locations of VIPs in their network.
-    neighbours_to_confirm: BTreeSet<Ipv4Addr>,
+    hosts: Hosts,
+    next_gateway_lookup: BootTime,
+    /// See [`TakeoverConfig::unprobed`].
+    unprobed: BTreeSet<IpAddr>,
     events: Vec<ClusterEvent>,
 }
 
@@ -111,14 +117,16 @@ impl<I: Interfaces> Takeover<I> {
             awaiting_rules: BTreeSet::new(),
             additions: BTreeMap::new(),
             in_use: BTreeMap::new(),
-            neighbours_to_confirm: BTreeSet::new(),
+            hosts: Hosts::default(),
+            next_gateway_lookup: BootTime::default(),
+            unprobed: BTreeSet::new(),
             events: Vec::new(),
         };
         takeover.set_config(config);
         for (vip, _) in takeover.leases() {
             takeover.request_rules(vip);
-            for (interface, address) in ipv4(takeover.addresses.present(vip)) {
-                takeover.neighbours.add_address(address, interface);
+            for address in takeover.addresses.present(vip) {
+                takeover.neighbours.add_address(address.net.addr(), address.interface.clone());
             }
         }
         Ok(takeover)
@@ -140,9 +148,9 @@ impl<I: Interfaces> Takeover<I> {
     fn set_config(&mut self, config: &TakeoverConfig) {
         let (min, max) = PROBE_TIMEOUT;
         self.probe_timeout = (config.deadtime / 15).clamp(min, max);
-        let ping_hosts = config.ping_hosts.iter().filter_map(v4);
-        self.neighbours_to_confirm = ping_hosts.chain(config.peers.iter().copied()).collect();
-        self.neighbours.set_test_hosts(self.neighbours_to_confirm.clone());
+        self.hosts.configure(config);
+        self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
+        self.unprobed.clone_from(&config.unprobed);
         self.peers.clone_from(&config.peers);
         self.set_directors();
         self.neighbours.set_realservers(config.realservers.iter().filter_map(v4).collect());
@@ -175,8 +183,13 @@ impl<I: Interfaces> Takeover<I> {
             return self.continue_takeover(vip, now, released);
         }
         // Even a released VIP is probed: the DC can have moved it before its previous owner had the verdict.
+        let probed =
+            self.addresses.missing(vip).filter(|address| !self.unprobed.contains(&address.net.addr()));
         let addresses: Vec<_> =
-            self.addresses.missing(vip).map(|it| (it.interface.clone(), it.net.addr())).collect();
+            probed.map(|address| (address.interface.clone(), address.net.addr())).collect();
+        if addresses.is_empty() && self.addresses.missing(vip).next().is_some() {
+            return self.continue_takeover(vip, now, released);
+        }
         self.unheard.probe(vip, &addresses, released, self.probe_timeout);
     }
 
@@ -223,7 +236,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Stops asking neighbours by ARP to confirm VIP addresses that are not on this node any more.
     fn forget_removed_addresses(&mut self) {
         let present = self.addresses.acquired().flat_map(|vip| self.addresses.present(vip));
-        let present: BTreeSet<Ipv4Addr> = ipv4(present).map(|(_, address)| address).collect();
+        let present: BTreeSet<IpAddr> = present.map(|address| address.net.addr()).collect();
         self.neighbours.retain_addresses(&present);
     }
 
@@ -235,6 +248,7 @@ impl<I: Interfaces> Takeover<I> {
         let events = self.neighbours.receive(now);
         let claims =
             events.iter().filter_map(|it| if let ArpEvent::Claim(claim) = it { Some(claim) } else { None });
+        let claims = claims.filter(|claim| !(claim.is_solicited && self.unprobed.contains(&claim.address)));
         self.addresses.on_claims(now, claims);
         for event in events {
             match event {
@@ -261,6 +275,11 @@ impl<I: Interfaces> Takeover<I> {
         let links_changed = self.addresses.update(now);
         if let Ok(true) = links_changed {
             self.listen();
+        }
+        if self.addresses.take_read() || self.next_gateway_lookup <= now {
+            self.next_gateway_lookup = now + GATEWAY_INTERVAL;
+            self.hosts.default_gateways = self.addresses.default_gateways();
+            self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
         }
         self.probe_additions(now);
         for (index, frame) in self.neighbours.poll(now) {
@@ -374,16 +393,15 @@ impl<I: Interfaces> Takeover<I> {
             return;
         }
         for address in self.addresses.present(vip) {
-            let IpNet::V4(net) = address.net else { continue };
-            self.neighbours.add_address(net.addr(), address.interface.clone());
-            let in_network = self.neighbours_to_confirm.iter().copied().filter(|it| net.contains(it));
-            self.neighbours.confirm(now, vip, net.addr(), &in_network.collect::<Vec<_>>());
+            self.neighbours.add_address(address.net.addr(), address.interface.clone());
+            self.neighbours.confirm(now, vip, address.net.addr(), &self.hosts.confirming(address));
         }
     }
 
     /// The addresses of a VIP that are not on this node and can be probed.
     fn missing_ipv4(&self, vip: VipId) -> Vec<(Interface, Ipv4Addr)> {
-        ipv4(self.addresses.missing(vip)).collect()
+        ipv4(self.addresses.missing(vip).filter(|address| !self.unprobed.contains(&address.net.addr())))
+            .collect()
     }
 
     fn status(&self) -> Status {
@@ -397,11 +415,13 @@ impl<I: Interfaces> Takeover<I> {
             let times = self.addresses.announcements(vip);
             (vip, Announced { times, ..self.neighbours.confirmed(vip) })
         });
+        let networks = self.addresses.vip_interfaces();
         Status {
             faults: in_use.chain(self.addresses.faults()).collect(),
             announced: announced.collect(),
             enforced: self.addresses.acquired().filter(|vip| self.addresses.is_enforced(*vip)).collect(),
             enforcement_error: self.addresses.enforcement_error().cloned(),
+            networks: networks.map(|(vip, interface)| (vip, self.neighbours.network(interface))).collect(),
             has_untested_link: self.neighbours.has_untested_link(),
         }
     }

@@ -264,7 +264,11 @@ impl ClusterMember {
         let state = |(id, node): (NodeId, &NodeView)| {
             let restarts = self.restarts.get(&id).copied().unwrap_or_default();
             let reach = Reach {
-                has_interfaces: node.status.faults.iter().all(|(_, fault)| *fault != VipFault::LinkDown),
+                has_interfaces: node
+                    .status
+                    .faults
+                    .iter()
+                    .all(|(_, fault)| !matches!(fault, VipFault::LinkDown | VipFault::NoInterface)),
                 connectivity: node.status.connectivity,
             };
             // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.

@@ -82,10 +82,13 @@ impl ReloadPlan {
     pub fn preview(&self, rules: &[nat::Change]) -> Preview {
         let reconcile::Plan { changes, later, .. } = &self.kernel;
         let text = changes.iter().map(ToString::to_string).chain(rules.iter().map(ToString::to_string));
-        let text: Vec<String> =
-            text.chain(later.iter().cloned()).chain(self.kernel.moved_clients()).collect();
+        let text: Vec<String> = text
+            .chain(self.kernel.route_changes())
+            .chain(later.iter().cloned())
+            .chain(self.kernel.moved_clients())
+            .collect();
         let summaries = match nat::summary(rules) {
-            Some(rules) if changes.is_empty() && later.is_empty() => vec![rules],
+            Some(rules) if self.kernel.is_empty() => vec![rules],
             rules => [self.kernel.summary()].into_iter().chain(rules).collect(),
         };
         Preview {

@@ -160,8 +160,7 @@ impl Director {
                 self.plan(&config, BTreeSet::new(), cut)?;
             let mut message = kernel.moved_clients();
             message.extend(kernel.untranslated_flows());
-            let has_only_settings =
-                !differences.is_empty() && kernel.changes.is_empty() && kernel.later.is_empty();
+            let has_only_settings = !differences.is_empty() && kernel.is_empty();
             match self.reconciler.apply(kernel, cause).await {
                 Ok(summary) => {
                     let summary = if has_only_settings { ONLY_SETTINGS.to_owned() } else { summary };

@@ -6,8 +6,9 @@
 mod inputs;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use failover::BootTime;
 use failover::core::Shutdown;
 
 use super::{Director, RequestError};
@@ -18,6 +19,9 @@ use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
 use inputs::Routing;
+
+/// A running cluster thread reports at least once in each second.
+const MAX_REPORT_AGE: Duration = Duration::from_millis(1500);
 
 impl Director {
     pub(super) fn routing(&self) -> Routing<'_> {
@@ -32,16 +36,33 @@ impl Director {
 
     /// Decides again whether to advertise or withdraw each routed VIP.
     pub(super) fn update_routes(&mut self) {
-        if let Some(member) = &mut self.cluster {
-            member.update_routes();
-            self.vip_programs.update(&self.config.vips, &member.routes.owned);
-        }
+        self.follow_owned_vips();
         if self.config.routed_vips.is_empty() {
             return;
         }
         let route_inputs = self.routing().all_inputs();
         let changes = self.routed_vips.update(Instant::now(), |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, None);
+    }
+
+    /// Makes the routes and the programs of failover VIPs follow their moves.
+    fn follow_owned_vips(&mut self) {
+        let Some(member) = &mut self.cluster else { return };
+        let former = std::mem::take(&mut member.routes);
+        member.update_routes();
+        let routes = &member.routes;
+        // `on_acquire` can need a route of its VIP.
+        if routes.owned != former.owned && self.reconciler.has_vip_routes() {
+            self.reconciler.repair_host(&self.config, self.realservers.health().decisions());
+        }
+        if routes.cleaned != former.cleaned {
+            self.vip_programs.clean_up(&routes.cleaned);
+        }
+        self.vip_programs.update(&self.config.vips, &routes.owned);
+        // After a pause of the daemon, the last report can name a lease that has ended.
+        if BootTime::now().since(member.handle.report.borrow().at) < MAX_REPORT_AGE {
+            self.vip_programs.continue_assignments(&routes.leased, Instant::now());
+        }
     }
 
     /// Keeps the routes that the kernel has withdrawn while this director hung from being restored as drift.
@@ -56,6 +77,7 @@ impl Director {
     /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more
     /// packets.
     pub(super) async fn leave(&mut self, shutdown: Shutdown, all: bool) {
+        self.vip_programs.cancel_assignments();
         self.reconciler.finish_expiry(&self.watchdog).await;
         self.reconciler.renew_routes();
         let mut staying = Vec::new();

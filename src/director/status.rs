@@ -260,6 +260,7 @@ impl Director {
                 .collect(),
             nat_error: nat.rules.error(),
             failed_programs: self.vip_programs.problems().collect(),
+            route_problems: reconciler.route_problems(),
             routes: &self.routed_vips,
             route_inputs: config.routed_vips.iter().map(|vip| routing.inputs(vip)).collect(),
             standby: routing.is_standby(),

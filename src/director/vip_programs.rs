@@ -1,15 +1,20 @@
 //! Runs a VIP's `on_acquire` or `on_release` program when this director has acquired or released the VIP.
+//!
+//! With `retry`, `on_acquire` requests an `assignment` at a provider. That program and `verify` run only while this director has the lease.
 
+mod assignment;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::time::Instant;
 
-use failover::VipId;
-use healthcheck::child::{self, Program};
+use failover::{Reachabilities, Reachability, VipId};
+use healthcheck::child::{self, End, Program};
 use healthcheck::passwords::redact_arguments;
 use jiff::Timestamp;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
@@ -19,9 +24,15 @@ use crate::status::{Finding, Health};
 use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
 
+use assignment::{AssignmentState, Step, Verdict};
+
+/// The exit status with which `verify` says that the provider sends the VIP's packets to another machine.
+const ELSEWHERE: i32 = 1;
+
 pub(super) struct VipPrograms {
     vips: BTreeMap<Name, VipState>,
-    running: JoinSet<(Name, Result<(), String>)>,
+    /// Each result is `None` if its program was cancelled.
+    running: JoinSet<(Name, Option<Result<(), Failure>>)>,
     events: Events,
 }
 
@@ -31,9 +42,23 @@ struct VipState {
     /// Whether this director owned the VIP at the last update that was acted on. `None`, as at start-up, makes the next update run
     /// `on_acquire` or `on_release` in any case.
     is_owned: Option<bool>,
-    is_running: bool,
-    /// Why the VIP's last `on_acquire` or `on_release` program failed.
+    job: Option<Job>,
+    assignment: AssignmentState,
+    /// Why the VIP's last program failed.
     failure: Option<Finding>,
+}
+
+/// The running program of a VIP.
+enum Job {
+    /// `on_release`, or `on_acquire` without `retry`. Such a program runs to its end.
+    Hook(&'static str),
+    /// Dropping the sender kills the program, and makes its result irrelevant.
+    Assignment(Step, Option<oneshot::Sender<()>>),
+}
+
+struct Failure {
+    why: String,
+    is_elsewhere: bool,
 }
 
 impl VipPrograms {
@@ -48,46 +73,130 @@ impl VipPrograms {
             let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState {
                 vip: vip.clone(),
                 is_owned: None,
-                is_running: false,
+                job: None,
+                assignment: AssignmentState::default(),
                 failure: None,
             });
             if state.vip != *vip {
-                state.vip.clone_from(vip);
-                if state.failure.is_some() {
-                    state.is_owned = None;
-                }
+                state.configure(vip);
             }
         }
-        for (name, state) in self.vips.iter_mut().filter(|(_, state)| !state.is_running) {
+        for (name, state) in &mut self.vips {
             let is_owned = owned.contains(&VipId::of(name.as_str()));
-            if state.is_owned.replace(is_owned) == Some(is_owned) {
+            if !is_owned {
+                state.end_assignment();
+                // The VIP can return before the cancelled program has ended.
+                state.is_owned.take_if(|was_owned| *was_owned && state.vip.retry);
+            }
+            if state.job.is_some() || state.is_owned == Some(is_owned) {
                 continue;
             }
+            state.is_owned = Some(is_owned);
             state.failure = None;
-            let program = if is_owned { &state.vip.on_acquire } else { &state.vip.on_release };
+            if is_owned && state.vip.retry {
+                state.assignment.begin(&state.vip, Instant::now());
+                continue;
+            }
+            if is_owned {
+                // A reload can add `retry` to a program that has already run.
+                state.assignment = AssignmentState::default();
+            }
+            let (key, program) = if is_owned {
+                ("on_acquire", &state.vip.on_acquire)
+            } else {
+                ("on_release", &state.vip.on_release)
+            };
             if let Some(program) = program.clone() {
-                state.is_running = true;
-                let (name, environment) = (name.clone(), environment(&state.vip, is_owned));
-                self.running.spawn(async move { (name, run(&program, &environment).await) });
+                state.job = Some(Job::Hook(key));
+                let name = name.clone();
+                let environment = environment(&state.vip, is_owned);
+                self.running.spawn(async move { (name, Some(run(&program, &environment).await)) });
             }
         }
         self.vips.retain(|name, state| {
-            state.is_running || state.is_owned == Some(true) || configured.iter().any(|vip| vip.name == *name)
+            state.job.is_some()
+                || state.is_owned == Some(true)
+                || configured.iter().any(|vip| vip.name == *name)
         });
     }
 
-    /// Waits until an `on_acquire` or `on_release` program ends, forever if none runs.
+    /// Starts the due programs of assignments, for the VIPs whose lease this director is known to have.
+    pub(super) fn continue_assignments(&mut self, leased: &[VipId], now: Instant) {
+        for (name, state) in self.vips.iter_mut().filter(|(_, state)| state.vip.retry && state.job.is_none())
+        {
+            if !leased.contains(&VipId::of(name.as_str())) {
+                continue;
+            }
+            let Some(step) = state.assignment.take_due(now) else { continue };
+            let program = match step {
+                Step::Request => state.vip.on_acquire.clone(),
+                Step::Verify => state.vip.verify.as_ref().map(|verify| verify.program.clone()),
+            };
+            let Some(program) = program else { continue };
+            let (cancel, cancelled) = oneshot::channel();
+            state.job = Some(Job::Assignment(step, Some(cancel)));
+            let name = name.clone();
+            let environment = environment(&state.vip, true);
+            self.running.spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = cancelled => (name, None),
+                    result = run(&program, &environment) => (name, Some(result)),
+                }
+            });
+        }
+    }
+
+    /// Ends the programs of all assignments, since the daemon stops. The next process continues with the VIPs that stay.
+    pub(super) fn cancel_assignments(&mut self) {
+        self.vips.values_mut().for_each(VipState::cancel_job);
+    }
+
+    /// Forgets the failed assignments of the VIPs that an operator has cleaned up.
+    pub(super) fn clean_up(&mut self, vips: &[VipId]) {
+        for (name, state) in &mut self.vips {
+            if vips.contains(&VipId::of(name.as_str())) {
+                state.assignment.clean_up(Instant::now());
+            }
+        }
+    }
+
+    /// The state of each assignment, for heartbeats.
+    pub(super) fn assignments(&self, now: Instant) -> Reachabilities {
+        let mut all = Reachabilities::default();
+        for (name, state) in self.vips.iter().filter(|(_, state)| state.vip.retry) {
+            let assignment = state.assignment.report(&state.vip, now);
+            all.exceptions.push((VipId::of(name.as_str()), Reachability { assignment, ..all.usual }));
+        }
+        all
+    }
+
+    /// When the next program of an assignment becomes due. A program that is due already waits for a change of the cluster.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        self.vips.values().filter_map(|state| state.assignment.next_timeout()).filter(|due| *due > now).min()
+    }
+
+    /// Waits until a program ends, forever if none runs.
     pub(super) async fn next_end(&mut self) {
         let Some(Ok((name, result))) = self.running.join_next().await else { return pending().await };
         let Some(state) = self.vips.get_mut(&name) else { return };
-        state.is_running = false;
-        if let Err(error) = result {
-            let key = if state.is_owned == Some(true) { "on_acquire" } else { "on_release" };
-            let (object, what) = (Object::Vip(name.to_string()), format!("`{key}` failed: {error}"));
-            self.events.record(Kind::VipProgramFailed, object.clone(), what.clone(), "cluster");
-            let finding = Code::StatusProblem.finding(object, what, SHOW_LOG);
-            state.failure = Some(finding.into_problem(Health::Degraded, Timestamp::now()));
+        let (Some(job), Some(result)) = (state.job.take(), result) else { return };
+        let failure = match job {
+            Job::Hook(key) => result.err().map(|failure| format!("`{key}` failed: {}", failure.why)),
+            Job::Assignment(step, Some(_)) => state.on_step(step, result),
+            Job::Assignment(_, None) => return,
+        };
+        let Some(what) = failure else {
+            state.failure = None;
+            return;
+        };
+        if state.failure.as_ref().is_some_and(|known| known.what == what) {
+            return;
         }
+        let object = Object::Vip(name.to_string());
+        self.events.record(Kind::VipProgramFailed, object.clone(), what.clone(), "cluster");
+        let finding = Code::StatusProblem.finding(object, what, SHOW_LOG);
+        state.failure = Some(finding.into_problem(Health::Degraded, Timestamp::now()));
     }
 
     #[must_use]
@@ -95,16 +204,70 @@ impl VipPrograms {
         self.running.is_empty()
     }
 
-    /// The VIPs whose last `on_acquire` or `on_release` program failed.
+    /// The VIPs whose last program failed.
     pub(super) fn problems(&self) -> impl Iterator<Item = Finding> {
         self.vips.values().filter_map(|state| state.failure.clone())
+    }
+}
+
+impl VipState {
+    fn configure(&mut self, vip: &Vip) {
+        let former = std::mem::replace(&mut self.vip, vip.clone());
+        let has_other_assignment = former.retry != vip.retry
+            || vip.retry
+                && (former.on_acquire != vip.on_acquire
+                    || former.verify != vip.verify
+                    || former.addresses != vip.addresses
+                    || former.interface != vip.interface);
+        if has_other_assignment {
+            self.cancel_job();
+            self.assignment.reset(former.addresses == vip.addresses);
+        }
+        let has_failed_hook = self.failure.is_some() && !(vip.retry && self.is_owned == Some(true));
+        if has_failed_hook || has_other_assignment && self.is_owned == Some(true) {
+            self.is_owned = None;
+        }
+    }
+
+    fn end_assignment(&mut self) {
+        self.assignment.end();
+        self.cancel_job();
+    }
+
+    /// Kills the running program of an assignment.
+    fn cancel_job(&mut self) {
+        if let Some(Job::Assignment(_, cancel)) = &mut self.job {
+            *cancel = None;
+        }
+    }
+
+    /// Takes the result of `on_acquire` or `verify`, and describes a failure.
+    fn on_step(&mut self, step: Step, result: Result<(), Failure>) -> Option<String> {
+        let now = Instant::now();
+        if step == Step::Request {
+            self.assignment.on_requested(&self.vip, result.is_ok(), now);
+            return result
+                .err()
+                .map(|failure| format!("`on_acquire` failed, and is repeated: {}", failure.why));
+        }
+        let (verdict, what) = match result {
+            Ok(()) => (Verdict::Here, None),
+            Err(Failure { why, is_elsewhere: true }) => {
+                (Verdict::Elsewhere, Some(format!("`verify` has found the assignment elsewhere: {why}")))
+            }
+            Err(Failure { why, is_elsewhere: false }) => {
+                (Verdict::NoAnswer, Some(format!("`verify` has no answer: {why}")))
+            }
+        };
+        self.assignment.on_verified(&self.vip, verdict, now);
+        what
     }
 }
 
 async fn run(
     VipProgram { program, timeout }: &VipProgram,
     environment: &[(String, String)],
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let program = Program {
         path: &program.path,
         arguments: &program.arguments,
@@ -112,8 +275,9 @@ async fn run(
         input: &[],
         user: program.user.as_ref(),
     };
-    let result = child::run(program, *timeout).await.into_result();
-    result.map_err(|why| redact_arguments(&why, program.arguments))
+    let run = child::run(program, *timeout).await;
+    let is_elsewhere = matches!(run.end, End::Status(ELSEWHERE));
+    run.into_result().map_err(|why| Failure { why: redact_arguments(&why, program.arguments), is_elsewhere })
 }
 
 fn environment(vip: &Vip, is_owned: bool) -> Vec<(String, String)> {

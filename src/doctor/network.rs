@@ -23,6 +23,7 @@ impl DoctorRun {
         if self.examined.len() == self.config.services.len() {
             served.extend(self.config.vip_addresses());
         }
+        let served = &served - &self.config.unprobed_addresses();
         let mut interfaces: BTreeMap<&Interface, BTreeSet<IpAddr>> = BTreeMap::new();
         for own in self.kernel.addresses.iter().filter(|own| served.contains(&own.net.addr())) {
             interfaces.entry(&own.interface).or_default().insert(own.net.addr());

@@ -1,6 +1,7 @@
 //! [`Kernel`] on Linux.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::table_cache::TableCache;
 use super::table_poll::TablePoll;
+use super::vip_routes::{self, Addition, RoutingEntry};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
 use super::{Applied, Counters, DestinationLoad, Failure, Kernel, KernelError};
@@ -308,6 +310,18 @@ impl Kernel for Linux {
         let routes = self.addresses.routes(to).map_err(KernelError::new)?;
         self.next_routes = Instant::now() + (start.elapsed() * ROUTES_DIVISOR).max(MIN_ROUTES_INTERVAL);
         Ok(routes)
+    }
+
+    fn routing_entries(&mut self) -> io::Result<BTreeSet<RoutingEntry>> {
+        vip_routes::list(&self.state)
+    }
+
+    fn add_routing_entry(&mut self, entry: &RoutingEntry) -> io::Result<Addition> {
+        vip_routes::add(entry, &self.state)
+    }
+
+    fn remove_routing_entry(&mut self, entry: &RoutingEntry) -> io::Result<()> {
+        vip_routes::remove(entry, &self.state)
     }
 
     fn listen(&mut self, vips: &BTreeSet<InterfaceAddress>) {

@@ -11,7 +11,8 @@ use super::netlink::{NetlinkClient, is};
 use super::rtnetlink::{self, Error, Operation};
 
 /// The errors that mean that the kernel has no routes of an address family.
-const NO_FAMILY: [i32; 4] = [libc::ENOENT, libc::EAFNOSUPPORT, libc::EOPNOTSUPP, libc::EPROTONOSUPPORT];
+pub(super) const NO_FAMILY: [i32; 4] =
+    [libc::ENOENT, libc::EAFNOSUPPORT, libc::EOPNOTSUPP, libc::EPROTONOSUPPORT];
 
 /// The local routes of lvsd in the network namespace in which this was opened. They have a protocol number of their own.
 #[derive(Debug)]

@@ -30,7 +30,7 @@ use super::netlink::{Subscription, malformed, messages};
 use crate::config::Interface;
 
 /// The protocol number of lvsd's routes, which is not in `/etc/iproute2/rt_protos`.
-const PROTOCOL: u8 = 108;
+pub(super) const PROTOCOL: u8 = 108;
 /// The metric of lvsd's routes. It must differ from 0, the metric of the kernel's own routes to the same addresses.
 const PRIORITY: u32 = 108;
 /// The loopback interface has this index in every network namespace.
@@ -420,14 +420,14 @@ pub(super) fn is_multipath(body: &[u8]) -> bool {
     has(libc::RTA_MULTIPATH) || has(RTA_NH_ID) && !has(libc::RTA_OIF)
 }
 
-fn family(address: IpAddr) -> AddressFamily {
+pub(super) fn family(address: IpAddr) -> AddressFamily {
     match address {
         IpAddr::V4(_) => AddressFamily::Inet,
         IpAddr::V6(_) => AddressFamily::Inet6,
     }
 }
 
-fn after<'a>(header: &impl Emitable, body: &'a [u8]) -> &'a [u8] {
+pub(super) fn after<'a>(header: &impl Emitable, body: &'a [u8]) -> &'a [u8] {
     body.get(header.buffer_len()..).unwrap_or_default()
 }
 
@@ -445,7 +445,7 @@ pub(super) fn attribute<T>(
     Ok(None)
 }
 
-fn bytes(message: &impl Emitable) -> Vec<u8> {
+pub(super) fn bytes(message: &impl Emitable) -> Vec<u8> {
     let mut bytes = vec![0; message.buffer_len()];
     message.emit(&mut bytes);
     bytes

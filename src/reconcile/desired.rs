@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 use super::path_checks;
 use super::paths::Paths;
 use super::state::{HashWeights, PathSlots};
+use super::vip_routes::{self, VipRouting};
 use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{InterfaceAddress, Routes};
@@ -46,6 +47,9 @@ pub struct Desired {
     pub addresses: BTreeSet<InterfaceAddress>,
     /// The addresses of the cluster's VIPs, which only the cluster thread adds.
     pub cluster_addresses: BTreeSet<InterfaceAddress>,
+    /// The addresses of the VIPs with `arp_probe = false`.
+    pub(super) unprobed: BTreeSet<IpAddr>,
+    pub(super) vip_routing: Vec<VipRouting>,
     /// The services of which this director is a realserver.
     pub(super) own_services: BTreeSet<ServiceId>,
     pub sysctls: BTreeMap<Sysctl, Value>,
@@ -132,6 +136,10 @@ pub fn desired(
         let interface = &vip.interface;
         addresses
             .extend(vip.addresses.iter().map(|&net| InterfaceAddress { interface: interface.clone(), net }));
+    }
+    desired.unprobed = config.unprobed_addresses();
+    if !config.is_witness {
+        desired.vip_routing = vip_routes::of_config(config);
     }
     desired.addresses.extend(paths.local_node.addresses.iter().cloned());
     desired.own_services.clone_from(&paths.local_node.services);

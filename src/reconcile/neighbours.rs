@@ -38,6 +38,7 @@ impl Reconciler {
         let conflicts = claims
             .iter()
             .filter(|claim| self.observed.is_local(claim.address))
+            .filter(|claim| !(claim.is_solicited && self.desired.unprobed.contains(&claim.address)))
             .filter_map(|claim| self.address_watch.on_claim(BootTime::now(), claim))
             .inspect(|conflict| self.conflicts.record(conflict, Timestamp::now()))
             .filter(|conflict| conflict.is_reported);

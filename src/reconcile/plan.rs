@@ -102,12 +102,27 @@ impl Plan {
     /// Summarises the planned changes to the kernel, with a count for each kind.
     #[must_use]
     pub fn summary(&self) -> String {
-        let later = match self.later.len() {
-            0 => return summary(&self.changes),
-            1 => "1 change after the first checks".to_owned(),
-            count => format!("{count} changes after the first checks"),
-        };
-        if self.changes.is_empty() { later } else { format!("{}, {later}", summary(&self.changes)) }
+        let mut parts = Vec::new();
+        if !self.changes.is_empty() {
+            parts.push(summary(&self.changes));
+        }
+        match self.route_changes().len() {
+            0 => {}
+            1 => parts.push("1 change of routing".to_owned()),
+            count => parts.push(format!("{count} changes of routing")),
+        }
+        match self.later.len() {
+            0 => {}
+            1 => parts.push("1 change after the first checks".to_owned()),
+            count => parts.push(format!("{count} changes after the first checks")),
+        }
+        if parts.is_empty() { summary(&self.changes) } else { parts.join(", ") }
+    }
+
+    /// Whether the plan changes nothing in the kernel, except perhaps NAT rules.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.later.is_empty() && self.route_changes().is_empty()
     }
 }
 

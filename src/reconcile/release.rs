@@ -1,7 +1,8 @@
 //! Gives up what lvsd owns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use failover::BootTime;
 
@@ -26,6 +27,7 @@ impl Reconciler {
     pub async fn release(&mut self) -> Result<String, ReleaseError> {
         let nothing = Desired::default();
         let mut observed = self.kernel.lock().observe(&self.sysctls(&nothing))?;
+        self.set_vip_routes(BTreeMap::new());
         let left: Vec<_> = self.state.of_cluster(&observed.addresses).cloned().collect();
         self.state.addresses.extend(left);
         let now = BootTime::now();
@@ -34,6 +36,7 @@ impl Reconciler {
         let changes = plan::changes(&nothing, &self.state, &observed, now);
         let failures = self.apply_each(&changes, &mut observed)?;
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
+        failures.extend(self.route_problems().iter().map(|problem| problem.what.clone()));
         failures.extend(self.install_rules(&RuleSet::default()).await.err().map(|error| error.to_string()));
         plan::disown(&mut self.state, &nothing, &observed);
         if failures.is_empty() {
@@ -66,6 +69,8 @@ impl Reconciler {
         plan::disown(&mut state, &desired, &observed);
         self.expiry.remove_unknown(&mut state.hash_weights);
         self.save(state);
+        self.observed = observed;
+        self.update_vip_routes(Instant::now());
         Ok(())
     }
 }

@@ -80,6 +80,10 @@ pub struct State {
     #[serde_as(as = "Arc<MapSkipError<DisplayFromStr, DisplayFromStr>>")]
     #[serde(default, skip_serializing_if = "Marks::is_empty")]
     pub marks: Arc<Marks>,
+    /// The routes and policy rules of VIPs that lvsd may have added, in the words of `ip`.
+    #[serde_as(as = "Arc<_>")]
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub vip_routes: Arc<BTreeSet<String>>,
     /// The realserver overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
@@ -145,6 +149,7 @@ impl State {
         !(self.services.is_empty()
             && self.addresses.is_empty()
             && self.cluster_addresses.is_empty()
+            && self.vip_routes.is_empty()
             && self.sysctls.is_empty())
     }
 

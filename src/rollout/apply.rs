@@ -1,6 +1,6 @@
 //! `lvsd apply` up to the commit: each node tries the file, and then stores it. An error until then has changed nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ use crate::support::format::listed;
 const MAX_COMMENT: usize = 1000;
 /// The most services or VIPs that a refusal names.
 const MAX_LISTED: usize = 5;
-/// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP.
-const SOURCES_LEVEL: u8 = 5;
+/// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP, and the `new_keys` of a VIP.
+const NEW_SETTINGS_LEVEL: u8 = 5;
 pub(super) const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
 
 /// The options of `lvsd apply` and `lvsd rollback`.
@@ -119,7 +119,7 @@ impl Change<'_> {
     async fn propose(&mut self) -> anyhow::Result<Option<Revision>> {
         self.check_base()?;
         self.check_nodes().await?;
-        self.check_sources().await?;
+        self.check_new_settings().await?;
         let for_witness = self.for_witness(&self.text).await;
         self.try_everywhere(for_witness.as_deref().unwrap_or_default()).await?;
         self.check_interfaces().await?;
@@ -277,11 +277,11 @@ impl Change<'_> {
     }
 
     /// A node that is down cannot refuse the file in the trial, but would get it later.
-    async fn check_sources(&self) -> anyhow::Result<()> {
+    async fn check_new_settings(&self) -> anyhow::Result<()> {
         let Some(peers) = &self.node.peers else { return Ok(()) };
         let has_level = {
             let view = &peers.report.borrow().view;
-            let has_level = view.format_level >= SOURCES_LEVEL;
+            let has_level = view.format_level >= NEW_SETTINGS_LEVEL;
             // The level covers only the nodes that were heard. This node has no silence either.
             let unheard = view.nodes().filter(|(_, node)| node.silence.is_none()).count();
             if has_level && unheard <= 1 {
@@ -289,23 +289,29 @@ impl Change<'_> {
             }
             has_level
         };
-        if !self.has_separate_source(Arc::clone(&self.text)).await? {
-            return Ok(());
+        let used = self.new_settings(Arc::clone(&self.text)).await?;
+        let Some(first) = used.first() else { return Ok(()) };
+        ensure!(has_level, "a node has an earlier release, which {first}; upgrade all nodes first");
+        let former = self.new_settings(self.node.text(self.former).await?).await?;
+        match used.difference(&former).next() {
+            Some(added) => {
+                bail!(
+                    "a node that is down may have an earlier release, which {added}; start or remove that node first"
+                )
+            }
+            None => Ok(()),
         }
-        ensure!(
-            has_level,
-            "a node has an earlier release, which accepts only a service's own addresses in `source_addresses`; upgrade all nodes first"
-        );
-        ensure!(
-            self.has_separate_source(self.node.text(self.former).await?).await?,
-            "a node that is down may have an earlier release, which accepts only a service's own addresses in `source_addresses`; \
-             start or remove that node first"
-        );
-        Ok(())
     }
 
-    async fn has_separate_source(&self, text: Text) -> anyhow::Result<bool> {
-        Ok(self.describe(text).await?.services.iter().any(VirtualService::has_separate_source))
+    /// Why a node below [`NEW_SETTINGS_LEVEL`] would refuse a file.
+    async fn new_settings(&self, text: Text) -> anyhow::Result<BTreeSet<String>> {
+        let config = self.describe(text).await?;
+        let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
+        let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
+        if config.services.iter().any(VirtualService::has_separate_source) {
+            reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
+        }
+        Ok(reasons)
     }
 
     /// The VIPs and services of a file. Empty if the file is invalid here.

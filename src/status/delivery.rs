@@ -170,6 +170,13 @@ fn at_peer(node: &Node, service: &Service) -> Delivery {
 }
 
 fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
+    if vip.is_isolated() {
+        return Location::Nowhere;
+    }
+    // The provider may still send the packets here, for example after a restart of the daemon.
+    if vip.pending {
+        return Location::Unknown;
+    }
     if vip.mine {
         return Location::Here;
     }

@@ -264,6 +264,8 @@ impl Vip {
     #[must_use]
     pub fn location(&self) -> (Level, String) {
         match (&self.owner, self.lease) {
+            (Some(owner), _) if self.is_isolated() => (Level::Bad, format!("cut off on {owner}")),
+            (Some(owner), _) if self.pending => (Level::Warn, format!("pending on {owner}")),
             _ if self.mine => (Level::Good, "here".to_owned()),
             (Some(_), LeaseState::Requested) => (Level::Warn, "acquiring".to_owned()),
             (_, LeaseState::Releasing) => (Level::Warn, "releasing".to_owned()),

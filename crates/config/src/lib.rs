@@ -67,6 +67,7 @@ mod vip;
 mod warnings;
 mod witness;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
@@ -111,7 +112,7 @@ pub use source::MAX_BYTES;
 pub use status_page::StatusPage;
 pub use tokens::{Token, TokenDigest, TokenRole, read_tokens};
 pub use value::parse_duration;
-pub use vip::{Vip, VipProgram};
+pub use vip::{Verification, Vip, VipProgram, VipRoute, VipRule, all_addresses};
 pub use warnings::{QuorumRisk, SeparateGateway, VipNetworks};
 pub use witness::{checksum, reduce_for_witness};
 
@@ -212,6 +213,13 @@ impl Config {
     pub fn vip_addresses(&self) -> impl Iterator<Item = IpAddr> {
         let routed = self.routed_vips.iter().flat_map(|vip| vip.addresses.iter().copied());
         self.vips.iter().flat_map(|vip| vip.addresses.iter().map(IpNet::addr)).chain(routed)
+    }
+
+    /// The addresses of the VIPs with `arp_probe = false`.
+    #[must_use]
+    pub fn unprobed_addresses(&self) -> BTreeSet<IpAddr> {
+        let vips = self.vips.iter().filter(|vip| !vip.arp_probe);
+        vips.flat_map(|vip| &vip.addresses).map(IpNet::addr).collect()
     }
 
     /// Builds the configuration from the decoded text. The caller sets [`Config::text`] and [`Config::path`].
@@ -366,7 +374,18 @@ impl Config {
             vips: self
                 .vips
                 .into_iter()
-                .map(|vip| Vip { snat: Vec::new(), on_acquire: None, on_release: None, ..vip })
+                .map(|vip| Vip {
+                    snat: Vec::new(),
+                    on_acquire: None,
+                    retry: false,
+                    verify: None,
+                    on_release: None,
+                    routes: Vec::new(),
+                    rules: Vec::new(),
+                    arp_probe: true,
+                    new_keys: Vec::new(),
+                    ..vip
+                })
                 .collect(),
             routed_vips: Vec::new(),
             services: Vec::new(),

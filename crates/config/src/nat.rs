@@ -247,7 +247,7 @@ fn outgoing_interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
 }
 
 /// Reads a network or an address.
-fn network(value: &DeValue<'_>) -> Result<IpNet, Fault> {
+pub(crate) fn network(value: &DeValue<'_>) -> Result<IpNet, Fault> {
     const HELP: &str = "write an address or a network: \"192.0.2.0/24\", \"192.0.2.10\" or \"2001:db8::/64\"";
     let text = value::text(value, HELP)?;
     let net = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));

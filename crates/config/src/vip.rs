@@ -1,5 +1,8 @@
 //! `[[vip]]`: virtual addresses.
 
+mod programs;
+mod routes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,13 +17,17 @@ use crate::monitor::MonitorContext;
 use crate::name::{Interface, Name};
 use crate::nat::{self, Snat};
 use crate::node::{ClusterContext, Node};
-use crate::program::{Program, program};
 use crate::report::{Reported, Span, quoted};
 use crate::routed_vip::{self, RoutedVip, routed_vip};
 use crate::section::{At, Schema, Section, Unique, collect_all, read};
 use crate::service::VirtualService;
 use crate::value::{self, Fault, MAX_DURATION, wrong_type};
 use crate::{Diagnostic, Place};
+
+use programs::Programs;
+
+pub use programs::{Verification, VipProgram};
+pub use routes::{VipRoute, VipRule, all_addresses};
 
 const VIP: Schema = Schema {
     title: "[[vip]]",
@@ -41,22 +48,12 @@ const VIP: Schema = Schema {
         "on_release",
         "routed",
         "withdraw_delay",
+        "routes",
+        "rules",
+        "verify",
+        "arp_probe",
     ],
 };
-
-const ON_ACQUIRE: Schema = Schema {
-    title: "on_acquire",
-    help: "write on_acquire = { run = \"/usr/local/lib/lvsd/start\" }",
-    keys: &PROGRAM_KEYS,
-};
-
-const ON_RELEASE: Schema = Schema {
-    title: "on_release",
-    help: "write on_release = { run = \"/usr/local/lib/lvsd/stop\" }",
-    keys: &PROGRAM_KEYS,
-};
-
-const PROGRAM_KEYS: [&str; 4] = ["run", "args", "user", "timeout"];
 
 /// The keys of `[[vip]]` that control placement, and so require a `[cluster]`.
 const PLACEMENT_KEYS: [&str; 7] =
@@ -67,7 +64,6 @@ const LEADER_KEYS: [&str; 4] = ["prefer", "stickiness", "preempt_delay", "monito
 
 const DEFAULT_MIGRATION_THRESHOLD: u32 = 3;
 const DEFAULT_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
-const DEFAULT_PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A failover VIP: virtual addresses that move together and are active on one director at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,14 +91,17 @@ pub struct Vip {
     pub snat: Vec<Snat>,
     /// The program to run when this director has acquired the VIP.
     pub on_acquire: Option<VipProgram>,
+    /// Whether `on_acquire` requests an assignment at a provider, and is repeated until it succeeds.
+    pub retry: bool,
+    pub verify: Option<Verification>,
     /// The program to run when this director has released the VIP.
     pub on_release: Option<VipProgram>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VipProgram {
-    pub program: Program,
-    pub timeout: Duration,
+    pub routes: Vec<VipRoute>,
+    pub rules: Vec<VipRule>,
+    /// Whether an answer by ARP or neighbour discovery means that another host has an address of the VIP.
+    pub arp_probe: bool,
+    /// The keys in the file that nodes below format level 5 refuse, whatever their values.
+    pub new_keys: Vec<&'static str>,
 }
 
 impl Vip {
@@ -118,7 +117,8 @@ impl Vip {
     /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
     #[must_use]
     pub fn program_timeout(&self) -> Duration {
-        [&self.on_acquire, &self.on_release].into_iter().flatten().map(|program| program.timeout).sum()
+        let on_acquire = if self.retry { None } else { self.on_acquire.as_ref() };
+        on_acquire.into_iter().chain(&self.on_release).map(|program| program.timeout).sum()
     }
 
     /// Warns if `prefer` rules out all directors.
@@ -248,8 +248,10 @@ fn vip(
     }
     let interface = section.required("interface", "add interface = \"eth0\"", value::interface);
     let snat = nat::snat(section, &addresses);
-    let on_acquire = vip_program(section, "on_acquire", &ON_ACQUIRE, cluster);
-    let on_release = vip_program(section, "on_release", &ON_RELEASE, cluster);
+    let routes = routes::routes(section, &interface);
+    let rules = routes::rules(section, &addresses);
+    let arp_probe = section.optional("arp_probe", value::boolean);
+    let programs = programs::programs(section, cluster);
     check_placement_keys(section, cluster)?;
     let with = with(section, all);
     let monitors = director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), monitors);
@@ -259,6 +261,7 @@ fn vip(
     let failure_timeout = section.optional("failure_timeout", value::duration_between("1s", MAX_DURATION));
     let preempt_delay = section.optional("preempt_delay", value::duration);
 
+    let Programs { on_acquire, retry, verify, on_release } = programs?;
     Ok(Vip {
         name: name?,
         addresses: addresses?,
@@ -271,9 +274,24 @@ fn vip(
         monitors: monitors?,
         with: with?,
         snat: snat?,
-        on_acquire: on_acquire?,
-        on_release: on_release?,
+        on_acquire,
+        retry,
+        verify,
+        on_release,
+        routes: routes?,
+        rules: rules?,
+        arp_probe: arp_probe?.unwrap_or(true),
+        new_keys: new_keys(section),
     })
+}
+
+fn new_keys(section: &Section<'_>) -> Vec<&'static str> {
+    let mut keys = vec!["routes", "rules", "verify", "arp_probe"];
+    keys.retain(|key| section.key_span(key).is_some());
+    if section.get("on_acquire").is_some_and(|program| program.get_ref().get("retry").is_some()) {
+        keys.push("retry");
+    }
+    keys
 }
 
 /// Reads `with`, which names one of `all` VIPs.
@@ -310,24 +328,6 @@ fn with(section: &Section<'_>, all: &[Section<'_>]) -> Result<Option<Name>, Repo
         ))
     }))?;
     Ok(Some(name))
-}
-
-fn vip_program(
-    section: &Section<'_>,
-    key: &'static str,
-    schema: &'static Schema,
-    cluster: &ClusterContext,
-) -> Result<Option<VipProgram>, Reported> {
-    let Some(table) = section.table(key, schema)? else { return Ok(None) };
-    if !cluster.has_cluster()? {
-        let what = format!("without a [cluster], the vip never moves, and `{key}` has no use");
-        let help = "take it out, and start the program as a unit of systemd";
-        return Err(section.problems.add(table.span, what, help));
-    }
-    let program = program(&table);
-    // The timeout is capped because a stopping daemon waits for `on_acquire` and `on_release`.
-    let timeout = table.optional("timeout", value::duration_between("1s", "30s"));
-    Ok(Some(VipProgram { program: program?, timeout: timeout?.unwrap_or(DEFAULT_PROGRAM_TIMEOUT) }))
 }
 
 /// Refuses more VIPs in a cluster than fit into a heartbeat.

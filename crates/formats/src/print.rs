@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use config::{
     Action, After, Alert, Cluster, Config, Dependency, Fallback, Host, Name, Program, Realserver, Role,
-    RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VirtualService, Webhook, WebhookFormat, port_text,
+    RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VipRoute, VipRule, VirtualService, Webhook,
+    WebhookFormat, port_text,
 };
 use healthcheck::{MinServing, OnFailure};
 use ipvs::{Family, Forward, ServiceId};
@@ -118,7 +119,13 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         with,
         snat,
         on_acquire,
+        retry,
+        verify,
         on_release,
+        routes,
+        rules,
+        arp_probe,
+        new_keys: _,
     } = vip;
     // `to` takes a single address. A rule with an address of each family comes from omitting `to`, so omit it here too.
     let snat = snat.iter().map(|Snat { traffic, to }| {
@@ -127,7 +134,11 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     let keys = named(name)
         .with("addresses", Value::texts(addresses))
         .with("interface", interface.as_str())
-        .with_some("snat", list(snat));
+        .with_some("snat", list(snat))
+        .with_some("routes", list(routes.iter().map(route)))
+        .with_some("rules", list(rules.iter().map(rule)))
+        // Earlier releases can read the result unless the file uses this key.
+        .with_some("arp_probe", (!arp_probe).then_some(false));
     if !is_cluster {
         return keys;
     }
@@ -144,8 +155,32 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     keys.with_some("monitor", list(own))
         .with("migration_threshold", *migration_threshold)
         .with("failure_timeout", *failure_timeout)
-        .with_some("on_acquire", on_acquire.as_ref().map(hook))
+        .with_some(
+            "on_acquire",
+            on_acquire.as_ref().map(|it| hook(it).with_some("retry", retry.then_some(true))),
+        )
+        .with_some("verify", verify.as_ref().map(|it| hook(&it.program).with("interval", it.interval)))
         .with_some("on_release", on_release.as_ref().map(hook))
+}
+
+fn route(VipRoute { via, to, interface, source, metric, table, onlink }: &VipRoute) -> Keys {
+    Keys::default()
+        .with("to", to.to_string())
+        .with_some("via", via.map(|via| via.to_string()))
+        .with("interface", interface.as_str())
+        .with_some("source", source.map(|source| source.to_string()))
+        .with("metric", *metric)
+        .with("table", *table)
+        .with("onlink", *onlink)
+}
+
+fn rule(VipRule { priority, from, to, fwmark, table }: &VipRule) -> Keys {
+    Keys::default()
+        .with("from", from.to_string())
+        .with("to", to.to_string())
+        .with_some("fwmark", *fwmark)
+        .with("table", *table)
+        .with("priority", *priority)
 }
 
 fn routed_vip(RoutedVip { name, addresses, withdraw_delay }: &RoutedVip) -> Keys {

@@ -14,6 +14,7 @@ use crate::cib::{Cib, Declaration, Document};
 use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
+use crate::reachability::Reachabilities;
 use crate::types::{NodeId, NodeSet, NodeState, Placement, PlacementReason, Placements, VipId};
 
 #[derive(Debug, Default)]
@@ -149,6 +150,7 @@ impl Coordinator {
                     pings: status.filter(|_| env.settings.pings).map(|_| connectivity.pings.into()),
                     realservers: connectivity.realservers,
                     coverage: reach.filter(|_| env.guards(Guard::Coverage)).map_or(&[], |it| &it.coverage),
+                    reachability: reach.map_or(Reachabilities::UNKNOWN, |sample| &sample.reachability),
                     is_dc: report.node == env.settings.me,
                     faults: status.map_or(&[], |status| &status.faults),
                     verdicts: status.map_or(&[], |status| &status.verdicts),

@@ -8,6 +8,7 @@ use crate::boot_time::BootTime;
 use crate::cib::{Digest, Document, DocumentId, Version};
 use crate::coverage::Coverage;
 use crate::message::{Message, Origin};
+use crate::reachability::Reachabilities;
 use crate::types::{
     Connectivity, LinkId, MAX_NODES, NodeId, NotReady, PlacementReason, RoutedVip, Term, VipFault, VipId,
 };
@@ -158,6 +159,7 @@ pub struct LocalStatus {
     pub routed_vips: Vec<RoutedVip>,
     pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
+    pub reachability: Reachabilities,
     pub recovery: Recovery,
 }
 
@@ -171,6 +173,7 @@ impl Default for LocalStatus {
             routed_vips: Vec::new(),
             verdicts: Vec::new(),
             coverage: Vec::new(),
+            reachability: Reachabilities::default(),
             recovery: Recovery::default(),
         }
     }

@@ -323,7 +323,10 @@ impl Membership {
     /// node's status.
     pub(super) fn works(&self, env: &Env, node: NodeId, own: &NodeStatus) -> Option<bool> {
         let is_well = |status: &NodeStatus| {
-            let has_link = !status.faults.iter().any(|(_, fault)| *fault == VipFault::LinkDown);
+            let has_link = !status
+                .faults
+                .iter()
+                .any(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
             has_link && status.not_ready != Some(NotReady::Hung)
         };
         if node == env.settings.me {

@@ -1,4 +1,5 @@
-//! Dampening of the connectivity (ping hosts and realservers reached) and of the coverage of VIPs, by which the DC ranks nodes.
+//! Dampening of the connectivity (ping hosts and realservers reached) and of the coverage and reachability of VIPs, by which the DC ranks
+//! nodes.
 //!
 //! Nodes notice the same failure at different times. So a VIP's owner is ranked by its best connectivity within the last `dampen`, and the
 //! other nodes by their worst. A failure that all nodes notice within `dampen` moves no VIP, and a node that has just lost connectivity
@@ -13,6 +14,7 @@ use crate::boot_time::BootTime;
 use crate::coverage::{Coverage, Deficit};
 use crate::guard::Guard;
 use crate::message::NodeStatus;
+use crate::reachability::{Reachabilities, Reachability};
 use crate::types::{Connectivity, NodeId};
 
 /// The recent connectivity of each node.
@@ -36,16 +38,32 @@ struct NodeReach {
 pub(super) struct Sample {
     pub(super) connectivity: Connectivity,
     pub(super) coverage: Vec<Coverage>,
+    pub(super) reachability: Reachabilities,
 }
+
+/// Chooses the better or the worse of two values of each kind.
+struct Choice {
+    count: fn(u8, u8) -> u8,
+    deficit: fn(Deficit, Deficit) -> Deficit,
+    reachability: fn(Reachability, Reachability) -> Reachability,
+}
+
+const BEST: Choice = Choice { count: u8::max, deficit: Deficit::min, reachability: Reachability::best };
+const WORST: Choice = Choice { count: u8::min, deficit: Deficit::max, reachability: Reachability::worst };
 
 impl Sample {
     fn of(report: &Report<'_>) -> Self {
-        let of = |it: &NodeStatus| Self { connectivity: it.connectivity, coverage: it.coverage.clone() };
+        let of = |it: &NodeStatus| Self {
+            connectivity: it.connectivity,
+            coverage: it.coverage.clone(),
+            reachability: it.reachability.clone(),
+        };
         report.status.map(of).unwrap_or_default()
     }
 
     /// Combines two samples value by value.
-    fn merge(&self, other: &Self, count: fn(u8, u8) -> u8, deficit: fn(Deficit, Deficit) -> Deficit) -> Self {
+    fn merge(&self, other: &Self, choice: &Choice) -> Self {
+        let Choice { count, deficit, reachability } = *choice;
         let vips: BTreeSet<_> = self.coverage.iter().chain(&other.coverage).map(|it| it.vip).collect();
         let coverage = vips.into_iter().map(|vip| {
             let [mut merged, other] =
@@ -62,7 +80,8 @@ impl Sample {
             pings: count(self.connectivity.pings, other.connectivity.pings),
             realservers: count(self.connectivity.realservers, other.connectivity.realservers),
         };
-        Self { connectivity, coverage: coverage.collect() }
+        let reachability = self.reachability.merge(&other.reachability, reachability);
+        Self { connectivity, coverage: coverage.collect(), reachability }
     }
 }
 
@@ -89,10 +108,10 @@ impl Reach {
             let count = node.earlier.len();
             node.earlier.retain(|_, until| *until + dampen(env) > env.now);
             if is_changed || node.earlier.len() < count {
-                let merged = |count: fn(_, _) -> _, deficit: fn(_, _) -> _| {
-                    node.earlier.keys().fold(node.latest.clone(), |all, it| all.merge(it, count, deficit))
+                let merged = |choice: &Choice| {
+                    node.earlier.keys().fold(node.latest.clone(), |all, sample| all.merge(sample, choice))
                 };
-                (node.best, node.worst) = (merged(u8::max, Deficit::min), merged(u8::min, Deficit::max));
+                (node.best, node.worst) = (merged(&BEST), merged(&WORST));
             }
         }
     }

@@ -5,6 +5,7 @@ mod faults;
 mod heartbeats;
 mod monitors;
 mod net;
+mod reachability;
 mod returns;
 mod voters;
 

@@ -10,9 +10,15 @@ use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, MONITORS_LEVEL};
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
+use crate::reachability::Reachabilities;
 use crate::types::{
     MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
 };
+
+/// The lowest [format level](crate::wire) at which nodes ignore the parts of a heartbeat that they do not know.
+const ADDITIONS_LEVEL: u8 = 1;
+/// The lowest format level with [`VipFault::NoInterface`].
+const NO_INTERFACE_LEVEL: u8 = 5;
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -279,6 +285,11 @@ impl Core {
             verdicts: self.reported_verdicts(),
             routed_vips: self.status.routed_vips.clone(),
             sightings: Sightings::default(),
+            reachability: if self.membership.format_level(&self.env) >= ADDITIONS_LEVEL {
+                self.status.reachability.clone()
+            } else {
+                Reachabilities::default()
+            },
         }
     }
 
@@ -308,6 +319,11 @@ impl Core {
         if self.membership.format_level(&self.env) < MONITORS_LEVEL {
             // A DC with an earlier release reads no verdicts.
             faults.extend(self.barred_by_monitors().map(|vip| (vip, VipFault::Monitor)));
+        }
+        if self.membership.format_level(&self.env) < NO_INTERFACE_LEVEL {
+            for (_, fault) in faults.iter_mut().filter(|(_, fault)| *fault == VipFault::NoInterface) {
+                *fault = VipFault::LinkDown;
+            }
         }
         faults.sort_by_key(|(vip, _)| *vip);
         faults.dedup_by_key(|(vip, _)| *vip);

@@ -3,10 +3,11 @@
 use std::cmp::{Ordering, Reverse};
 
 use super::constraints::{Constraints, Vip};
-use super::scores::{AllocationInput, Readiness, Reason};
+use super::scores::{AllocationInput, NodeFacts, Readiness, Reason};
 use crate::coverage::Deficit;
+use crate::reachability::{Assignment, Network};
 use crate::score::Score;
-use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet, VipFault};
+use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet, VipFault, VipId};
 
 /// A node's rank for a VIP, compared field by field. The eligible node with the greatest priority gets the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +16,10 @@ pub struct Priority {
     pub fitness: Fitness,
     /// The node has its virtual services in IPVS, and reaches clients and realservers.
     pub serves: bool,
+    /// How many VIPs of the group would be cut off from their network on the node.
+    pub isolated_vips: Reverse<usize>,
+    /// The node has not failed repeatedly to get the provider's assignment for a VIP of the group.
+    pub is_assignable: bool,
     /// How many of the VIP's monitors fail on the node.
     pub failing_monitors: Reverse<u32>,
     /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
@@ -77,9 +82,50 @@ impl Constraints {
         vetoes.any(|it| {
             matches!(
                 it.reason,
-                Reason::Location { .. } | Reason::Fault(VipFault::LinkDown | VipFault::FailedTooOften)
+                Reason::Location { .. }
+                    | Reason::Fault(VipFault::LinkDown | VipFault::NoInterface | VipFault::FailedTooOften)
             )
         }) || self.vips.get(follower).and_then(|it| it.reserved_for).is_some_and(|it| it != node)
+    }
+
+    /// A VIP and its followers.
+    pub(super) fn group<'a>(&'a self, vip: &'a Vip) -> impl Iterator<Item = VipId> + use<'a> {
+        let followers = vip.followers.iter().filter_map(|index| self.vips.get(*index));
+        followers.chain([vip]).map(|member| member.id)
+    }
+
+    /// For each node, how many VIPs of a group it would cut off from their network.
+    fn isolated_vips(
+        &self,
+        vip: &Vip,
+        nodes: &[NodeFacts<'_>],
+        eligible: NodeSet,
+        owner: Option<NodeId>,
+    ) -> [usize; MAX_NODES] {
+        let mut counts = [0; MAX_NODES];
+        for member in self.group(vip) {
+            let network = |node: NodeId| {
+                nodes
+                    .get(node.index())
+                    .map_or(Network::Unknown, |facts| facts.reachability.of(member).network)
+            };
+            let is_reached = eligible.iter().any(|node| network(node) == Network::Reached);
+            let is_owner_isolated = owner.is_some_and(|owner| network(owner).is_isolated(true));
+            for (node, count) in (0..).map_while(NodeId::new).zip(&mut counts) {
+                let is_worse = if is_owner_isolated {
+                    // An isolated owner gives way only to a node that is known to be better.
+                    is_reached && network(node) != Network::Reached
+                } else if owner == Some(node) {
+                    false
+                } else if vip.is_moving_to(node) {
+                    network(node).is_isolated(is_reached)
+                } else {
+                    network(node) < Network::Unknown
+                };
+                *count += usize::from(is_worse);
+            }
+        }
+        counts
     }
 
     /// The priority of each node for `vip`, which has `index` in [`Constraints::vips`]. `counts` are the VIPs that each node has so far.
@@ -101,6 +147,8 @@ impl Constraints {
         let owner = input.owners.get(index).copied().flatten();
         let eligible_owner = nodes().find(|(node, _)| owner == Some(*node) && eligible.contains(*node));
         let eligible_owner = eligible_owner.map(|(node, facts)| (node, facts.coverage_of(vip.id)));
+        let isolated_vips =
+            self.isolated_vips(vip, input.nodes, eligible, eligible_owner.map(|(node, _)| node));
         let uses_pingd = self.uses_pingd(index);
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
             let (is_owner, coverage) = (owner == Some(node), facts.coverage_of(vip.id));
@@ -139,6 +187,10 @@ impl Constraints {
             Priority {
                 serves: fitness.works && facts.pings != Some(0) && reaches_realservers,
                 fitness,
+                isolated_vips: Reverse(isolated_vips.get(node.index()).copied().unwrap_or_default()),
+                is_assignable: self
+                    .group(vip)
+                    .all(|member| facts.reachability.of(member).assignment != Assignment::Failed),
                 failing_monitors: Reverse(verdicts.failing.count_ones()),
                 readiness,
                 moved,

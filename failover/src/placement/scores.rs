@@ -5,6 +5,7 @@ use std::fmt;
 use super::constraints::{Constraints, Vip};
 use crate::cib::LocationScore;
 use crate::coverage::Coverage;
+use crate::reachability::Reachabilities;
 use crate::score::Score;
 use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
 use crate::verdicts::Verdicts;
@@ -30,6 +31,7 @@ pub struct NodeFacts<'a> {
     /// The share of realservers that the node sees up, as in [`Connectivity::realservers`](crate::types::Connectivity::realservers).
     pub realservers: u8,
     pub coverage: &'a [Coverage],
+    pub reachability: &'a Reachabilities,
     pub is_dc: bool,
     pub faults: &'a [(VipId, VipFault)],
     pub verdicts: &'a [Verdicts],
@@ -43,6 +45,7 @@ impl NodeFacts<'_> {
         pings: None,
         realservers: 0,
         coverage: &[],
+        reachability: Reachabilities::UNKNOWN,
         is_dc: false,
         faults: &[],
         verdicts: &[],

@@ -20,6 +20,7 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     is_dc: false,
     faults: &[],
     verdicts: &[],
+    reachability: crate::Reachabilities::UNKNOWN,
     readiness: Readiness::Ready,
 };
 

@@ -32,6 +32,7 @@
 //! | `verdicts`       | 0 or 1+7n  | n; for each VIP (4), required (1), failing (1), unknown (1)                   |
 //! | `coverage`       | 0 or 1+7n  | n; for each VIP (4), realservers (6 bits), deficits (9 × 2 bits, node 0 last) |
 //! | `sightings`      | 0 or 5+5n  | heard (2), duplicates (2), n; for each node (1), boot (4)                     |
+//! | `reachability`   | 0 or 2+5n  | usual (1), n; for each VIP (4), network and assignment (4 bits each)          |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -50,7 +51,11 @@
 //! | 3     | `NotConfigured`  | 8 to 15 | 8 + fault: `Fault`                              | 3        | `VoteRequest`    |
 //! | 4     | `Monitor`        |         |                                                 | 4        | `Vote`           |
 //! | 5     | `Follower`       |         |                                                 |          |                  |
-//! | 6+    | `Other`          |         |                                                 |          |                  |
+//! | 6     | `NoInterface`    |         |                                                 |          |                  |
+//! | 7+    | `Other`          |         |                                                 |          |                  |
+//!
+//! A network is 0 `Lost`, 1 `Silent`, 2 `Recovering`, 3 or 5+ `Unknown`, or 4 `Reached`. An assignment is 0 `Failed`, 1 `Pending`, or
+//! 2+ `Holds`.
 //!
 //! Reasons 1 to 4 and 8 to 15 have a node. Lists have at most [`MAX_VIPS`] items, and placements are sorted by VIP. A version
 //! is three numbers of 4 bytes. A chunk has 1 to [`CHUNK_BYTES`] bytes and lies within its document, which has 1 to
@@ -70,6 +75,7 @@ use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, NodeStatus, ProposalOutcome,
     ReplicaStatus, Sightings,
 };
+use crate::reachability::{Assignment, Network, Reachabilities, Reachability};
 use crate::types::{
     Connectivity, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision, Placements,
     RoutedVip, Term, VipFault, VipId,
@@ -85,6 +91,8 @@ const VERDICTS_BYTES: usize = 7;
 const COVERAGE_BYTES: usize = 7;
 const SIGHTINGS_BYTES: usize = 5;
 const BOOT_BYTES: usize = 5;
+const REACHABILITY_BYTES: usize = 2;
+const EXCEPTION_BYTES: usize = 5;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
 const _: () = assert!(ROUTED_VIP_BYTES < VIP_BYTES);
@@ -190,6 +198,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     if !reader.0.is_empty() {
         heartbeat.status.sightings = read_sightings(reader)?;
     }
+    if !reader.0.is_empty() {
+        heartbeat.status.reachability = read_reachabilities(reader)?;
+    }
     Ok(heartbeat)
 }
 
@@ -233,12 +244,13 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         verdicts: Vec::new(),
         coverage: Vec::new(),
         sightings: Sightings::default(),
+        reachability: Reachabilities::default(),
     })
 }
 
 /// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
 /// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
-/// The sightings get the room that is left.
+/// The sightings and then the reachability get the room that is left.
 fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
         list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
@@ -249,8 +261,11 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     let start = start + 1 + verdicts.len() * VERDICTS_BYTES;
     let coverage = fitting(&status.coverage, start, COVERAGE_BYTES);
     let start = start + 1 + coverage.len() * COVERAGE_BYTES;
-    let has_sightings = status.sightings != Sightings::default()
-        && start + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES <= MAX_BODY_BYTES;
+    let start = start + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES;
+    let end = start + REACHABILITY_BYTES + status.reachability.exceptions.len() * EXCEPTION_BYTES;
+    let has_reachability = status.reachability != Reachabilities::default() && end <= MAX_BODY_BYTES;
+    let has_sightings =
+        has_reachability || status.sightings != Sightings::default() && start <= MAX_BODY_BYTES;
     if !routed.is_empty() || !verdicts.is_empty() || !coverage.is_empty() || has_sightings {
         write_list(out, routed, write_routed_vip);
     }
@@ -262,6 +277,35 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     }
     if has_sightings {
         write_sightings(out, &status.sightings);
+    }
+    if has_reachability {
+        write_reachabilities(out, &status.reachability);
+    }
+}
+
+fn write_reachabilities(out: &mut Vec<u8>, Reachabilities { usual, exceptions }: &Reachabilities) {
+    out.push(reachability_byte(*usual));
+    write_list(out, exceptions, |out, (vip, reachability)| {
+        write_vip(out, vip);
+        out.push(reachability_byte(reachability));
+    });
+}
+
+fn read_reachabilities(reader: &mut Reader<'_>) -> Result<Reachabilities> {
+    Ok(Reachabilities {
+        usual: reachability(reader.u8()?),
+        exceptions: reader.list(|reader| Ok((reader.vip()?, reachability(reader.u8()?))))?,
+    })
+}
+
+const fn reachability_byte(Reachability { network, assignment }: Reachability) -> u8 {
+    (network as u8) << 4 | assignment as u8
+}
+
+fn reachability(byte: u8) -> Reachability {
+    Reachability {
+        network: Network::from_repr(byte >> 4).unwrap_or_default(),
+        assignment: Assignment::from_repr(byte & 15).unwrap_or_default(),
     }
 }
 
@@ -380,6 +424,7 @@ const fn fault_byte(fault: VipFault) -> u8 {
         VipFault::NotConfigured => 3,
         VipFault::Monitor => 4,
         VipFault::Follower => 5,
+        VipFault::NoInterface => 6,
     }
 }
 
@@ -391,6 +436,7 @@ const fn fault(byte: u8) -> VipFault {
         3 => VipFault::NotConfigured,
         4 => VipFault::Monitor,
         5 => VipFault::Follower,
+        6 => VipFault::NoInterface,
         _ => VipFault::Other,
     }
 }

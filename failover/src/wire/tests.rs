@@ -62,6 +62,7 @@ fn small() -> Heartbeat {
             faults: Vec::new(),
             routed_vips: Vec::new(),
             sightings: Sightings::default(),
+            reachability: crate::Reachabilities::default(),
         },
         placements: Placements::default(),
         lease_requests: Vec::new(),

@@ -80,6 +80,7 @@ impl ClusterState {
                 pings: self.pings(id, node),
                 realservers: node.status.connectivity.realservers,
                 coverage: &node.status.coverage,
+                reachability: &node.status.reachability,
                 is_dc: self.view().leader == Some(id),
                 faults: &node.status.faults,
                 verdicts: &node.status.verdicts,

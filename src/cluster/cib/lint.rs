@@ -308,5 +308,6 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     is_dc: false,
     faults: &[],
     verdicts: &[],
+    reachability: failover::Reachabilities::UNKNOWN,
     readiness: Readiness::Ready,
 };

@@ -137,6 +137,12 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
         if it.fitness.keeps != than.fitness.keeps {
             return "an owner keeps it while its required monitors pass".to_owned();
         }
+        if it.isolated_vips > than.isolated_vips && !differs_in_reach {
+            return format!("{best_name} reaches the network of the vip, and {name} is not known to");
+        }
+        if it.is_assignable && !than.is_assignable && !differs_in_reach {
+            return format!("`on_acquire` has failed too often on {name}");
+        }
         if it.failing_monitors != than.failing_monitors && !differs_in_reach {
             return format!("the monitor {} fails on {name}", other.failing.join(" and "));
         }

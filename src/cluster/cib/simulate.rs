@@ -60,15 +60,19 @@ pub struct MoveError {
 }
 
 impl MoveError {
-    /// Whether the chosen node meets `with` or the VIP's monitors better than the node with this priority.
+    /// Whether the chosen node meets `with`, the VIP's reachability or its monitors better than the node with this priority.
     fn unfit(
         allocation: &Allocation<'_>,
-        Priority { fitness, failing_monitors, .. }: Priority,
+        Priority { fitness, isolated_vips, is_assignable, failing_monitors, .. }: Priority,
         failing: &[String],
     ) -> Option<Self> {
         let best = allocation.candidates.get(allocation.node?.index())?;
         let why = if fitness.faulty_followers < best.fitness.faulty_followers {
             VipFault::Follower.to_string()
+        } else if isolated_vips < best.isolated_vips {
+            "no host is known to answer it on the interface of the vip".to_owned()
+        } else if !is_assignable && best.is_assignable {
+            "`on_acquire` has failed too often there; `lvsd vip cleanup` forgets that".to_owned()
         } else if failing_monitors < best.failing_monitors {
             format!("the monitor {} fails", failing.join(" and "))
         } else {
@@ -308,7 +312,13 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
         Reason::MonitorFails { .. } | Reason::Fault(VipFault::Monitor) => {
             format!("`lvsd explain vip {}` on {node} shows the last check", operand(&vip))
         }
-        Reason::Fault(VipFault::LinkDown | VipFault::AddressInUse | VipFault::Follower | VipFault::Other)
+        Reason::Fault(
+            VipFault::LinkDown
+            | VipFault::NoInterface
+            | VipFault::AddressInUse
+            | VipFault::Follower
+            | VipFault::Other,
+        )
         | Reason::NoResult { .. }
         | Reason::Awaits { .. }
         | Reason::Witness

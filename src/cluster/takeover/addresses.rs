@@ -65,6 +65,7 @@ pub(in crate::cluster) struct VipAddresses<I> {
     just_added: BTreeSet<IpAddr>,
     /// All addresses of this machine. Neighbour solicitations need a link-local address as their source.
     own_addresses: BTreeSet<InterfaceAddress>,
+    was_read: bool,
     links: BTreeMap<Interface, Link>,
     /// The network interfaces have changed, but reading them failed.
     links_outdated: bool,
@@ -138,6 +139,7 @@ impl<I: Interfaces> VipAddresses<I> {
             watch: AddressWatch::in_cluster(),
             just_added: BTreeSet::new(),
             own_addresses: BTreeSet::new(),
+            was_read: false,
             links: BTreeMap::new(),
             links_outdated: false,
             vips: BTreeMap::new(),
@@ -383,6 +385,7 @@ impl<I: Interfaces> VipAddresses<I> {
         self.repair_order(&kernel, now);
         let present = kernel.addresses;
         self.own_addresses.clone_from(&present);
+        self.was_read = true;
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && !address.is_in(&present)
         };
@@ -465,12 +468,35 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// The VIPs whose interfaces are missing or have no carrier.
     pub(in crate::cluster) fn faults(&self) -> impl Iterator<Item = (VipId, VipFault)> {
-        let is_down =
-            |address: &InterfaceAddress| self.links.get(&address.interface).is_none_or(|link| !link.carrier);
-        self.vips
-            .iter()
-            .filter(move |(_, vip)| vip.addresses.iter().any(is_down))
-            .map(|(id, _)| (*id, VipFault::LinkDown))
+        self.vips.iter().filter_map(|(id, vip)| match self.links.get(&vip.addresses.first()?.interface) {
+            None => Some((*id, VipFault::NoInterface)),
+            Some(link) if !link.carrier => Some((*id, VipFault::LinkDown)),
+            Some(_) => None,
+        })
+    }
+
+    /// The interface of each configured VIP.
+    pub(in crate::cluster) fn vip_interfaces(&self) -> impl Iterator<Item = (VipId, &Interface)> {
+        self.vips.iter().filter_map(|(id, vip)| Some((*id, &vip.addresses.first()?.interface)))
+    }
+
+    /// All addresses of this machine.
+    pub(in crate::cluster) const fn own_addresses(&self) -> &BTreeSet<InterfaceAddress> {
+        &self.own_addresses
+    }
+
+    /// Whether [`own_addresses`](Self::own_addresses) were read again since the last call.
+    pub(in crate::cluster) fn take_read(&mut self) -> bool {
+        std::mem::take(&mut self.was_read)
+    }
+
+    pub(in crate::cluster) fn default_gateways(&mut self) -> Vec<(Interface, IpAddr)> {
+        let mut gateways = Vec::new();
+        for (index, gateway) in self.interfaces.default_gateways() {
+            let link = self.links.iter().find(|(_, link)| link.index == index);
+            gateways.extend(link.map(|(name, _)| (name.clone(), gateway)));
+        }
+        gateways
     }
 
     pub(in crate::cluster) fn acquired(&self) -> impl Iterator<Item = VipId> {

@@ -4,16 +4,21 @@
 pub(in crate::cluster) mod fake;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 
 use failover::packet::{PacketError, PacketSocket};
 
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
+use crate::kernel::host::next_hop;
 use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
 use crate::kernel::rtnetlink::{Changes, Error, Link, NetlinkMonitor};
 use crate::kernel::{InterfaceAddress, KernelState};
+
+/// Unassigned addresses, which only a default route covers: the former prefix of 6to4 relays (RFC 7526), and the start of `2000::/3`.
+const REMOTE: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(192, 88, 99, 1)), IpAddr::V6(Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 1))];
 
 /// Network interfaces, which tests replace. Readable when an address or a link has changed.
 pub(in crate::cluster) trait Interfaces: AsFd {
@@ -24,6 +29,11 @@ pub(in crate::cluster) trait Interfaces: AsFd {
 
     /// Reads all interfaces, and their IPv4 and IPv6 addresses.
     fn read(&mut self) -> Result<KernelState, Error>;
+
+    /// The gateways of the default routes, each with the index of its interface.
+    fn default_gateways(&mut self) -> Vec<(u32, IpAddr)> {
+        Vec::new()
+    }
 
     /// Adds an address, or changes its lifetime. The kernel removes it after `lifetime` seconds.
     fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error>;
@@ -98,6 +108,12 @@ impl Interfaces for Linux {
 
     fn read(&mut self) -> Result<KernelState, Error> {
         self.addresses.read()
+    }
+
+    fn default_gateways(&mut self) -> Vec<(u32, IpAddr)> {
+        // Unlike a dump, a lookup takes the same time with a million routes.
+        let hops = REMOTE.into_iter().filter_map(|to| next_hop(to, None));
+        hops.filter_map(|hop| Some((hop.interface, hop.gateway?))).collect()
     }
 
     fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {

@@ -1,7 +1,8 @@
-//! Uses ARP to find out whether an IPv4 address of a VIP is free before it is acquired, and whether neighbours have learnt its new
-//! location. Claims of other hosts, also for IPv6, are passed on to the `AddressWatch`.
+//! Uses ARP to find out whether an IPv4 address of a VIP is free before it is acquired. ARP and neighbour discovery also show whether
+//! neighbours have learnt a VIP's new location, and whether its interface passes packets. Claims of other hosts are passed on to the
+//! `AddressWatch`.
 //!
-//! ARP is not authenticated. Its results may delay or prevent a takeover, but never cause one: only a lease does that.
+//! ARP is not authenticated. Its results may delay a takeover or lower a director's rank, but only a lease allows an address.
 //!
 //! `Neighbours` runs on the `takeover` thread and reports `ArpEvent`s. `requests` paces the requests, and `link_probe` tests interfaces.
 
@@ -11,12 +12,12 @@ mod requests;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use failover::arp::{Arp, Operation};
-use failover::{BootTime, VipId};
+use failover::{BootTime, Network, VipId};
 
 use crate::cluster::report::Announced;
 use crate::config::Interface;
@@ -25,7 +26,7 @@ use crate::kernel::neighbour::MacAddr;
 use crate::kernel::neighbour::sockets::Listeners;
 use crate::kernel::neighbour::watch::Claim;
 
-use link_probe::LinkProbes;
+use link_probe::{LinkProbes, Segment};
 use requests::{ArpRequest, ArpRequests, Confirmation, KnownHosts, Probe};
 
 pub(in crate::cluster) use requests::{BURST, BURST_INTERVAL, MAX_REPLIES, ProbeResult};
@@ -43,7 +44,7 @@ pub(in crate::cluster) enum ArpEvent {
     /// The ARP probe for a VIP's addresses has ended.
     Probed(VipId, ProbeResult),
     /// A neighbour has replied to ARP requests from all addresses of a VIP.
-    Confirmed(VipId, Ipv4Addr),
+    Confirmed(VipId, IpAddr),
     /// Another host claims an address, which may belong to a VIP of this node.
     Claim(Claim),
     /// A host has replied to any ARP request of this node.
@@ -63,7 +64,7 @@ pub(in crate::cluster) struct Neighbours {
     realservers: KnownHosts,
     probes: BTreeMap<VipId, Probe>,
     /// The addresses of VIPs on this node.
-    own_addresses: BTreeMap<Ipv4Addr, Interface>,
+    own_addresses: BTreeMap<IpAddr, Interface>,
     confirmations: BTreeMap<VipId, Confirmation>,
 }
 
@@ -118,14 +119,18 @@ impl Neighbours {
         self.directors.configure(addresses);
     }
 
-    /// Sets the hosts that are asked by ARP to test whether an interface passes packets.
-    pub(in crate::cluster) fn set_test_hosts(&mut self, addresses: BTreeSet<Ipv4Addr>) {
-        self.link_probes.set_hosts(addresses);
+    /// Sets the hosts that are asked to test whether each interface passes packets.
+    pub(in crate::cluster) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
+        self.link_probes.set_segments(segments);
     }
 
-    /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
+    /// Whether an interface has gained a carrier, but no host has answered on it yet.
     pub(in crate::cluster) fn has_untested_link(&self) -> bool {
-        self.link_probes.is_any_running()
+        self.link_probes.is_any_untested()
+    }
+
+    pub(in crate::cluster) fn network(&self, interface: &Interface) -> Network {
+        self.link_probes.network(interface)
     }
 
     pub(in crate::cluster) fn set_realservers(&mut self, addresses: BTreeSet<Ipv4Addr>) {
@@ -168,35 +173,35 @@ impl Neighbours {
     }
 
     /// Notes that this node has an address of a VIP, which allows ARP requests from that address.
-    pub(in crate::cluster) fn add_address(&mut self, address: Ipv4Addr, interface: Interface) {
+    pub(in crate::cluster) fn add_address(&mut self, address: IpAddr, interface: Interface) {
         self.own_addresses.insert(address, interface);
     }
 
     /// Stops asking neighbours by ARP to confirm the VIP addresses that are not in `present`.
-    pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<Ipv4Addr>) {
-        let gone: Vec<Ipv4Addr> =
+    pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<IpAddr>) {
+        let gone: Vec<IpAddr> =
             self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
         for address in gone {
             self.remove_address(address);
         }
     }
 
-    fn remove_address(&mut self, removed: Ipv4Addr) {
+    fn remove_address(&mut self, removed: IpAddr) {
         self.own_addresses.remove(&removed);
         self.requests.retain(|it| !matches!(it, ArpRequest::Confirm { address, .. } if *address == removed));
         self.confirmations.values_mut().for_each(|confirmation| confirmation.remove_address(removed));
         self.confirmations.retain(|_, confirmation| !confirmation.is_empty());
     }
 
-    /// Sends ARP requests from an address of a VIP to neighbours until each replies.
+    /// Sends ARP requests or neighbour solicitations from an address of a VIP to neighbours until each replies.
     ///
     /// Does nothing unless this node has the address, since all hosts that receive a request update their ARP tables.
     pub(in crate::cluster) fn confirm(
         &mut self,
         now: BootTime,
         vip: VipId,
-        address: Ipv4Addr,
-        neighbours: &[Ipv4Addr],
+        address: IpAddr,
+        neighbours: &[IpAddr],
     ) {
         let Some(interface) = self.own_addresses.get(&address) else { return };
         self.confirmations.entry(vip).or_default().start(address, neighbours);
@@ -228,12 +233,10 @@ impl Neighbours {
                 is_solicited: true,
             })
         }));
-        events.extend(
-            self.listeners
-                .advertisements()
-                .filter(|it| !self.own_macs.contains(&it.mac))
-                .map(ArpEvent::Claim),
-        );
+        let advertisements: Vec<_> = self.listeners.advertisements().collect();
+        for (claim, destination) in advertisements {
+            events.extend(self.handle_advertisement(claim, destination));
+        }
         events.extend(self.finish_probes(now));
         events
     }
@@ -242,16 +245,34 @@ impl Neighbours {
         if self.own_macs.contains(&arp.sender_mac) {
             return Vec::new();
         }
-        if self.is_reply_to_us(interface, arp) {
-            self.link_probes.end(interface);
+        // A request with this node's MAC address comes from the link probe of a director, which asks only a host that has just answered.
+        if self.is_to_us(interface, arp) {
+            self.link_probes.on_answer(interface, arp.sender.into(), arp.sender_mac);
         }
         self.directors.received(interface, arp);
         self.realservers.received(interface, arp);
         self.handle_probe_reply(interface, arp);
         let (address, is_solicited) = (arp.sender.into(), self.is_reply_to_us(interface, arp));
         let claim = || Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
-        let claim = (self.own_addresses.get(&arp.sender) == Some(interface)).then(claim);
-        claim.map(ArpEvent::Claim).into_iter().chain(self.handle_confirmation(interface, arp)).collect()
+        let claim = (self.own_addresses.get(&address) == Some(interface)).then(claim);
+        let mut events = Vec::from_iter(claim.map(ArpEvent::Claim));
+        if is_solicited {
+            events.extend(self.handle_confirmation(interface, arp.target.into(), address));
+        }
+        events
+    }
+
+    fn handle_advertisement(&mut self, claim: Claim, destination: IpAddr) -> Vec<ArpEvent> {
+        if self.own_macs.contains(&claim.mac) {
+            return Vec::new();
+        }
+        let mut events = Vec::new();
+        if claim.is_solicited {
+            self.link_probes.on_answer(&claim.interface, claim.address, claim.mac);
+            events.extend(self.handle_confirmation(&claim.interface, destination, claim.address));
+        }
+        events.push(ArpEvent::Claim(claim));
+        events
     }
 
     fn handle_probe_reply(&mut self, interface: &Interface, arp: &Arp) {
@@ -263,12 +284,16 @@ impl Neighbours {
         self.probes.values_mut().for_each(|probe| probe.received(&sender, arp.sender_mac));
     }
 
-    fn handle_confirmation(&mut self, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
-        let is_own = self.own_addresses.get(&arp.target).is_some_and(|own| own == interface);
-        if !(is_own && self.is_reply_to_us(interface, arp)) {
+    /// Handles the reply of a `neighbour` to a request from `address`.
+    fn handle_confirmation(
+        &mut self,
+        interface: &Interface,
+        address: IpAddr,
+        neighbour: IpAddr,
+    ) -> Option<ArpEvent> {
+        if self.own_addresses.get(&address) != Some(interface) {
             return None;
         }
-        let (address, neighbour) = (arp.target, arp.sender);
         let receive = |(vip, it): (&VipId, &mut Confirmation)| Some((*vip, it.received(address, neighbour)?));
         let (vip, complete) = self.confirmations.iter_mut().find_map(receive)?;
         let interface = interface.clone();
@@ -276,9 +301,12 @@ impl Neighbours {
         complete.then_some(ArpEvent::Confirmed(vip, neighbour))
     }
 
+    fn is_to_us(&self, interface: &Interface, arp: &Arp) -> bool {
+        self.interfaces.get(interface).is_some_and(|port| port.mac == arp.target_mac)
+    }
+
     fn is_reply_to_us(&self, interface: &Interface, arp: &Arp) -> bool {
-        let to_us = self.interfaces.get(interface).is_some_and(|port| port.mac == arp.target_mac);
-        to_us && arp.operation == Operation::Reply
+        self.is_to_us(interface, arp) && arp.operation == Operation::Reply
     }
 
     fn finish_probes(&mut self, now: BootTime) -> Vec<ArpEvent> {
@@ -316,7 +344,7 @@ impl Neighbours {
         }
         let frame = |request: &ArpRequest| {
             let port = self.interfaces.get(request.interface())?;
-            Some((port.index, request.arp(port.mac).broadcast()))
+            Some((port.index, request.frame(port.mac)?))
         };
         requests.iter().filter_map(frame).collect()
     }

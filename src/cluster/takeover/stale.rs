@@ -10,7 +10,7 @@ use failover::BootTime;
 use crate::cluster::os::now;
 use crate::cluster::settings::ClusterSettings;
 use crate::kernel::address::Addresses;
-use crate::kernel::{InterfaceAddress, error_text, lease_filter};
+use crate::kernel::{InterfaceAddress, error_text, lease_filter, remove_routing_entries};
 use crate::reconcile::state::{self, Found, State, Store};
 
 /// The addresses of VIPs that an earlier process left.
@@ -91,6 +91,14 @@ fn remove(
         }
     }
     result.context("remove the addresses that an earlier run left")?;
+    // If some VIPs stay, the next daemon sorts their routes out.
+    if !state.cluster_addresses.is_empty()
+        && !state.vip_routes.is_empty()
+        && kept.is_empty()
+        && let Err(error) = remove_routing_entries(&kernel, |entry| state.owns_route(entry))
+    {
+        tracing::warn!(%error, "the routes and rules of vips stay");
+    }
     // A director that is also a realserver keeps its eBPF lease filters when it stops.
     let has_filters = !state.cluster_addresses.is_empty() || kernel.on_loopback().next().is_some();
     let is_realserver = kernel.on_loopback().any(|ip| vips.iter().any(|vip| vip.net.addr() == ip));

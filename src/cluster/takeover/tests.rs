@@ -32,6 +32,9 @@ fn config(vips: &[(VipId, Vec<InterfaceAddress>)]) -> TakeoverConfig {
         peers: BTreeSet::new(),
         realservers: BTreeSet::new(),
         ping_hosts: Vec::new(),
+        nodes: BTreeSet::new(),
+        gateways: BTreeSet::new(),
+        unprobed: BTreeSet::new(),
         deadtime: Duration::from_secs(1),
     }
 }

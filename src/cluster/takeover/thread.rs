@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use failover::{NodeId, VipFault, VipId};
+use failover::{Network, NodeId, VipFault, VipId};
 
 use super::super::os::{self, Timer, Waker, now};
 use super::super::report::{Announced, ClusterEvent};
@@ -39,7 +39,7 @@ pub(in crate::cluster) struct TakeoverThread {
 /// A command to the takeover thread; see the methods of [`Takeover`].
 #[derive(Debug)]
 pub(in crate::cluster) enum Command {
-    Configure(TakeoverConfig),
+    Configure(Box<TakeoverConfig>),
     Acquire {
         vip: VipId,
         released: bool,
@@ -72,6 +72,8 @@ pub(in crate::cluster) struct Status {
     pub(in crate::cluster) enforced: Vec<VipId>,
     /// Why the kernel does not enforce a lease.
     pub(in crate::cluster) enforcement_error: Option<String>,
+    /// Whether hosts answer on the interface of each VIP.
+    pub(in crate::cluster) networks: Vec<(VipId, Network)>,
     /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(in crate::cluster) has_untested_link: bool,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use failover::cib::Digest;
+use failover::core::LeaseState;
 use failover::{NodeId, NodeState, NotReady, VipId};
 
 use crate::cluster::Report;
@@ -12,6 +13,10 @@ use crate::cluster::Report;
 pub(in crate::director) struct ClusterRoutes {
     /// The failover VIPs that this director owns.
     pub(in crate::director) owned: Vec<VipId>,
+    /// The failover VIPs whose lease this director holds. A VIP leaves this list before its addresses are gone.
+    pub(in crate::director) leased: Vec<VipId>,
+    /// The VIPs whose failures on this director an operator has just reset.
+    pub(in crate::director) cleaned: Vec<VipId>,
     /// Whether this director is in standby, or is being removed.
     pub(in crate::director) standby: bool,
     /// Whether this director is cut off from the majority of the cluster's voters.
@@ -31,8 +36,14 @@ impl ClusterRoutes {
         let heard = || report.view.nodes.iter().filter(|node| node.state.is_heard());
         let is_latest = heard().filter(|node| node.is_voter).count() >= report.view.needed
             && heard().filter_map(|node| node.document).all(|it| it.id.version <= document.version());
+        let leased = report.view.vips.iter().filter(|vip| matches!(vip.lease, LeaseState::Held { .. }));
+        let own_name = me.and_then(|me| report.view.node(me)).map(|node| &node.name);
+        let failures = document.cib().failures.iter();
+        let cleaned = failures.filter(|((_, node), count)| Some(node) == own_name && **count == 0);
         let mut routes = Self {
             owned,
+            leased: leased.map(|vip| vip.id).collect(),
+            cleaned: cleaned.map(|((vip, _), _)| VipId::of(vip)).collect(),
             isolated: !report.view.quorate,
             document: document.digest(),
             is_latest,

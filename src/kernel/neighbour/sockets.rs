@@ -1,13 +1,16 @@
 //! Builds probes and announcements, and receives the ARP packets and neighbour advertisements of other hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IoSliceMut;
 use std::net::{IpAddr, Ipv6Addr};
+use std::os::fd::AsRawFd as _;
 use std::{iter, thread};
 
 use failover::announcement_frames::Announcement;
 use failover::arp::{Arp, Operation};
 use failover::neighbour_discovery::{parse_advertisement, solicitation};
 use failover::packet::{PacketError, PacketListener, PacketSocket};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
 
 use super::MacAddr;
 use super::watch::{BURST, Claim, SPACING, Transmit};
@@ -37,6 +40,8 @@ struct Listener {
 impl Listener {
     fn open(interface: &Interface, index: u32) -> Result<Self, PacketError> {
         let advertisements = PacketListener::advertisements(interface.as_str()).ok();
+        let advertisements =
+            advertisements.filter(|socket| setsockopt(socket, sockopt::Ipv6RecvPacketInfo, &true).is_ok());
         Ok(Self { index, arp: PacketListener::arp(index)?, advertisements })
     }
 }
@@ -62,15 +67,12 @@ impl Listeners {
         self.0.iter().flat_map(|(name, it)| messages(&it.arp, Arp::parse).map(|arp| (name.clone(), arp)))
     }
 
-    pub(crate) fn advertisements(&self) -> impl Iterator<Item = Claim> {
-        self.0.iter().flat_map(|(name, it)| {
-            let claim = |(address, mac, is_solicited)| Claim {
-                interface: name.clone(),
-                address: IpAddr::V6(address),
-                mac,
-                is_solicited,
-            };
-            it.advertisements.iter().flat_map(|socket| messages(socket, parse_advertisement)).map(claim)
+    /// The neighbour advertisements, each with the address to which it was sent.
+    pub(crate) fn advertisements(&self) -> impl Iterator<Item = (Claim, IpAddr)> {
+        self.0.iter().flat_map(|(name, listener)| {
+            let received =
+                iter::from_fn(move || receive_advertisement(listener.advertisements.as_ref()?, name));
+            received.take(BATCH).flatten()
         })
     }
 
@@ -81,7 +83,7 @@ impl Listeners {
             let is_solicited = arp.operation == Operation::Reply && is_own(arp.target_mac);
             Claim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited }
         });
-        arp.chain(self.advertisements()).filter(move |claim| !is_own(claim.mac))
+        arp.chain(self.advertisements().map(|(claim, _)| claim)).filter(move |claim| !is_own(claim.mac))
     }
 }
 
@@ -93,6 +95,25 @@ fn messages<T>(socket: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> impl I
         Some(buffer.get(..length).and_then(parse))
     });
     messages.take(BATCH).flatten()
+}
+
+/// Reads one message. The outer `None` stands for silence, and the inner `None` for a message that is no advertisement.
+#[expect(clippy::option_option, reason = "the caller flattens the items of an iterator")]
+fn receive_advertisement(socket: &PacketListener, interface: &Interface) -> Option<Option<(Claim, IpAddr)>> {
+    let mut buffer = [0; MESSAGE_BYTES];
+    let mut parts = [IoSliceMut::new(&mut buffer)];
+    let mut control = nix::cmsg_space!(nix::libc::in6_pktinfo);
+    let message =
+        recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty()).ok()?;
+    let length = message.bytes;
+    let destination = message.cmsgs().into_iter().flatten().find_map(|item| match item {
+        ControlMessageOwned::Ipv6PacketInfo(info) => Some(IpAddr::from(info.ipi6_addr.s6_addr)),
+        _ => None,
+    });
+    let claim = buffer.get(..length).and_then(parse_advertisement).map(|(address, mac, is_solicited)| {
+        Claim { interface: interface.clone(), address: address.into(), mac, is_solicited }
+    });
+    Some(claim.zip(destination))
 }
 
 /// The frames that announce or probe an address, and the index of their interface. `None` if the interface cannot send such frames.

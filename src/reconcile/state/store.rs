@@ -56,6 +56,7 @@ impl StoreError {
 
 /// The result of reading the state file.
 #[derive(Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "the value exists once, for a moment")]
 pub enum Found {
     /// The saved state. After a reboot, it has only the overrides, standby and the cluster's format level.
     State(State),

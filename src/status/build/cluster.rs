@@ -8,7 +8,9 @@ use std::time::Duration;
 use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
-use failover::{BootTime, LinkId, NodeId, NodeState, Role, Verdicts, VipId};
+use failover::{
+    Assignment, BootTime, LinkId, Network, NodeId, NodeState, Reachability, Role, Verdicts, VipId,
+};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -94,6 +96,7 @@ impl ClusterSnapshot<'_> {
         let owner = if mine { Some(self.me) } else { seen.and_then(|it| it.owner).filter(|_| view.quorate) };
         let announced = self.report.announced.iter().find(|(announced, _)| *announced == id && mine);
         let reserved_for = seen.and_then(|seen| seen.reserved_for).map(|node| self.names.node(node));
+        let is_reached = !self.directors_with(id, |it| it.network == Network::Reached).is_empty();
         Vip {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
@@ -119,8 +122,19 @@ impl ClusterSnapshot<'_> {
             last_move: self.last_move(id),
             with: vip.with.as_ref().map(ToString::to_string),
             monitors: self.monitors(id, vip),
+            isolated: self.directors_with(id, |it| it.network.is_isolated(is_reached)),
+            pending: owner
+                .and_then(|owner| view.node(owner))
+                .is_some_and(|owner| owner.status.reachability.of(id).assignment != Assignment::Holds),
+            assignment_failed: self.directors_with(id, |it| it.assignment == Assignment::Failed),
             ..Vip::default()
         }
+    }
+
+    /// The names of the heard directors on which a VIP has a matching reachability.
+    fn directors_with(&self, vip: VipId, matches: impl Fn(Reachability) -> bool) -> Vec<String> {
+        let heard = self.report.view.nodes.iter().filter(|node| node.state.is_heard());
+        heard.filter(|node| matches(node.status.reachability.of(vip))).map(|node| node.name.clone()).collect()
     }
 
     fn monitors(&self, id: VipId, vip: &config::Vip) -> Vec<VipMonitor> {

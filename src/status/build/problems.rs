@@ -53,6 +53,11 @@ enum Kind {
     Unmanaged,
     Reserved,
     Interface,
+    /// A director that reaches no host on the interface of a VIP.
+    Isolated(String),
+    Pending,
+    /// A director that cannot get the provider's assignment.
+    AssignmentFailed(String),
     RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
     BrokenPath,
     Handshakes,

@@ -14,6 +14,7 @@ use crate::kernel::tables::Overflows;
 use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
+use crate::reconcile::RouteProblem;
 use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
@@ -70,6 +71,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
     pub(crate) nat_error: Option<(Timestamp, String)>,
     pub(crate) failed_programs: Vec<Finding>,
+    pub(crate) route_problems: &'a [RouteProblem],
     pub(crate) routes: &'a RoutedVips,
     /// For each routed VIP of `config`: the inputs that decide whether it is advertised.
     pub(crate) route_inputs: Vec<RouteInputs>,

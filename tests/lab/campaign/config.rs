@@ -88,6 +88,11 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
     let prefixes: Vec<_> =
         addresses.iter().map(|it| format!("{it}/{}", if it.contains(':') { 64 } else { 24 })).collect();
     lines.push(format!("addresses = {prefixes:?}\ninterface = 'eth0'"));
+    // All VIPs share the route. The latest release does not know these keys.
+    if std::env::var_os("LVSD_CAMPAIGN_RELEASE").is_none() {
+        lines.push("routes = [{ to = '10.99.0.0/16', via = '192.168.71.1', table = 99 }]".to_owned());
+        lines.push(format!("rules = [{{ to = '10.99.{index}.0/24', table = 99 }}]"));
+    }
     if !model.is_standalone {
         lines.extend(vip.preferred.map(|node| format!("prefer = {{ {} = 200 }}", NAMES[node])));
         lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));

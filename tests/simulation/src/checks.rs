@@ -92,6 +92,8 @@ pub(crate) struct Checks {
     removed: BTreeMap<VipId, (NodeId, Duration)>,
     /// VIPs must not move at the moment.
     pub(crate) frozen: bool,
+    /// A node has lost its network or its assignment. That outranks readiness and coverage, so I15, I17 and I18 no longer apply.
+    pub(crate) has_unreachable_node: bool,
     /// The longest time for which a moving VIP may be on no interface.
     pub(crate) gap_limit: Option<Duration>,
     pub(crate) longest_gap: Duration,
@@ -172,6 +174,7 @@ impl Checks {
             served: BTreeSet::new(),
             removed: BTreeMap::new(),
             frozen: false,
+            has_unreachable_node: false,
             gap_limit: None,
             longest_gap: Duration::ZERO,
             expected_leader: None,
@@ -389,6 +392,9 @@ impl Checks {
             let is_standby = view.document.cib().standby.contains(&setup::name(owner.index()));
             let can = there && node.role == Role::Director && fault.is_none() && !is_standby;
             ensure!(can, "I10", "{id} grants {vip:?} to {owner}: {:?}, {is_standby}, {fault:?}", node.state);
+            if self.has_unreachable_node {
+                continue;
+            }
             let before = self.nodes.get(id.index()).and_then(|history| history.table.owner(vip));
             if let Some(from) = before.filter(|from| *from != owner && is_ready(view, id, *from, vip))
                 && matches!(grant.reason, PlacementReason::Preferred | PlacementReason::Connectivity(_))

@@ -7,7 +7,9 @@ pub(crate) mod voters;
 use std::time::Duration;
 
 use failover::core::Event;
-use failover::{Connectivity, NodeId, NodeSet, NotReady, Role, Score, VipFault, VipId};
+use failover::{
+    Assignment, Connectivity, Network, NodeId, NodeSet, NotReady, Reachability, Role, Score, VipFault, VipId,
+};
 
 use crate::checks::Violation;
 use crate::maintenance;
@@ -32,9 +34,11 @@ pub(crate) enum Fault {
     NoCarrier(NodeId),
     BrokenInterface(NodeId),
     Connectivity(NodeId),
+    Unreachable(NodeId),
     Unserved(NodeId),
     NotReady(NodeId),
     CommonConnectivity,
+    CommonNetwork,
     Standby,
     MovedVip,
     ConcurrentWrites,
@@ -61,6 +65,8 @@ impl Fault {
             Self::NoCarrier(_) => "no carrier",
             Self::BrokenInterface(_) => "failed address",
             Self::Connectivity(_) => "connectivity of one",
+            Self::Unreachable(_) => "network or assignment of one",
+            Self::CommonNetwork => "network of all",
             Self::Unserved(_) => "lost service",
             Self::NotReady(_) => "not ready",
             Self::CommonConnectivity => "connectivity of all",
@@ -90,7 +96,7 @@ pub(crate) fn begin(world: &mut World, kind: Kind, id: u64) -> (Fault, Duration)
         Kind::OneFollower => network::fault_of_one_follower(world, id),
         Kind::Moves => move_or_network_fault(world, id),
         Kind::Election => network::election(world, id),
-        Kind::NoFaults => return operator_action(world),
+        Kind::NoFaults => return operator_action(world, id),
     };
     (fault, lasts)
 }
@@ -185,6 +191,9 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
                 pings: world.random.pick(&[0, 1]),
                 realservers: world.random.pick(&[0, 1, 2]),
             };
+            if reach == (Connectivity { pings: 1, realservers: 2 }) {
+                return make_unreachable(world, node, id);
+            }
             world.node_mut(node).local_status.connectivity = reach;
             report_status(world, node, Duration::ZERO);
             Fault::Connectivity(node)
@@ -218,13 +227,14 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
     }
 }
 
-fn operator_action(world: &mut World) -> (Fault, Duration) {
+fn operator_action(world: &mut World, id: u64) -> (Fault, Duration) {
     let lasts = world.config.dampen * 2 + world.config.deadtime * 2;
     let node = any(world);
     let others_serve = world
         .ids()
         .all(|id| id == node || world.node(id).runs() && !is_standby(world, id) && !is_leaving(world, id));
     let fault = match world.random.below(7) {
+        0 if id % 3 == 2 => common_network(world),
         0 => common_connectivity(world),
         4 => unchanged_config(world),
         1 if others_serve => toggle_standby(world, node),
@@ -232,8 +242,10 @@ fn operator_action(world: &mut World) -> (Fault, Duration) {
         5 | 6 if others_serve && world.node(node).runs() && world.nodes.len() > 2 => restart(world, node),
         _ => move_vip(world, node),
     };
-    world.checks.frozen =
-        matches!(fault, Fault::CommonConnectivity | Fault::UnchangedConfig | Fault::Restart);
+    world.checks.frozen = matches!(
+        fault,
+        Fault::CommonConnectivity | Fault::CommonNetwork | Fault::UnchangedConfig | Fault::Restart
+    );
     (fault, lasts)
 }
 
@@ -261,6 +273,34 @@ fn set_connectivity(world: &mut World, reach: Connectivity) {
     for id in world.ids() {
         let delay = world.random.time(Duration::ZERO..window);
         world.node_mut(id).local_status.connectivity = reach;
+        report_status(world, id, delay);
+    }
+}
+
+/// Takes the network or the provider's assignment from a node, whose heartbeats still pass.
+fn make_unreachable(world: &mut World, node: NodeId, id: u64) -> Fault {
+    let (network, assignment) = match id % 3 {
+        0 => (Network::Lost, Assignment::Holds),
+        1 => (Network::Silent, Assignment::Holds),
+        _ => (Network::Reached, Assignment::Failed),
+    };
+    world.checks.has_unreachable_node = true;
+    world.node_mut(node).local_status.reachability.usual = Reachability { network, assignment };
+    report_status(world, node, Duration::ZERO);
+    Fault::Unreachable(node)
+}
+
+fn common_network(world: &mut World) -> Fault {
+    set_network(world, Network::Lost);
+    Fault::CommonNetwork
+}
+
+/// Gives all nodes the same state of the network, each at its own time.
+fn set_network(world: &mut World, network: Network) {
+    let window = world.config.dampen * 3 / 4;
+    for id in world.ids() {
+        let delay = world.random.time(Duration::ZERO..window);
+        world.node_mut(id).local_status.reachability.usual.network = network;
         report_status(world, id, delay);
     }
 }
@@ -392,7 +432,14 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
             report_status(world, node, Duration::ZERO);
         }
         Fault::CommonConnectivity => set_connectivity(world, REACH),
+        Fault::CommonNetwork => set_network(world, Network::Reached),
+        // After the last fault, the node stays unreachable, and all VIPs must get an owner anyway.
+        Fault::Unreachable(node) if !world.faults_ended => {
+            world.node_mut(node).local_status.reachability = setup::reachable();
+            report_status(world, node, Duration::ZERO);
+        }
         Fault::Unserved(_)
+        | Fault::Unreachable(_)
         | Fault::FailedWrite
         | Fault::Restart
         | Fault::Maintenance

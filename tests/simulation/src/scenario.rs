@@ -215,7 +215,9 @@ impl Scenario {
                 let now = settled(world);
                 ensure!(now.as_ref() == Ok(&before), "I12", "{before:?} became {now:?} without a reason");
                 if until <= world.now {
-                    check_services(world, &before)?;
+                    if !world.checks.has_unreachable_node {
+                        check_services(world, &before)?;
+                    }
                     self.finish_phase(world, &before, sent)?;
                 }
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use failover::cib::{Declaration, Resource};
 use failover::core::{LocalStatus, Recovery, Settings};
-use failover::{Guard, MemberId, NoQuorumPolicy, NodeId, Role, Score};
+use failover::{Guard, MemberId, NoQuorumPolicy, NodeId, Reachabilities, Reachability, Role, Score};
 use fixtures::random::Random;
 
 use crate::attacker::Attacker;
@@ -143,6 +143,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
             not_ready: None,
             config_digest: 1,
             connectivity: REACH,
+            reachability: reachable(),
             recovery: Recovery { synced: Some(BTreeMap::new()), ..Recovery::default() },
             ..LocalStatus::default()
         },
@@ -174,4 +175,10 @@ fn network(random: &mut Random, kind: Kind, config: &Settings) -> Network {
         random.pick(&[None, Some(50), Some(10), Some(4)]),
         random.pick(&[None, Some(8)]),
     )
+}
+
+/// What a node reports whose networks answer.
+pub(crate) fn reachable() -> Reachabilities {
+    let usual = Reachability { network: failover::Network::Reached, ..Reachability::default() };
+    Reachabilities { usual, exceptions: Vec::new() }
 }

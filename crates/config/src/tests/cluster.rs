@@ -540,3 +540,26 @@ fn ambiguous_ids_and_keys_are_refused() {
         assert!(refusal.starts_with(expected), "{keys:?}: {refusal}");
     }
 }
+
+#[test]
+fn wrong_routes_rules_and_assignments_are_explained() {
+    for (keys, expected) in [
+        ("routes = [{ to = 'default' }]", "the family of this default route"),
+        ("routes = [{ to = '10.0.0.0/8', via = 'fe80::1' }]", "cannot have the address fe80::1"),
+        ("routes = [{ to = '10.0.0.1/8' }]", "is an address in a network"),
+        ("routes = [{ to = '10.0.0.0/8', onlink = true }]", "describes a gateway"),
+        ("routes = [{ to = '10.0.0.0/8' }, { to = '10.0.0.0/8', via = '192.0.2.9' }]", "already has a route"),
+        ("routes = [{ to = '10.0.0.0/8', table = 255 }]", "belongs to the kernel"),
+        ("rules = [{ from = '192.0.2.80', table = 'uplink' }]", "names of tables"),
+        ("rules = [{ from = '192.0.2.80', to = '::/0', table = 9 }]", "different address families"),
+        ("on_acquire = { run = '/bin/true', timeout = '5m' }", "too long"),
+        ("on_acquire = { run = '/bin/true' }\nverify = { run = '/bin/true' }", "add retry = true"),
+    ] {
+        let text = format!(
+            "[cluster]\nname = 'c'\nnodes = [{{ name = 'a', links = ['192.0.2.1'] }}, {{ name = 'b', links = ['192.0.2.2'] }}]\n\
+             [[vip]]\nname = 'web'\naddresses = ['192.0.2.80/24']\ninterface = 'eth0'\n{keys}\n"
+        );
+        let report = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap_err();
+        assert!(format!("{report:?}").contains(expected), "{keys}: {report:?}");
+    }
+}

@@ -5,7 +5,7 @@
 //!
 //! - `virtual_server` converts services and realservers, and `checker` their health checks.
 //! - `vrrp` converts VRRP instances and sync groups to VIPs, with priorities as `prefer` scores.
-//! - `scripts` and `routes` convert notify scripts, routes and rules to VIP hooks.
+//! - `scripts` converts notify scripts to VIP hooks, and `routes` converts routes and rules.
 //! - `tracking` converts tracked scripts and processes to monitors of VIPs, and `alert` the mail settings.
 //! - `vocabulary` has the advice for all directives that are not converted.
 

@@ -35,6 +35,7 @@ impl Input {
         nodes
             .map(|(node, (status, connectivity))| NodeFacts {
                 verdicts: &[],
+                reachability: crate::Reachabilities::UNKNOWN,
                 coverage: &[],
                 state: match status {
                     None => NodeState::Dead,
@@ -113,6 +114,7 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
     let faults = select(vec![vec![], vec![], vec![(VipId::of("1"), VipFault::LinkDown)]]);
     let known = (leaving, not_ready, faults).prop_map(|(leaving, not_ready, faults)| NodeStatus {
         verdicts: Vec::new(),
+        reachability: crate::Reachabilities::default(),
         coverage: Vec::new(),
         leaving,
         not_ready,

@@ -118,6 +118,7 @@ fn vips() -> impl Strategy<Value = Vec<VipId>> {
 fn fault() -> impl Strategy<Value = VipFault> {
     select(vec![
         VipFault::LinkDown,
+        VipFault::NoInterface,
         VipFault::AddressInUse,
         VipFault::FailedTooOften,
         VipFault::NotConfigured,
@@ -145,6 +146,7 @@ fn status() -> impl Strategy<Value = NodeStatus> {
                     faults,
                     routed_vips,
                     sightings: Sightings::default(),
+                    reachability: crate::Reachabilities::default(),
                     verdicts: Vec::new(),
                     coverage: Vec::new(),
                 }

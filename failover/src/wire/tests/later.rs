@@ -15,8 +15,9 @@ fn bytes_after_the_known_end_are_ignored() {
         if heartbeat.status.routed_vips.is_empty() {
             body.push(0);
         }
-        // The empty lists `verdicts` and `coverage`, and empty `sightings`.
+        // The empty lists `verdicts` and `coverage`, empty `sightings`, and an unknown `reachability`.
         body.extend([0; 7]);
+        body.extend([0x32, 0]);
         cases.push((1, body, Body::Message(heartbeat.into())));
     }
     for message in [
@@ -45,7 +46,7 @@ fn unknown_reasons_and_faults_have_a_safe_meaning() {
     let known = with(None, VipFault::LinkDown, PlacementReason::Dead(node(1)));
     let other =
         with(Some(NotReady::Other), VipFault::Other, PlacementReason::Fault(node(1), VipFault::Other));
-    for (not_ready, fault, reason) in [(5, 6, 0xe1), (255, 255, 0xf1)] {
+    for (not_ready, fault, reason) in [(5, 7, 0xf1), (255, 255, 0xf1)] {
         let mut body = body::write_heartbeat(&known);
         (body[18], body[36], body[59]) = (not_ready, fault, reason);
         assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(other.clone().into()))));
@@ -70,4 +71,20 @@ fn unknown_kinds_are_dropped() {
     for (kind, body, unknown) in [(3, &[][..], 3), (2, &message, 4), (2, &outcome, 3)] {
         assert_eq!(decode(&signed(kind, body)), Err(WireError::FutureKind(unknown)));
     }
+}
+
+#[test]
+fn the_reachability_follows_all_that_earlier_releases_read() {
+    use crate::{Assignment, Network, Reachabilities, Reachability};
+
+    let reached = Reachability { network: Network::Reached, assignment: Assignment::Holds };
+    let lost = Reachability { network: Network::Lost, assignment: Assignment::Pending };
+    let vips = (1..).map(VipId::from_bits).zip([reached, lost, reached]).collect();
+    let mut heartbeat = small();
+    heartbeat.status.reachability = Reachabilities::new(vips);
+
+    let body = body::write_heartbeat(&heartbeat);
+    assert!(body.starts_with(&body::write_heartbeat(&small())));
+    assert!(body.ends_with(&[0x42, 1, 0, 0, 0, 2, 0x01]));
+    assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }

@@ -1,4 +1,4 @@
-//! The ARP requests that this node sends: their pacing, and what their replies mean.
+//! The ARP requests and neighbour solicitations that this node sends: their pacing, and what their replies mean.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 use failover::arp::Arp;
+use failover::neighbour_discovery::solicitation;
 use failover::{BootTime, VipId};
 
 use crate::cluster::report::Announced;
@@ -20,15 +21,17 @@ pub(in crate::cluster) const MAX_REPLIES: usize = 256;
 /// How often the MAC addresses of [`KnownHosts`] are requested.
 const REFRESH: Duration = Duration::from_secs(60);
 
-/// An ARP request to send. The variants are in the order of their priority: `Probe` delays a takeover.
+/// An ARP request to send, or a neighbour solicitation for IPv6. The variants are in the order of their priority: `Probe` delays a takeover.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ArpRequest {
     /// Asks whether any host has an address of a VIP that this node wants to acquire.
     Probe { vip: VipId, interface: Interface, address: Ipv4Addr },
     /// Asks a neighbour for its own address. The request comes from the address of a VIP, so the neighbour learns
     /// where that is, and its reply confirms it.
-    Confirm { vip: VipId, interface: Interface, address: Ipv4Addr, neighbour: Ipv4Addr },
-    /// Asks for the MAC address of another director, of a ping host or of a realserver.
+    Confirm { vip: VipId, interface: Interface, address: IpAddr, neighbour: IpAddr },
+    /// Asks a host whether it hears this director. With the host's `mac`, the request disturbs nobody else.
+    Test { interface: Interface, source: IpAddr, host: IpAddr, mac: Option<MacAddr> },
+    /// Asks for the MAC address of another director or of a realserver.
     Resolve { interface: Interface, address: Ipv4Addr },
 }
 
@@ -37,15 +40,27 @@ impl ArpRequest {
         match self {
             Self::Probe { interface, .. }
             | Self::Confirm { interface, .. }
+            | Self::Test { interface, .. }
             | Self::Resolve { interface, .. } => interface,
         }
     }
 
-    /// Builds the request's ARP packet for an interface with this MAC address.
-    pub(super) const fn arp(&self, mac: MacAddr) -> Arp {
-        match *self {
-            Self::Probe { address, .. } | Self::Resolve { address, .. } => Arp::probe(mac, address),
-            Self::Confirm { address, neighbour, .. } => Arp::request(mac, address, neighbour),
+    /// Builds the request's frame for an interface with this MAC address. `None` if the addresses have different families.
+    pub(super) fn frame(&self, own: MacAddr) -> Option<Vec<u8>> {
+        let (from, to, target_mac) = match *self {
+            Self::Probe { address, .. } | Self::Resolve { address, .. } => {
+                return Some(Arp::probe(own, address).broadcast());
+            }
+            Self::Confirm { address, neighbour, .. } => (address, neighbour, None),
+            Self::Test { source, host, mac, .. } => (source, host, mac),
+        };
+        match (from, to, target_mac) {
+            (IpAddr::V4(from), IpAddr::V4(to), None) => Some(Arp::request(own, from, to).broadcast()),
+            (IpAddr::V4(from), IpAddr::V4(to), Some(target_mac)) => {
+                Some(Arp { target_mac, ..Arp::request(own, from, to) }.unicast())
+            }
+            (IpAddr::V6(from), IpAddr::V6(to), _) => Some(solicitation(from, own, to)),
+            _ => None,
         }
     }
 }
@@ -171,18 +186,18 @@ impl Probe {
 /// Which neighbours know the location of a VIP: for each neighbour, the addresses of the VIP from which it was sent ARP requests, and
 /// whether it has replied.
 #[derive(Debug, Default)]
-pub(super) struct Confirmation(BTreeMap<Ipv4Addr, BTreeMap<Ipv4Addr, bool>>);
+pub(super) struct Confirmation(BTreeMap<IpAddr, BTreeMap<IpAddr, bool>>);
 
 impl Confirmation {
     /// Replaces the neighbours that must confirm the new location of a VIP address.
-    pub(super) fn start(&mut self, address: Ipv4Addr, neighbours: &[Ipv4Addr]) {
+    pub(super) fn start(&mut self, address: IpAddr, neighbours: &[IpAddr]) {
         self.remove_address(address);
         for neighbour in neighbours {
             self.0.entry(*neighbour).or_default().insert(address, false);
         }
     }
 
-    pub(super) fn remove_address(&mut self, address: Ipv4Addr) {
+    pub(super) fn remove_address(&mut self, address: IpAddr) {
         self.0.retain(|_, replied| {
             replied.remove(&address);
             !replied.is_empty()
@@ -195,7 +210,7 @@ impl Confirmation {
 
     /// Records a neighbour's ARP reply. Returns whether the neighbour has now confirmed all addresses of the VIP, or `None` if the reply
     /// was not expected.
-    pub(super) fn received(&mut self, address: Ipv4Addr, neighbour: Ipv4Addr) -> Option<bool> {
+    pub(super) fn received(&mut self, address: IpAddr, neighbour: IpAddr) -> Option<bool> {
         let replied = self.0.get_mut(&neighbour)?;
         *replied.get_mut(&address).filter(|replied| !**replied)? = true;
         Some(is_complete(replied))
@@ -204,14 +219,14 @@ impl Confirmation {
     pub(super) fn announced(&self) -> Announced {
         let complete = self.0.iter().filter(|(_, replied)| is_complete(replied));
         Announced {
-            asked: self.0.keys().copied().map(IpAddr::V4).collect(),
-            confirmed: complete.map(|(neighbour, _)| IpAddr::V4(*neighbour)).collect(),
+            asked: self.0.keys().copied().collect(),
+            confirmed: complete.map(|(neighbour, _)| *neighbour).collect(),
             ..Announced::default()
         }
     }
 }
 
-fn is_complete(replied: &BTreeMap<Ipv4Addr, bool>) -> bool {
+fn is_complete(replied: &BTreeMap<IpAddr, bool>) -> bool {
     replied.values().all(|replied| *replied)
 }
 

@@ -28,6 +28,10 @@ fn address(last: u8) -> Ipv4Addr {
     [192, 168, 71, last].into()
 }
 
+fn ip(last: u8) -> IpAddr {
+    address(last).into()
+}
+
 fn set_interfaces(neighbours: &mut Neighbours, interfaces: &[(&str, u32, MacAddr)]) {
     let links: BTreeMap<_, _> = interfaces
         .iter()
@@ -110,10 +114,10 @@ fn another_host_with_an_address_of_this_node_is_a_conflict() {
     ];
     for (name, interface, frame, expected) in cases {
         let mut neighbours = neighbours();
-        neighbours.add_address(address(205), on("eth0"));
+        neighbours.add_address(ip(205), on("eth0"));
         let events = neighbours.handle(&on(interface), &frame);
         assert_eq!(!events.is_empty(), expected, "{name}: {events:?}");
-        neighbours.remove_address(address(205));
+        neighbours.remove_address(ip(205));
         assert_eq!(neighbours.handle(&on(interface), &frame), [], "{name}, once the address is removed");
     }
 }

@@ -182,7 +182,38 @@ impl List<'_> {
                 vip.since,
             );
         }
+        self.reachability(vip);
         self.conflicts(vip);
+    }
+
+    fn reachability(&mut self, vip: &Vip) {
+        let object = || Object::Vip(vip.name.clone());
+        for node in &vip.isolated {
+            let interface = &vip.interface;
+            let (severity, what) = if vip.owner.as_ref() == Some(node) {
+                (Health::Critical, format!("is cut off: no host answers its owner {node} on {interface}"))
+            } else {
+                (
+                    Health::Degraded,
+                    format!("would be cut off on {node}: no host answers there on {interface}"),
+                )
+            };
+            let what = format!("{what}; check the VLAN of the switch port");
+            let command = format!("ssh {} ip neighbour show dev {}", operand(node), shell_word(interface));
+            self.discover(Kind::Isolated(node.clone()), severity, object(), what, command);
+        }
+        if vip.pending
+            && let Some(owner) = &vip.owner
+        {
+            let what = format!("is pending: `on_acquire` has not got the assignment for {owner} yet");
+            let command = format!("ssh {} lvsd events", operand(owner));
+            self.discover(Kind::Pending, Health::Critical, object(), what, command);
+        }
+        for node in vip.assignment_failed.iter().filter(|node| vip.owner.as_ref() != Some(*node)) {
+            let what = format!("avoids {node}, where `on_acquire` has failed too often");
+            let command = format!("lvsd vip cleanup {}", operand(&vip.name));
+            self.degraded(Kind::AssignmentFailed(node.clone()), object(), what, command);
+        }
     }
 }
 

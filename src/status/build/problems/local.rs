@@ -216,6 +216,11 @@ impl List<'_> {
             );
         }
         self.problems.extend_from_slice(&snapshot.failed_programs);
+        for problem in snapshot.route_problems {
+            let object = problem.object.clone();
+            let command = "ip route show table all".to_owned();
+            self.add(Topic::Other, Health::Degraded, object, problem.what.clone(), command, problem.since);
+        }
     }
 }
 

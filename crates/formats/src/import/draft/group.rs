@@ -34,6 +34,8 @@ pub(in crate::import) struct Group {
     pub(in crate::import) keys: Keys,
     /// The VIP's `on_acquire` and `on_release` programs.
     pub(in crate::import) hooks: Keys,
+    /// The VIP's `routes` and `rules`.
+    pub(in crate::import) routing: Keys,
     pub(in crate::import) monitors: Vec<Monitor>,
     /// By how much each monitor that is not required changed the VRRP priority, with the place of that weight.
     pub(in crate::import) weights: Vec<(Location, i16)>,
@@ -97,6 +99,9 @@ impl Group {
                 );
                 notes.add(&self.at, self.title(), advice);
             }
+            if let Some(first) = vips.first_mut() {
+                first.keys.extend(&self.routing);
+            }
             return vips;
         };
         for vip in &mut vips {
@@ -111,6 +116,7 @@ impl Group {
             }
         }
         if let Some(first) = vips.first_mut() {
+            first.keys.extend(&self.routing);
             first.keys.extend(&self.hooks);
         }
         self.note_monitors(notes);
@@ -276,8 +282,13 @@ impl Part for Group {
     }
 
     fn settings(&self) -> Keys {
-        let keys: Keys =
-            self.keys.iter().chain(self.hooks.iter()).map(|(key, value)| (key, value.clone())).collect();
+        let keys: Keys = self
+            .keys
+            .iter()
+            .chain(self.routing.iter())
+            .chain(self.hooks.iter())
+            .map(|(key, value)| (key, value.clone()))
+            .collect();
         keys.with_some("monitor", (!self.monitors.is_empty()).then(|| monitors(&self.monitors)))
     }
 
@@ -310,6 +321,8 @@ impl Part for Group {
         }
         other.hooks.extend(&self.hooks);
         self.hooks = other.hooks;
+        other.routing.extend(&self.routing);
+        self.routing = other.routing;
         merge::merge(&mut self.addresses, other.addresses, origin, notes);
     }
 }

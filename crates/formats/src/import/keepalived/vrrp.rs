@@ -114,7 +114,7 @@ fn group(
     let mut group = Group::new(&owner.at, owner.word(1), addresses);
     group.hooks = scripts::hooks(blocks, director, machine, priorities);
     tracking::excuse_own_interfaces(blocks, &group);
-    routes::add_hooks(blocks, &mut group.hooks, machine);
+    routes::add(blocks, &mut group, machine);
     let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
     if !is_cluster {
         for line in ["priority", "nopreempt", "preempt_delay"].into_iter().flat_map(lines) {

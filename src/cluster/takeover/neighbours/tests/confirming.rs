@@ -3,8 +3,8 @@ use super::*;
 /// A node with .205, which .7 and .8 must confirm.
 fn confirming() -> Neighbours {
     let mut neighbours = neighbours();
-    neighbours.add_address(address(205), on("eth0"));
-    neighbours.confirm(at(0), VIP, address(205), &[address(7), address(8)]);
+    neighbours.add_address(ip(205), on("eth0"));
+    neighbours.confirm(at(0), VIP, ip(205), &[ip(7), ip(8)]);
     neighbours
 }
 
@@ -36,11 +36,11 @@ fn requests_are_repeated_until_the_neighbour_replies() {
             .iter()
             .all(|(_, index, arp)| { *index == 1 && *arp == Arp::request(OURS, address(205), arp.target) })
     );
-    assert_eq!(trace.events, [(100, ArpEvent::Confirmed(VIP, address(7)))]);
+    assert_eq!(trace.events, [(100, ArpEvent::Confirmed(VIP, ip(7)))]);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7]));
 
     let late = reply(UNKNOWN_HOST, address(8), OURS, address(205));
-    assert_eq!(neighbours.handle(&on("eth0"), &late), [ArpEvent::Confirmed(VIP, address(8))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &late), [ArpEvent::Confirmed(VIP, ip(8))]);
     assert_eq!(neighbours.handle(&on("eth0"), &late), [], "a second reply");
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7, 8]));
 }
@@ -61,7 +61,7 @@ fn only_a_reply_to_this_node_confirms() {
     for (name, interface, frame, expected) in cases {
         let mut neighbours = confirming();
         let events = neighbours.handle(&on(interface), &frame);
-        let confirmed = expected.then_some(ArpEvent::Confirmed(VIP, address(7)));
+        let confirmed = expected.then_some(ArpEvent::Confirmed(VIP, ip(7)));
         assert_eq!(events, confirmed.into_iter().collect::<Vec<_>>(), "{name}");
     }
 }
@@ -69,26 +69,26 @@ fn only_a_reply_to_this_node_confirms() {
 #[test]
 fn a_neighbour_confirms_a_vip_by_replies_to_all_its_addresses() {
     let mut neighbours = confirming();
-    neighbours.add_address(address(206), on("eth0"));
-    neighbours.confirm(at(0), VIP, address(206), &[address(7)]);
+    neighbours.add_address(ip(206), on("eth0"));
+    neighbours.confirm(at(0), VIP, ip(206), &[ip(7)]);
     let answer = |last| reply(UNKNOWN_HOST, address(7), OURS, address(last));
     assert_eq!(neighbours.handle(&on("eth0"), &answer(206)), []);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[]));
-    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, ip(7))]);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7]));
 
     // A new takeover needs a new reply.
-    neighbours.confirm(at(2), VIP, address(205), &[address(7)]);
+    neighbours.confirm(at(2), VIP, ip(205), &[ip(7)]);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7], &[]));
-    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, ip(7))]);
 }
 
 #[test]
 fn no_requests_are_sent_from_an_address_that_this_node_lacks() {
     let mut fresh = neighbours();
-    fresh.confirm(at(0), VIP, address(205), &[address(7)]);
+    fresh.confirm(at(0), VIP, ip(205), &[ip(7)]);
     let mut dropped = confirming();
-    dropped.remove_address(address(205));
+    dropped.remove_address(ip(205));
     for mut neighbours in [fresh, dropped] {
         assert_eq!(run(&mut neighbours, 0, 10_000, no_replies), Trace::default());
         assert_eq!(neighbours.confirmed(VIP), Announced::default());

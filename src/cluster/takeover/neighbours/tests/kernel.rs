@@ -96,10 +96,10 @@ fn a_probe_finds_the_host_that_has_the_address() {
 #[ignore = "needs the lab's kernel"]
 fn a_neighbour_that_confirms_has_an_arp_entry() {
     let mut node = Node::new();
-    node.neighbours.add_address(address(205), interface("eth0"));
-    node.neighbours.confirm(node.now(), VIP, address(205), &[address(NEIGHBOUR), address(253)]);
+    node.neighbours.add_address(ip(205), interface("eth0"));
+    node.neighbours.confirm(node.now(), VIP, ip(205), &[ip(NEIGHBOUR), ip(253)]);
     let events = node.run(Duration::from_secs(20), |_, events| !events.is_empty());
-    assert_eq!(events, [ArpEvent::Confirmed(VIP, address(NEIGHBOUR))]);
+    assert_eq!(events, [ArpEvent::Confirmed(VIP, ip(NEIGHBOUR))]);
     let known = node.neighbour.ip("neigh show 192.168.71.205");
     assert!(known.contains(OUR_MAC), "it has no entry: {known}");
     let Announced { asked, confirmed, .. } = node.neighbours.confirmed(VIP);
@@ -111,7 +111,7 @@ fn a_neighbour_that_confirms_has_an_arp_entry() {
 fn our_own_frames_are_no_conflict() {
     let mut node = Node::new();
     let mac = node.neighbour_mac();
-    node.neighbours.add_address(address(205), interface("eth0"));
+    node.neighbours.add_address(ip(205), interface("eth0"));
     let links = Addresses::open().unwrap().links().unwrap();
     let link = links[&interface("eth0")];
     node.socket.send(link.index, &claim(link.mac.unwrap(), address(205)).broadcast()).unwrap();

@@ -178,8 +178,8 @@ fn a_late_poll_does_not_shorten_a_probe() {
 fn probes_have_priority() {
     let mut neighbours = neighbours();
     neighbours.set_directors((2..9).map(address).collect());
-    neighbours.add_address(address(205), on("eth0"));
-    neighbours.confirm(at(0), VIP, address(205), &(10..35).map(address).collect::<Vec<_>>());
+    neighbours.add_address(ip(205), on("eth0"));
+    neighbours.confirm(at(0), VIP, ip(205), &(10..35).map(ip).collect::<Vec<_>>());
     probe(&mut neighbours, 0, VIP, &[206]);
     let frames = neighbours.poll(at(0));
     let sent: Vec<_> = frames.iter().map(|(_, frame)| Arp::parse(frame).unwrap()).collect();
@@ -195,7 +195,7 @@ proptest! {
         neighbour_count in 0_u8..25,
     ) {
         let mut neighbours = neighbours();
-        let confirming: Vec<_> = (0..neighbour_count).map(address).collect();
+        let confirming: Vec<_> = (0..neighbour_count).map(ip).collect();
         let mut rounds = 0;
         let mut sent = Vec::new();
         let mut now = at(0);
@@ -208,8 +208,8 @@ proptest! {
                 if is_probe {
                     neighbours.probe(now, id, &[(on("eth0"), address(100 + vip))], TIMEOUT);
                 } else {
-                    neighbours.add_address(address(100 + vip), on("eth1"));
-                    neighbours.confirm(now, id, address(100 + vip), &confirming);
+                    neighbours.add_address(ip(100 + vip), on("eth1"));
+                    neighbours.confirm(now, id, ip(100 + vip), &confirming);
                 }
             }
             neighbours.receive(now);

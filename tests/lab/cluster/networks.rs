@@ -1,0 +1,108 @@
+//! A VIP is where its network is.
+
+use std::time::Duration;
+
+use harness::responder::Responder;
+use harness::three_directors::{
+    BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, drop_packets, with_witness,
+};
+use harness::wait::{throughout, until};
+
+const SERVICE: &str = "192.168.71.205:80";
+/// Longer than the detection of a silent network and `dampen` together.
+const SETTLING: Duration = Duration::from_secs(6);
+
+/// Returns a cluster whose directors answer at the VIP themselves, as HAProxy does.
+fn start(file: &str) -> (ThreeDirectors, Vec<Responder>) {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let servers =
+        cluster.nodes.iter().map(|node| Responder::start(node, ["0.0.0.0:80".to_owned()])).collect();
+    cluster.start_with(file);
+    cluster.until_settled();
+    (cluster, servers)
+}
+
+fn has_problem(cluster: &ThreeDirectors, index: usize, text: &str) -> bool {
+    cluster.status(index).problems.iter().any(|problem| problem.what.contains(text))
+}
+
+#[test]
+fn an_owner_that_loses_its_vlan_hands_the_vip_over() {
+    let (cluster, _servers) = start(&(with_witness() + VIPS));
+    assert_eq!(cluster.client.request(SERVICE).unwrap(), NAMES[0]);
+
+    cluster.nodes[0].eth(0).loss(100);
+    cluster.until_owner(1);
+    until("the next owner answers", || cluster.client.request(SERVICE).is_ok_and(|name| name == NAMES[1]));
+    until("the status names the cause", || has_problem(&cluster, 1, "would be cut off on litsha21"));
+    let refusal = cluster.directors[1].expect_exit(1, "vip move web litsha21");
+    assert!(refusal.contains("no host is known to answer"), "{refusal}");
+
+    cluster.nodes[0].eth(0).restore();
+    cluster.until_settled();
+    assert_eq!(cluster.client.request(SERVICE).unwrap(), NAMES[0]);
+}
+
+#[test]
+fn a_shared_failure_and_a_filtered_heartbeat_port_move_nothing() {
+    let (cluster, _servers) = start(&format!("{CLUSTER}{VIPS}"));
+    for hook in BOTH_WAYS {
+        drop_packets(&cluster.nodes[0], hook, "ip daddr 192.168.71.0/24 udp dport 694");
+    }
+    throughout(SETTLING, "the VIP stays without heartbeats in its network", || cluster.has_vip(0));
+    assert!(cluster.status(1).vips[0].isolated.is_empty());
+
+    cluster.nodes.iter().for_each(|node| node.eth(0).loss(100));
+    throughout(SETTLING, "the VIP stays during the failure", || cluster.has_vip(0));
+    for index in [0, 1] {
+        until("the VIP is not called served", || has_problem(&cluster, index, "is cut off"));
+    }
+    cluster.nodes.iter().rev().for_each(|node| node.eth(0).restore());
+    throughout(SETTLING, "the VIP stays after the failure", || cluster.has_vip(0));
+    assert!(cluster.status(0).vips[0].isolated.is_empty());
+}
+
+#[test]
+fn a_router_that_ignores_announcements_learns_both_families() {
+    const VIP6: &str = "fd00:71::205";
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.router.set_sysctl("ipv4/conf/eth1/drop_gratuitous_arp", "1");
+    cluster.router.set_sysctl("ipv6/conf/eth1/drop_unsolicited_na", "1");
+    let vips = VIPS.replace("/24\"", &format!("/24\", \"{VIP6}/64\""));
+    cluster.start_with(&(with_witness() + &vips));
+    cluster.until_settled();
+    let known_mac = |address| {
+        let entry = cluster.router.run(["ip", "neighbour", "show", address]);
+        entry.split_whitespace().nth(4).map(str::to_owned)
+    };
+    until("the router knows the owner", || known_mac(VIP).is_some() && known_mac(VIP) == known_mac(VIP6));
+    let former = known_mac(VIP);
+
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    until("the router confirms both addresses", || {
+        let announced = cluster.status(1).vips.remove(0).announced.unwrap_or_default();
+        ["192.168.71.1", "fd00:71::1"].iter().all(|router| announced.confirmed.iter().any(|it| it == router))
+    });
+    assert_ne!(known_mac(VIP), former);
+    assert_eq!(known_mac(VIP6), known_mac(VIP));
+}
+
+#[test]
+fn a_network_that_answers_arp_blocks_no_vip_without_the_probe() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.station.add_address("eth0", "192.168.71.205/32");
+    cluster.start_with(&format!("{}{VIPS}arp_probe = false\n", with_witness()));
+    cluster.until_settled();
+    throughout(SETTLING, "the answers are no conflict", || cluster.status(0).vips[0].conflicts.is_empty());
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+}
+
+#[test]
+fn a_missing_interface_is_called_missing() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.nodes[1].run(["ip", "link", "delete", "eth0"]);
+    cluster.start_with(&(with_witness() + VIPS));
+    until("the owner names the cause", || has_problem(&cluster, 0, "its interface is missing"));
+}
