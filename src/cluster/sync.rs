@@ -467,7 +467,8 @@ impl Worker {
         tasks.spawn(counters::repeat(Arc::clone(&context)));
         tasks.spawn(conntrack::run(Arc::clone(&context)));
         tasks.spawn(translations::owner::run(Arc::clone(&context)));
-        tasks.spawn(translations::ftp::run(Arc::clone(&context)));
+        tasks.spawn(translations::ftp::follow(Arc::clone(&context)));
+        tasks.spawn(translations::ftp::audit(Arc::clone(&context)));
         tasks.spawn(translations::standby::verify(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));

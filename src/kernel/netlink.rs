@@ -70,6 +70,14 @@ impl NetlinkClient {
         Err(io::Error::other("the list did not stay the same while it was read"))
     }
 
+    /// Sends a request after which the kernel sends notifications to this socket.
+    pub(super) fn subscribe(mut self, kind: u16, body: &[u8]) -> io::Result<Subscription> {
+        self.request(kind, 0, body)?;
+        let socket = self.socket.ok_or(io::ErrorKind::NotConnected)?;
+        socket.set_non_blocking(true)?;
+        Ok(Subscription { socket, buffer: self.buffer })
+    }
+
     /// Streams a dump that may be too large for memory: passes each message body to `handle` until it breaks. The dump is not repeated if
     /// concurrent changes make it inconsistent.
     pub(crate) fn dump(

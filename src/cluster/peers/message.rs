@@ -42,13 +42,15 @@ use failover::stream::MAX_BODY;
 use failover::{MAX_VIPS, NodeId, VipId};
 
 use crate::kernel::nat::conntrack::ftp::FtpFlow;
+use crate::kernel::nat::conntrack::ftp::expectations::Expectation;
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 
 /// The size of an encoded conntrack entry in bytes: protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address,
 /// port), timeout (4).
 const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
 /// The size of a flow's details: whether it is closed (1), its role in FTP (1), and data padded with zeros. Role 1 is a control connection,
-/// with six offsets (4 each). Role 2 is a transfer, with the client and the service of its control connection.
+/// with six offsets (4 each) and its expectation: none, passive or active (1), and the announced and the listening port.
+/// Role 2 is a transfer, with the client and the service of its control connection.
 const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
@@ -265,9 +267,14 @@ fn append_detailed_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
     let end = bytes.len() + DETAIL_BYTES;
     bytes.push(flow.is_closed.into());
     match flow.ftp {
-        Some(FtpFlow::Control(offsets)) => {
+        Some(FtpFlow::Control { offsets, expectation }) => {
             bytes.push(1);
             bytes.extend(offsets.into_iter().flatten().flat_map(u32::to_be_bytes));
+            if let Some(expectation) = expectation {
+                bytes.push(if expectation.is_active { 2 } else { 1 });
+                bytes.extend(expectation.announced_port.to_be_bytes());
+                bytes.extend(expectation.listening_port.to_be_bytes());
+            }
         }
         Some(FtpFlow::Data { client, service }) => {
             bytes.push(2);
@@ -331,7 +338,7 @@ impl Reader<'_> {
                 for offset in offsets.as_flattened_mut() {
                     *offset = u32::from_be_bytes(details.array()?);
                 }
-                Some(FtpFlow::Control(offsets))
+                Some(FtpFlow::Control { offsets, expectation: details.expectation() })
             }
             2 => {
                 Some(FtpFlow::Data { client: details.socket_address()?, service: details.socket_address()? })
@@ -339,6 +346,15 @@ impl Reader<'_> {
             _ => return None,
         };
         Some(ServiceFlow { is_closed: is_closed != 0, ftp, ..flow })
+    }
+
+    fn expectation(&mut self) -> Option<Expectation> {
+        let [mode @ (1 | 2)] = self.array()? else { return None };
+        Some(Expectation {
+            is_active: mode == 2,
+            announced_port: self.array().map(u16::from_be_bytes)?,
+            listening_port: self.array().map(u16::from_be_bytes)?,
+        })
     }
 
     fn socket_address(&mut self) -> Option<SocketAddr> {
@@ -361,6 +377,16 @@ mod tests {
     mod properties;
 
     use super::*;
+
+    const EXPECTATION: Expectation =
+        Expectation { is_active: true, announced_port: 2001, listening_port: 2000 };
+
+    fn control(flow: ServiceFlow, expectation: Option<Expectation>) -> ServiceFlow {
+        ServiceFlow {
+            ftp: Some(FtpFlow::Control { offsets: [[1, 2, 3], [4, 5, u32::MAX]], expectation }),
+            ..flow
+        }
+    }
 
     #[test]
     fn messages_are_read_as_they_were_written() {
@@ -404,7 +430,8 @@ mod tests {
             Message::Moved { vip, to, synced: 6, total: 7, is_lower_bound: false },
             Message::DetailedFlows(vec![
                 ServiceFlow { is_closed: true, ..flows[0] },
-                ServiceFlow { ftp: Some(FtpFlow::Control([[1, 2, 3], [4, 5, u32::MAX]])), ..flows[0] },
+                control(flows[0], None),
+                control(flows[0], Some(EXPECTATION)),
                 ServiceFlow {
                     ftp: Some(FtpFlow::Data { client: flows[1].client, service: flows[1].service }),
                     ..flows[1]

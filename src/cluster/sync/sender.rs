@@ -226,7 +226,7 @@ impl Sender<'_> {
             self.copy = Some(cursor);
             return Ok(());
         }
-        ftp::send_all_next(self.context);
+        ftp::resend_all(self.context);
         self.last_copy.end = Instant::now();
         self.shortfall.on_copied(self.last_copy);
         self.active_shortfall.on_copied(self.last_copy);

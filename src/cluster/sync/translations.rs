@@ -15,16 +15,18 @@ mod services;
 pub(super) mod standby;
 pub(super) mod takeover;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
+use failover::BootTime;
 use ipvs::Protocol;
 use ipvs::sync::Fields;
 use tokio::sync::{Notify, watch};
 
-use super::{Inputs, mirror};
+use super::{Context, Inputs, mirror};
 use crate::kernel::nat::conntrack::transfer::{FlowKey, ServiceFlow};
 use crate::support::threads;
 
@@ -40,7 +42,7 @@ pub(super) struct Translations {
     /// Tells the owner's task that a lookup is due earlier.
     queued: Notify,
     services: Mutex<Services>,
-    ftp: ftp::Sessions,
+    ftp: ftp::Ftp,
     /// The translations with a `local` end, which wait for a takeover.
     deferred: Mutex<HashMap<FlowKey, ServiceFlow>>,
     /// Each running inventory holds a receiver, since it can still bring translations.
@@ -79,6 +81,17 @@ impl Translations {
 #[inline]
 pub(super) fn may_be_translated(inputs: &Inputs, fields: &Fields<'_>) -> bool {
     inputs.has_source_nat && fields.is_nat() && !fields.is_template()
+}
+
+/// The addresses that this director serves, each with the time of its arrival.
+fn served(context: &Context) -> BTreeMap<IpAddr, BootTime> {
+    let mut served = BTreeMap::new();
+    for vip in &context.settings.vips {
+        if let Some(ownership) = context.owned.borrow().get(&vip.id) {
+            served.extend(vip.addresses.iter().map(|address| (*address, ownership.since)));
+        }
+    }
+    served
 }
 
 fn flow_key(fields: &Fields<'_>) -> FlowKey {

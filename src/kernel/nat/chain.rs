@@ -11,6 +11,7 @@ pub(super) enum Chain {
     BeforeConntrack,
     AfterConntrack,
     Helpers,
+    FtpTransfers,
     #[strum(serialize = "input")]
     Checks,
     Marks,
@@ -63,6 +64,7 @@ impl Chain {
             Self::BeforeConntrack => "filter hook prerouting priority -290",
             // Firewall marks are set up to `mangle` (-150), and firewalls filter at 0.
             Self::AfterConntrack | Self::Helpers => "filter hook input priority -140",
+            Self::FtpTransfers => "filter hook forward priority -140",
             Self::Checks => "filter hook input priority 90",
             Self::Marks => "filter hook input priority 95",
             Self::InputBeforeIpvs => "filter hook input priority 97",

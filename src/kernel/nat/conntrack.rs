@@ -34,6 +34,8 @@ use services::Entry;
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`
 const GET: u16 = 1 << 8 | 1;
 const DELETE: u16 = 1 << 8 | 2;
+/// `NLM_F_CREATE | NLM_F_EXCL`
+const CREATE: u16 = 0x600;
 
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
@@ -78,6 +80,22 @@ pub struct Tuple {
     /// The flow's source. The port is 0 for protocols without ports.
     pub source: SocketAddr,
     pub destination: SocketAddr,
+}
+
+/// The tuple by which conntrack finds an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FlowKey {
+    pub protocol: u8,
+    pub client: SocketAddr,
+    pub service: SocketAddr,
+}
+
+impl FlowKey {
+    /// The body of a request about the entry that has this tuple in either direction.
+    fn request(self, attributes: &[u8]) -> io::Result<Vec<u8>> {
+        let tuple = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
+        Ok([&header(self.client.ip())[..], &tuple, attributes].concat())
+    }
 }
 
 /// Decides which conntrack entries have a source address that no longer fits the NAT rules.
@@ -158,6 +176,7 @@ impl Match {
             | Self::ToLoopback(..)
             | Self::Leaving(..)
             | Self::Misrouted
+            | Self::Expected
             | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
@@ -282,6 +301,11 @@ pub fn flow_identifier(body: &[u8]) -> io::Result<Vec<u8>> {
         append_attribute(&mut identifier, kind | nested, value)?;
     }
     Ok(identifier)
+}
+
+fn header(address: IpAddr) -> [u8; HEADER] {
+    let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
+    [u8::try_from(family).unwrap_or_default(), 0, 0, 0]
 }
 
 fn nested(kind: u16, parts: &[(u16, &[u8])]) -> io::Result<Vec<u8>> {

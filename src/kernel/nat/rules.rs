@@ -36,6 +36,9 @@ pub(super) use lookup::layout;
 pub use notrack::DirectPackets;
 pub use services::{Clients, ServiceSource, Source};
 
+/// The group of `nfnetlink_log` that gets the new transfers of FTP: "lv" in ASCII.
+pub const FTP_LOG_GROUP: u16 = 0x6c76;
+
 /// A rule of lvsd's nftables table. In the NAT chain, the first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
@@ -83,6 +86,8 @@ pub enum Match {
     Leaving(Family, Vec<IpAddr>),
     /// Packets after [`Action::TagMisrouted`].
     Misrouted,
+    /// The unanswered packets of TCP connections that a helper has expected.
+    Expected,
 }
 
 /// What a rule does with a matching packet. Only `Snat` and `Masquerade` change the source address.
@@ -100,6 +105,8 @@ pub enum Action {
     ChangePort(Family),
     /// Lets conntrack follow the commands of FTP.
     FtpHelper,
+    /// Passes the conntrack entry to [`FTP_LOG_GROUP`].
+    LogTransfer,
     /// Exempts the packet from the later rules for marks.
     KeepMark,
     /// Saves the mark that another program has set, for `RestoreMark`.
@@ -204,6 +211,7 @@ impl fmt::Display for Rule {
             Match::Leaving(_, servers) => {
                 write!(f, "packets to {} that would leave this machine", listed(servers, 5))?
             }
+            Match::Expected => f.write_str("new transfers of FTP")?,
             Match::Misrouted => f.write_str("packets with a wrong route")?,
             Match::OwnClient(group) => {
                 write!(f, "clients of {} on this machine", listed(&group.starts().collect::<Vec<_>>(), 5))?
@@ -215,6 +223,7 @@ impl fmt::Display for Rule {
             Action::Accept | Action::KeepSource(_) => f.write_str(", source unchanged"),
             Action::ChangePort(_) => f.write_str(", source address unchanged"),
             Action::FtpHelper => f.write_str(", followed as FTP"),
+            Action::LogTransfer => f.write_str(", reported to lvsd"),
             Action::KeepMark => f.write_str(", mark unchanged"),
             Action::SaveMark(_) => f.write_str(", former mark saved"),
             Action::SetMark(mark) => write!(f, ", mark {mark}"),
@@ -280,6 +289,7 @@ impl Match {
             Self::Leaving(family, servers) => {
                 format!("{} oifname != \"lo\"", standby::destinations_text(*family, servers))
             }
+            Self::Expected => "ct state related meta l4proto tcp".to_owned(),
             Self::Misrouted => format!("meta priority {}", standby::MISROUTED),
             Self::OwnClient(group) => format!(
                 "{} saddr {} {}",
@@ -341,6 +351,7 @@ impl Action {
             Self::KeepSource(family) => format!("snat {0} to {0} saddr", ip_keyword(family)),
             Self::ChangePort(family) => format!("snat {0} to {0} saddr : tcp sport ^ 1", ip_keyword(family)),
             Self::FtpHelper => "ct helper set \"ftp\"".to_owned(),
+            Self::LogTransfer => format!("log group {FTP_LOG_GROUP}"),
             Self::SaveMark(family) => {
                 format!(
                     "meta mark != 0 update @saved_marks_{} {{ {} : meta mark }}",
@@ -405,6 +416,7 @@ pub struct RuleSet {
     marks: Marks,
     marking: Vec<Rule>,
     checks: Option<Rule>,
+    ftp_log: Option<Rule>,
     local_node: Vec<Rule>,
     standby: Standby,
     /// What the conntrack entries of clients must look like.
@@ -435,7 +447,9 @@ impl RuleSet {
             .iter()
             .filter(|_| config.cluster.is_some() && !config.is_witness)
             .flat_map(|vip| vip.addresses.iter().map(|net| (VipId::of(vip.name.as_str()), net.addr())));
+        let copies_ftp = config.syncs_connections() && sources.iter().any(|source| source.ftp);
         Self {
+            ftp_log: copies_ftp.then(|| Rule::new(Chain::FtpTransfers, Match::Expected, Action::LogTransfer)),
             checks: config
                 .services
                 .iter()
@@ -490,6 +504,7 @@ impl RuleSet {
             .rules
             .iter()
             .chain(&self.checks)
+            .chain(&self.ftp_log)
             .chain(&self.local_node)
             .chain(&self.marking)
             .chain(heartbeats)

@@ -154,9 +154,15 @@ fn a_power_loss_breaks_no_ftp_session_or_transfer() {
     let client = cluster.client.clone();
     let mut sessions = ftp::Session::open_each_kind(&client);
     let downloads = sessions.each_mut().map(ftp::Session::begin_download);
+    let mut waiting = ftp::Session::open_each_kind(&client);
+    let announcements = waiting.each_mut().map(ftp::Session::announce);
     sleep(SYNC_DELAY);
 
     power_off_owner(&mut cluster);
+    for (session, announced) in waiting.iter_mut().zip(announcements) {
+        let download = session.connect(announced);
+        session.end_download(download);
+    }
     for (session, download) in sessions.iter_mut().zip(downloads) {
         session.end_download(download);
         let next = session.begin_download();

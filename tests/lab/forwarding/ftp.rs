@@ -4,6 +4,8 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use harness::director::LVSD;
@@ -32,6 +34,12 @@ fn vsftpd(node: &Node) -> Process {
     let process = node.spawn("vsftpd", command);
     until("vsftpd listens", || node.enter(|| TcpStream::connect("127.0.0.1:21")).is_ok());
     process
+}
+
+/// The side that waits for the connection of a transfer.
+pub(crate) enum Announced {
+    Server(SocketAddr),
+    Client(TcpListener),
 }
 
 /// A client that can pause within a transfer.
@@ -74,22 +82,35 @@ impl<'a> Session<'a> {
     }
 
     pub(crate) fn begin_download(&mut self) -> TcpStream {
-        let data = if self.is_passive {
+        let announced = self.announce();
+        self.connect(announced)
+    }
+
+    pub(crate) fn announce(&mut self) -> Announced {
+        if self.is_passive {
             let reply = self.command("PASV", "227");
             let bytes: Vec<u8> = reply.split(['(', ',', ')']).filter_map(|it| it.parse().ok()).collect();
-            let server = SocketAddr::from((
-                *bytes.first_chunk::<4>().unwrap(),
-                u16::from_be_bytes([bytes[4], bytes[5]]),
-            ));
-            let data = self.client.enter(|| TcpStream::connect(server)).unwrap();
-            self.command("RETR file", "150");
-            data
+            let port = u16::from_be_bytes([bytes[4], bytes[5]]);
+            Announced::Server(SocketAddr::from((*bytes.first_chunk::<4>().unwrap(), port)))
         } else {
             let listener = self.client.enter(|| TcpListener::bind("0.0.0.0:0")).unwrap();
             let [high, low] = listener.local_addr().unwrap().port().to_be_bytes();
             self.command(&format!("PORT 192,168,4,100,{high},{low}"), "200");
-            self.command("RETR file", "150");
-            listener.accept().unwrap().0
+            Announced::Client(listener)
+        }
+    }
+
+    pub(crate) fn connect(&mut self, announced: Announced) -> TcpStream {
+        let data = match announced {
+            Announced::Server(server) => {
+                let data = self.client.enter(|| TcpStream::connect(server)).unwrap();
+                self.command("RETR file", "150");
+                data
+            }
+            Announced::Client(listener) => {
+                self.command("RETR file", "150");
+                listener.accept().unwrap().0
+            }
         };
         assert_eq!(data.peer_addr().unwrap().ip().to_string(), VIP);
         data
@@ -149,6 +170,49 @@ fn active_and_passive_transfers_survive_moves() {
         download_in_all_modes(&cluster.client, &endpoint(VIP, port));
     }
     cluster.run(1, ["doctor"]);
+}
+
+#[test]
+fn announced_transfers_survive_moves() {
+    let (cluster, _vsftpd) = start_cluster(CLUSTER);
+    let mut sessions = Session::open_each_kind(&cluster.client);
+    for owners in [&[1][..], &[2, 1]] {
+        let announcements = sessions.each_mut().map(Session::announce);
+        for &owner in owners {
+            cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
+            cluster.until_owner(owner);
+        }
+        for (session, announced) in sessions.iter_mut().zip(announcements) {
+            let data = session.connect(announced);
+            session.end_download(data);
+        }
+    }
+    for director in &cluster.directors {
+        assert!(!director.log().contains("log of FTP transfers"), "{}", director.log());
+    }
+}
+
+/// The sessions never pause, so the moves meet each step of a transfer.
+#[test]
+fn series_of_transfers_survive_moves() {
+    let (cluster, _vsftpd) = start_cluster(CLUSTER);
+    cluster.client.run("tc qdisc add dev eth0 root netem delay 40ms".split(' '));
+    thread::scope(|scope| {
+        let is_moving = Arc::new(());
+        for mut session in Session::open_each_kind(&cluster.client) {
+            let is_moving = Arc::downgrade(&is_moving);
+            scope.spawn(move || {
+                while is_moving.strong_count() > 0 {
+                    let data = session.begin_download();
+                    session.end_download(data);
+                }
+            });
+        }
+        for owner in [1, 0, 2, 1, 2, 0].repeat(5) {
+            cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
+            cluster.until_owner(owner);
+        }
+    });
 }
 
 /// After a handover that timed out, the last entry of a session arrives while the next owner forwards with an earlier copy.

@@ -74,8 +74,7 @@ impl Sender<'_> {
         if self.transfer != Transfer::Dump {
             owner::flush(self.context, syn_log);
             self.send_updates().await?;
-            ftp::send_all_next(self.context);
-            ftp::publish(self.context).await;
+            ftp::flush(self.context).await;
         }
         self.send_updates().await?;
         let vips = handovers.iter().map(|it| it.vip).collect();

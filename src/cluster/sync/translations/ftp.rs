@@ -1,119 +1,229 @@
-//! Lists the conntrack entries of FTP while sessions exist. Neither a transfer nor a rewritten command causes a record of the master daemon.
+//! Copies the conntrack entries of FTP. Neither a transfer nor a rewritten command causes a record of the master daemon.
+//!
+//! Each rewritten command leaves an expectation, or a transfer that a rule has logged. Only these sessions are looked up each second and
+//! in the pause of a handover. An audit finds the entries that have ended, and lists conntrack in case the log has missed a transfer.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod sessions;
+
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use failover::VipId;
-use tokio::sync::{Mutex, Notify};
-use tokio::time::{sleep, timeout_at};
+use tokio::task::{spawn_blocking, yield_now};
+use tokio::time::sleep_until;
 
+use super::{BATCH, served};
 use crate::cluster::sync::{Context, Update, schedule};
+use crate::kernel::nat::conntrack::ftp::expectations;
+use crate::kernel::nat::conntrack::ftp::log::TransferLog;
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
 use crate::support::threads;
+use sessions::Sessions;
 
-/// How often unchanged entries are sent again.
-const RENEWAL: Duration = Duration::from_secs(60);
-/// The lifetime of an open copy in seconds, as IPVS has it by default. No IPVS connection ends the copy of a transfer.
-const TIMEOUT: u32 = 900;
-/// The pause after a listing is this many times as long as the listing.
+/// How often conntrack is listed although the log reports no loss. Another program can delete the log's rule for a moment.
+const LISTING_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause after an audit is this many times as long as the audit.
 const PAUSE_FACTOR: u32 = 10;
 
 #[derive(Default)]
-pub(super) struct Sessions {
-    may_exist: AtomicBool,
-    first_session: Notify,
-    needs_all: AtomicBool,
-    /// The entries that the peers have, without timeouts. The lock keeps listings in their order.
-    sent: Mutex<HashMap<FlowKey, ServiceFlow>>,
-    /// The open sessions of the last listing, by virtual address.
-    open: std::sync::Mutex<BTreeMap<IpAddr, u64>>,
+pub(super) struct Ftp {
+    sessions: Mutex<Sessions>,
+    log: Mutex<Log>,
 }
 
-impl Sessions {
+#[derive(Default)]
+struct Log {
+    /// `None` unless a service has `ftp`.
+    socket: Option<TransferLog>,
+    has_warned: bool,
+    /// How often the log may have missed transfers.
+    gaps: u64,
+    /// The `gaps` at the start of the last successful listing.
+    closed_gaps: u64,
+}
+
+impl Log {
+    fn open(&mut self) {
+        match TransferLog::open() {
+            Ok(socket) => self.socket = Some(socket),
+            Err(error) if !self.has_warned => {
+                tracing::warn!(%error, "cannot receive the log of FTP transfers, so planned moves wait for a listing of conntrack");
+                self.has_warned = true;
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+impl Ftp {
     /// The entries decide instead of the configuration, because a firewall can also assign the helper.
     pub(super) fn notice(&self, flow: &ServiceFlow) {
-        if flow.ftp.is_some() && !self.may_exist.swap(true, Ordering::Relaxed) {
-            self.first_session.notify_one();
+        if flow.is_closed {
+            return;
+        }
+        if let Some((client, service)) = flow.control_connection() {
+            self.sessions().insert(FlowKey { client, service, ..flow.key() }, Some(flow.key()));
+        } else if flow.is_ftp_control() {
+            self.sessions().insert(flow.key(), None);
         }
     }
 
-    fn count(&self, addresses: &BTreeSet<IpAddr>) -> u64 {
-        let open = threads::lock(&self.open);
-        addresses.iter().filter_map(|address| open.get(address)).sum()
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        threads::lock(&self.sessions)
     }
 
-    fn set_counts(&self, flows: &[ServiceFlow]) {
-        let mut open = threads::lock(&self.open);
-        open.clear();
-        for session in flows.iter().filter(|flow| !flow.is_closed && flow.control_connection().is_none()) {
-            *open.entry(session.virtual_address()).or_default() += 1;
-        }
+    fn log(&self) -> MutexGuard<'_, Log> {
+        threads::lock(&self.log)
+    }
+
+    fn may_lack_transfers(&self) -> bool {
+        let log = self.log();
+        log.gaps != log.closed_gaps && (log.socket.is_some() || !self.sessions().is_empty())
     }
 }
 
-pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
-    let mut renewed = Instant::now();
+/// Passes the changed sessions to the sender tasks once a second.
+pub(in crate::cluster::sync) async fn follow(context: Arc<Context>) -> anyhow::Result<()> {
     loop {
-        let start = Instant::now();
-        if start - renewed >= RENEWAL {
-            send_all_next(&context);
-            renewed = start;
+        find_changes(&context);
+        while publish_due(&context, BATCH) {
+            yield_now().await;
+            context.until_peers_keep_up().await;
         }
-        publish(&context).await;
-        let sessions = &context.translations.ftp;
-        if sessions.may_exist.load(Ordering::Relaxed) {
-            sleep(start.elapsed() * PAUSE_FACTOR).await;
-        }
-        let _ = timeout_at(schedule::next_read(), sessions.first_session.notified()).await;
+        sleep_until(schedule::next_read()).await;
     }
+}
+
+pub(in crate::cluster::sync) async fn audit(context: Arc<Context>) -> anyhow::Result<()> {
+    let ftp = &context.translations.ftp;
+    let mut listed = Instant::now();
+    let mut next_audit = listed;
+    loop {
+        sleep_until(schedule::next_read()).await;
+        let start = Instant::now();
+        if start < next_audit {
+            continue;
+        }
+        let is_listing_due = start - listed >= LISTING_INTERVAL && !ftp.sessions().is_empty();
+        if (is_listing_due || ftp.may_lack_transfers()) && !context.owned().is_empty() {
+            list(&context).await;
+            listed = start;
+        }
+        let all: Vec<_> = ftp.sessions().all().collect();
+        for batch in all.chunks(BATCH) {
+            publish(&context, batch);
+            yield_now().await;
+            context.until_peers_keep_up().await;
+        }
+        next_audit = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+    }
+}
+
+/// Passes the changed sessions to the sender tasks at once, for a handover.
+pub(in crate::cluster::sync) async fn flush(context: &Context) {
+    find_changes(context);
+    if context.translations.ftp.may_lack_transfers() {
+        list(context).await;
+    }
+    publish_due(context, usize::MAX);
+    // The lease does not stop a realserver's SYN to a client, which can have used up an expectation meanwhile.
+    read_log(context);
+    publish_due(context, usize::MAX);
 }
 
 /// The open sessions at a VIP of this director.
 pub(in crate::cluster::sync) fn count_sessions(context: &Context, vip: VipId) -> u64 {
-    context.translations.ftp.count(&context.settings.addresses(&[vip].into()))
+    let sessions = context.translations.ftp.sessions();
+    context.settings.addresses(&[vip].into()).into_iter().map(|address| sessions.count(address)).sum()
 }
 
-/// Makes the next listing pass unchanged entries on too.
-pub(in crate::cluster::sync) fn send_all_next(context: &Context) {
-    context.translations.ftp.needs_all.store(true, Ordering::Relaxed);
-}
-
-/// Passes the changed entries of the owned VIPs to the sender tasks.
-pub(in crate::cluster::sync) async fn publish(context: &Context) {
-    let sessions = &context.translations.ftp;
-    let mut sent = sessions.sent.lock().await;
-    if context.owned().is_empty() || !sessions.may_exist.swap(false, Ordering::Relaxed) {
-        sent.clear();
-        sessions.set_counts(&[]);
-        return;
+/// Makes all sessions due, also the unchanged ones.
+pub(in crate::cluster::sync) fn resend_all(context: &Context) {
+    for address in served(context).into_keys() {
+        context.translations.ftp.sessions().resend(address);
     }
-    let addresses = context.addresses.clone();
-    let listed = tokio::task::spawn_blocking(move || transfer::list_ftp(&addresses)).await;
-    let listed = listed.unwrap_or_else(|error| Err(error.into()));
-    let Some(mut flows) = context.translations.log_failure(listed) else {
-        sessions.may_exist.store(true, Ordering::Relaxed);
+}
+
+fn find_changes(context: &Context) {
+    let translations = &context.translations;
+    let mut sessions = translations.ftp.sessions();
+    sessions.set_served(served(context));
+    if !sessions.is_empty() {
+        // An expectation becomes a transfer, so the log is read last.
+        for control in translations.log_failure(expectations::list()).unwrap_or_default().into_keys() {
+            sessions.set_due(control);
+        }
+    }
+    drop(sessions);
+    read_log(context);
+}
+
+fn read_log(context: &Context) {
+    let ftp = &context.translations.ftp;
+    let mut log = ftp.log();
+    let has_rule = context.inputs.borrow().sources.iter().any(|source| source.ftp);
+    if !has_rule {
+        log.socket = None;
+    }
+    let Some(socket) = &mut log.socket else {
+        log.gaps += 1;
+        if has_rule {
+            log.open();
+        }
         return;
     };
-    sessions.may_exist.fetch_or(!flows.is_empty(), Ordering::Relaxed);
-    sessions.set_counts(&flows);
-
-    let served = context.settings.addresses(&context.owned());
-    let needs_all = sessions.needs_all.swap(false, Ordering::Relaxed);
-    let former = std::mem::take(&mut *sent);
-    flows.retain_mut(|flow| {
-        if !served.contains(&flow.virtual_address()) {
-            return false;
+    let is_complete = socket.read(|transfer| {
+        if context.addresses.contains(&transfer.control.service.ip()) {
+            ftp.sessions().insert(transfer.control, Some(transfer.data));
         }
-        let state = ServiceFlow { timeout: 0, ..*flow };
-        sent.insert(flow.key(), state);
-        if !flow.is_closed {
-            flow.timeout = TIMEOUT;
-        }
-        former.get(&flow.key()) != Some(&state) || needs_all && !flow.is_closed
     });
+    if !is_complete {
+        log.gaps += 1;
+    }
+}
+
+/// Only finds the sessions and transfers: the listed entries can be older than the entries that were sent meanwhile.
+async fn list(context: &Context) {
+    let ftp = &context.translations.ftp;
+    let gaps = ftp.log().gaps;
+    let addresses = context.addresses.clone();
+    let listed = spawn_blocking(move || transfer::list_ftp(&addresses)).await;
+    let listed = listed.unwrap_or_else(|error| Err(error.into()));
+    let Some(flows) = context.translations.log_failure(listed) else { return };
+    for flow in &flows {
+        ftp.notice(flow);
+        // A whole transfer can have passed unnoticed, and has changed the offsets.
+        if flow.is_ftp_control() && !flow.is_closed {
+            ftp.sessions().set_due(flow.key());
+        }
+    }
+    ftp.log().closed_gaps = gaps;
+}
+
+/// Returns whether any session was due.
+fn publish_due(context: &Context, limit: usize) -> bool {
+    let due = context.translations.ftp.sessions().take_due(limit);
+    if due.is_empty() {
+        return false;
+    }
+    publish(context, &due);
+    true
+}
+
+/// Looks these sessions up, and passes the changed ones to the sender tasks.
+fn publish(context: &Context, controls: &[FlowKey]) {
+    let mut sessions = context.translations.ftp.sessions();
+    sessions.set_served(served(context));
+    let keys: Vec<_> = controls.iter().map(|control| sessions.keys(*control)).collect();
+    let Some(entries) = context.translations.log_failure(transfer::look_up(&keys.concat())) else { return };
+    let mut entries = entries.into_iter();
+    let now = Instant::now();
+    let mut flows = Vec::new();
+    for (control, keys) in controls.iter().zip(keys) {
+        let found = entries.by_ref().take(keys.len()).flatten();
+        let movable = found.filter(|flow| flow.ftp.is_some() && flow.is_valid(&context.addresses));
+        flows.extend(sessions.update(*control, movable.collect(), now));
+    }
     if !flows.is_empty() {
         drop(context.updates.send(Update::Translations(flows.into())));
     }

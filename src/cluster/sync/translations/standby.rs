@@ -3,9 +3,7 @@
 //! The copies leave a tenth of the table free, and a full table evicts them for this director's own flows. The counts of connections
 //! then fall, which causes a repair.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +14,7 @@ use tokio::time::{sleep, sleep_until};
 
 use super::dump::TransferredFlows;
 use super::services::SourceKind;
-use super::{flow_key, local, mirror_key};
+use super::{flow_key, local, mirror_key, served};
 use crate::cluster::sync::mirror::{Entry, Mirror, Translation};
 use crate::cluster::sync::{Context, Inputs, schedule};
 use crate::kernel::nat::TIME_WAIT;
@@ -121,17 +119,6 @@ impl Received {
         }
         received
     }
-}
-
-/// The addresses that this director serves, each with the time of its arrival.
-fn served(context: &Context) -> BTreeMap<IpAddr, BootTime> {
-    let mut served = BTreeMap::new();
-    for vip in &context.settings.vips {
-        if let Some(ownership) = context.owned.borrow().get(&vip.id) {
-            served.extend(vip.addresses.iter().map(|address| (*address, ownership.since)));
-        }
-    }
-    served
 }
 
 /// Creates or renews the entries of a peer. Returns the flows to pass again after their records, which can delete the entries.

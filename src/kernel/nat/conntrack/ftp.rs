@@ -3,6 +3,9 @@
 //! IPVS schedules only the control connection. Netfilter's helper reads the addresses in its commands, replaces them, and translates the
 //! data connections. Unlike the module `ip_vs_ftp`, this works with source NAT, at any port, and for single services.
 
+pub mod expectations;
+pub mod log;
+
 use std::io;
 use std::net::SocketAddr;
 
@@ -11,6 +14,7 @@ use netlink_packet_core::parse_u32_be;
 use super::{CTA_TUPLE_MASTER, attribute, nested, parse_tuple, tuple};
 use crate::config::IpProtocol;
 use crate::kernel::netlink::malformed;
+use expectations::Expectation;
 
 const CTA_HELP: u16 = 5;
 const CTA_HELP_NAME: u16 = 1;
@@ -21,9 +25,13 @@ const HELPER: &[u8] = b"ftp\0";
 /// The role of a connection in an FTP session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FtpFlow {
-    /// A replaced address can have another length, which shifts all later sequence numbers. For each direction: the sequence number of
-    /// the last replacement, and the offsets before and after it.
-    Control([[u32; 3]; 2]),
+    Control {
+        /// A replaced address can have another length, which shifts all later sequence numbers. For each direction: the sequence number
+        /// of the last replacement, and the offsets before and after it.
+        offsets: [[u32; 3]; 2],
+        /// The helper keeps only the latest expectation of a session.
+        expectation: Option<Expectation>,
+    },
     /// A transfer of the control connection between these addresses.
     Data { client: SocketAddr, service: SocketAddr },
 }
@@ -46,7 +54,7 @@ impl FtpFlow {
                 *value = attribute(parts, kind)?.map_or(Ok(0), parse_u32_be).map_err(malformed)?;
             }
         }
-        Ok(Some(Self::Control(directions)))
+        Ok(Some(Self::Control { offsets: directions, expectation: None }))
     }
 
     /// The further attributes of the request that creates the entry. The control connection must exist before its transfers.
@@ -55,7 +63,7 @@ impl FtpFlow {
             Self::Data { client, service } => {
                 tuple(CTA_TUPLE_MASTER, IpProtocol::Tcp.number(), client, service)
             }
-            Self::Control(directions) => {
+            Self::Control { offsets: directions, .. } => {
                 let mut attributes = nested(CTA_HELP, &[(CTA_HELP_NAME, HELPER)])?;
                 for (kind, values) in CTA_SEQ_ADJ.into_iter().zip(directions) {
                     attributes.extend(offsets(kind, values)?);
@@ -68,7 +76,8 @@ impl FtpFlow {
     /// The attributes that update `known` in each direction in which this control connection has a later replacement.
     pub(super) fn later_offsets(self, known: Self) -> io::Result<Vec<u8>> {
         let mut attributes = Vec::new();
-        let (Self::Control(directions), Self::Control(known)) = (self, known) else { return Ok(attributes) };
+        let Self::Control { offsets: directions, .. } = self else { return Ok(attributes) };
+        let Self::Control { offsets: known, .. } = known else { return Ok(attributes) };
         for ((kind, values), known) in CTA_SEQ_ADJ.into_iter().zip(directions).zip(known) {
             let Some(position) = last_replacement(values) else { continue };
             if last_replacement(known).is_none_or(|former| position.wrapping_sub(former).cast_signed() > 0) {

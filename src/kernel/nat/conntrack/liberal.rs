@@ -12,9 +12,9 @@ use std::ops::ControlFlow;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
-use super::service_flow::{header, liberal_tcp};
+use super::service_flow::liberal_tcp;
 use super::transfer::{ACKNOWLEDGE, NEW};
-use super::{Flow, GET, flow_identifier, parse_flow};
+use super::{Flow, GET, flow_identifier, header, parse_flow};
 use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, is};
 

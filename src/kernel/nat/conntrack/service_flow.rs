@@ -5,12 +5,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use netlink_packet_core::parse_u32_be;
-use nix::libc;
 
 use super::ftp::FtpFlow;
 use super::{
-    CTA_STATUS, CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, HEADER, NESTED, append_attribute, attribute, nested,
-    parse_flow, tuple,
+    CTA_STATUS, CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, FlowKey, HEADER, NESTED, append_attribute, attribute,
+    nested, parse_flow, tuple,
 };
 use crate::config::IpProtocol;
 use crate::kernel::netlink::malformed;
@@ -81,22 +80,6 @@ pub struct ServiceFlow {
     pub ftp: Option<FtpFlow>,
 }
 
-/// The tuple by which conntrack finds an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct FlowKey {
-    pub protocol: u8,
-    pub client: SocketAddr,
-    pub service: SocketAddr,
-}
-
-impl FlowKey {
-    /// The body of a request about the entry that has this tuple in either direction.
-    pub(super) fn request(self, attributes: &[u8]) -> io::Result<Vec<u8>> {
-        let tuple = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
-        Ok([&header(self.client.ip())[..], &tuple, attributes].concat())
-    }
-}
-
 impl ServiceFlow {
     #[must_use]
     pub const fn key(&self) -> FlowKey {
@@ -135,6 +118,11 @@ impl ServiceFlow {
             && [client, realserver, source].iter().all(|address| address.is_ipv4() == service.is_ipv4())
             && has_source
             && is_of_service
+    }
+
+    #[must_use]
+    pub const fn is_ftp_control(&self) -> bool {
+        matches!(self.ftp, Some(FtpFlow::Control { .. }))
     }
 
     /// For a transfer of FTP, the client and the service of its control connection.
@@ -221,9 +209,4 @@ pub(super) fn liberal_tcp(state: Option<u8>) -> io::Result<Vec<u8>> {
     let mut attribute = Vec::new();
     append_attribute(&mut attribute, CTA_PROTOINFO | NESTED, &nested(CTA_PROTOINFO_TCP, &parts)?)?;
     Ok(attribute)
-}
-
-pub(super) fn header(address: IpAddr) -> [u8; HEADER] {
-    let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
-    [u8::try_from(family).unwrap_or_default(), 0, 0, 0]
 }

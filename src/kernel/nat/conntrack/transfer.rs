@@ -11,17 +11,16 @@ use std::ops::ControlFlow;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
-use super::ftp::FtpFlow;
-use super::service_flow::{Exchange, header, state};
-use super::{CTA_STATUS, DELETE, GET, HEADER, append_attribute};
+use super::ftp::{FtpFlow, expectations};
+use super::service_flow::{Exchange, state};
+use super::{CREATE, CTA_STATUS, DELETE, GET, HEADER, append_attribute, header};
 use crate::kernel::netlink::{NetlinkClient, is};
 
-pub use super::service_flow::{FlowKey, ServiceFlow};
+pub use super::FlowKey;
+pub use super::service_flow::ServiceFlow;
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_NEW`
 pub(super) const NEW: u16 = 1 << 8;
-/// `NLM_F_CREATE | NLM_F_EXCL`
-const CREATE: u16 = 0x600;
 /// `NLM_F_ACK`
 pub(super) const ACKNOWLEDGE: u16 = 4;
 
@@ -55,7 +54,7 @@ pub fn list_ftp(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
     let mut transfers = dump(vips, &status(expected)?)?;
     transfers.retain(|flow| flow.control_connection().is_some());
     let mut flows = dump(vips, &status(helper)?)?;
-    flows.retain(|flow| matches!(flow.ftp, Some(FtpFlow::Control(_))));
+    flows.retain(ServiceFlow::is_ftp_control);
     flows.extend(transfers);
     Ok(in_order_of_creation(flows))
 }
@@ -73,8 +72,10 @@ fn dump(vips: &BTreeSet<IpAddr>, filter: &[u8]) -> io::Result<Vec<ServiceFlow>> 
     Ok(flows)
 }
 
-fn in_order_of_creation(mut flows: Vec<ServiceFlow>) -> Vec<ServiceFlow> {
-    let controls = flows.iter().filter(|it| matches!(it.ftp, Some(FtpFlow::Control(_))));
+/// Puts the transfers of FTP behind their control connections, and omits transfers without a control connection.
+#[must_use]
+pub fn in_order_of_creation(mut flows: Vec<ServiceFlow>) -> Vec<ServiceFlow> {
+    let controls = flows.iter().filter(|flow| flow.is_ftp_control());
     let controls: BTreeSet<_> = controls.map(|it| (it.client, it.service)).collect();
     flows.retain(|it| it.control_connection().is_none_or(|control| controls.contains(&control)));
     // Closed flows are sent last or not at all, but the kernel adds a transfer only after its control connection.
@@ -89,6 +90,20 @@ fn in_order_of_creation(mut flows: Vec<ServiceFlow>) -> Vec<ServiceFlow> {
 
 /// The entry of each key. A SYN without an answer counts as no entry.
 pub fn look_up(keys: &[FlowKey]) -> io::Result<Vec<Option<ServiceFlow>>> {
+    let mut entries = look_up_without_expectations(keys)?;
+    if entries.iter().flatten().any(ServiceFlow::is_ftp_control) {
+        let expectations = expectations::list()?;
+        for flow in entries.iter_mut().flatten() {
+            let key = flow.key();
+            if let Some(FtpFlow::Control { expectation, .. }) = &mut flow.ftp {
+                *expectation = expectations.get(&key).copied();
+            }
+        }
+    }
+    Ok(entries)
+}
+
+fn look_up_without_expectations(keys: &[FlowKey]) -> io::Result<Vec<Option<ServiceFlow>>> {
     let entries = get(keys)?;
     Ok(entries.into_iter().map(|body| parse(&body?)).collect())
 }
@@ -147,7 +162,7 @@ pub fn install(flows: &[ServiceFlow], existing: Existing, room: usize) -> io::Re
         let answers = create(pending.iter().map(|(flow, _)| *flow))?;
         let mut conflicting = Vec::new();
         for ((flow, is_installed), answer) in pending.into_iter().zip(answers) {
-            *is_installed = answer.is_ok();
+            *is_installed = answer.is_ok() && create_expectation(flow).is_ok();
             let is_conflict = has_error(&answer, libc::EEXIST) && attempt < CREATE_ATTEMPTS;
             if is_conflict && (existing == Existing::Replace || may_displace(flow)?) {
                 conflicting.push((flow, is_installed));
@@ -161,16 +176,26 @@ pub fn install(flows: &[ServiceFlow], existing: Existing, room: usize) -> io::Re
     Ok(installed)
 }
 
+/// Only a new entry gets the expectation of its flow. An entry that is in use can have a later expectation.
+fn create_expectation(flow: &ServiceFlow) -> io::Result<()> {
+    match flow.ftp {
+        Some(FtpFlow::Control { expectation: Some(expectation), .. }) => {
+            expectation.create(flow.key(), flow.reply_key())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Returns for each flow whether its entry can stay. After a late handover, such an entry is in use, and a packet between deletion and
 /// creation would end its connection.
 fn refresh(flows: &[ServiceFlow], existing: Existing) -> io::Result<Vec<bool>> {
     let keys: Vec<_> = flows.iter().map(ServiceFlow::key).collect();
     let can_stay = |flow: &ServiceFlow, entry: ServiceFlow| {
         // Besides the offsets, the helper of FTP remembers the ends of lines, which no request can update.
-        let can_update = entry.is_closed == flow.is_closed && !matches!(flow.ftp, Some(FtpFlow::Control(_)));
+        let can_update = entry.is_closed == flow.is_closed && !flow.is_ftp_control();
         entry.reply_key() == flow.reply_key() && (existing == Existing::Keep || can_update)
     };
-    let entries = look_up(&keys)?;
+    let entries = look_up_without_expectations(&keys)?;
     let pairs = flows.iter().zip(&entries);
     let mut staying: Vec<bool> =
         pairs.map(|(flow, entry)| entry.is_some_and(|entry| can_stay(flow, entry))).collect();

@@ -129,7 +129,7 @@ pub struct ServiceSource {
     name: String,
     pub source: Source,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    ftp: bool,
+    pub ftp: bool,
     /// If the service has lost `source_nat` or `ftp`: the end of the drain of its translated connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub translated_until: Option<BootTime>,
