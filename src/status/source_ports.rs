@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, PortGroup};
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::ports::{FINE_STEP, PORTS, PortPool, shared_sources};
+use crate::kernel::nat::conntrack::ports::{FINE_STEP, PORTS, PortPool, SharedSources};
 use crate::kernel::{Counters, KernelState, connections};
 
 /// Fewer IPVS entries are reported instead of a sample.
@@ -125,19 +125,20 @@ pub(crate) fn loads(
     kernel: &KernelState,
     counters: &Counters,
 ) -> BTreeMap<Endpoint, Load> {
-    let sources = shared_sources(sources);
+    let sources = SharedSources::new(sources);
     let mut loads = BTreeMap::<Endpoint, Load>::new();
     for service in config.services.iter().filter(|service| service.source_nat) {
         for id in &service.ids {
-            let Some((sources, counters)) = sources.get(id).zip(counters.get(id)) else { continue };
+            let Some(counters) = counters.get(id) else { continue };
             let group = PortGroup::of(*id, &service.marks);
             if group.as_ref().is_some_and(|group| kernel.is_standby_for(config, group.address)) {
                 continue;
             }
             for (destination, counters) in &counters.destinations {
+                let Some(sources) = sources.towards(*id, destination.address()) else { continue };
                 let load = loads.entry(service.server(*id, *destination)).or_default();
                 load.entries = load.entries.saturating_add(counters.active).saturating_add(counters.inactive);
-                load.add_pools(*destination, group.as_ref(), sources);
+                load.add_pools(*destination, group.as_ref(), &sources);
             }
         }
     }

@@ -109,6 +109,7 @@ pub use secret::Purpose;
 pub use service::{VirtualService, has_address};
 pub use size::MAX_ENTRIES;
 pub use source::MAX_BYTES;
+pub use source_nat::DirectServers;
 pub use status_page::StatusPage;
 pub use tokens::{Token, TokenDigest, TokenRole, read_tokens};
 pub use value::parse_duration;

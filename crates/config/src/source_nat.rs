@@ -1,11 +1,50 @@
 //! The source addresses that the realservers of a service with `source_nat` see.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use ipvs::{Family, ServiceId};
+use ipvs::{Family, Forward, ServiceId};
 
 use crate::{Config, Vip, VirtualService};
+
+/// For each virtual address, the servers that have the address themselves, for direct routing or a tunnel.
+#[derive(Debug, Default)]
+pub struct DirectServers(BTreeMap<IpAddr, BTreeSet<IpAddr>>);
+
+impl DirectServers {
+    #[must_use]
+    pub fn new(config: &Config) -> Self {
+        let mut holders = BTreeMap::<_, BTreeSet<_>>::new();
+        if !config.services.iter().any(|service| service.source_nat) {
+            return Self(holders);
+        }
+        for (service, server) in config.realservers() {
+            if matches!(server.destination.forward, Forward::Route | Forward::Tunnel(_)) {
+                for vip in service.endpoints() {
+                    holders.entry(vip.address()).or_default().insert(server.endpoint.address());
+                }
+            }
+        }
+        Self(holders)
+    }
+
+    /// The servers of a service that cannot answer packets from `source`, because they have that address.
+    pub(crate) fn with_address(&self, service: &VirtualService, source: IpAddr) -> BTreeSet<IpAddr> {
+        let Some(holders) = self.0.get(&source) else { return BTreeSet::new() };
+        let servers = service.servers().map(|(server, _)| server.address());
+        servers.filter(|server| server.is_ipv4() == source.is_ipv4() && holders.contains(server)).collect()
+    }
+
+    /// The servers that see an address of the director instead of the default source. `sources` is the result of [`Config::nat_sources`].
+    #[must_use]
+    pub fn masqueraded(&self, service: &VirtualService, sources: &[IpAddr]) -> BTreeSet<IpAddr> {
+        match sources {
+            [source] if !service.source_addresses.contains(source) => self.with_address(service, *source),
+            _ => BTreeSet::new(),
+        }
+    }
+}
 
 impl Config {
     /// The sources for the IPVS service `id`. Without any, the service is masqueraded.

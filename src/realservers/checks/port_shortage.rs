@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::config::Config;
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::ports::{EXHAUSTED, FINE_STEP, PortPool, SCARCE, shared_sources};
+use crate::kernel::nat::conntrack::ports::{EXHAUSTED, FINE_STEP, PortPool, SCARCE, SharedSources};
 use crate::support::threads;
 
 /// Makes 64 lookups, which suffice to recognise that nearly all ports are in use.
@@ -37,13 +37,17 @@ pub(super) struct PortShortage {
 
 impl PortShortage {
     pub(super) fn configure(&self, config: &Config) {
-        let of_services = shared_sources(&ServiceSource::list(config, Vec::new()));
+        let services = ServiceSource::list(config, Vec::new());
+        let shared = SharedSources::new(&services);
         let mut sources = BTreeMap::<_, BTreeSet<_>>::new();
-        for service in &config.services {
+        for service in config.services.iter().filter(|service| service.source_nat) {
             for id in &service.ids {
-                let Some(addresses) = of_services.get(id) else { continue };
                 for server in service.realservers_of(*id) {
-                    sources.entry(server.endpoint.address()).or_default().extend(addresses.iter().copied());
+                    let address = server.endpoint.address();
+                    sources
+                        .entry(address)
+                        .or_default()
+                        .extend(shared.towards(*id, address).unwrap_or_default());
                 }
             }
         }

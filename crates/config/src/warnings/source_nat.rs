@@ -1,12 +1,10 @@
 //! Finds services with `source_nat` whose realservers cannot answer, or whose connections cannot survive a move of their VIP.
 
-use std::collections::BTreeSet;
-
 use failover::Role;
 use ipvs::{Family, Forward, ServiceId};
 
 use super::gateway::{SeparateGateway, leader};
-use crate::{Config, Diagnostic, Vip, VirtualService};
+use crate::{Config, Diagnostic, DirectServers, Vip, VirtualService};
 
 impl Config {
     pub(crate) fn source_nat_warnings(&self) -> Vec<Diagnostic> {
@@ -26,31 +24,23 @@ impl Config {
 
     /// A realserver of direct routing or a tunnel has the service's address itself, and cannot answer packets from that address.
     fn own_source_warnings(&self) -> Vec<Diagnostic> {
-        if !self.services.iter().any(|service| service.source_nat) {
-            return Vec::new();
-        }
-        let mut held = BTreeSet::new();
-        for (service, server) in self.realservers() {
-            if matches!(server.destination.forward, Forward::Route | Forward::Tunnel(_)) {
-                held.extend(service.endpoints().map(|vip| (server.endpoint.address(), vip.address())));
-            }
-        }
+        let direct = DirectServers::new(self);
         let warning = |service: &VirtualService| {
-            let sources = service.first_ids.iter().flat_map(|id| self.nat_sources(service, *id));
-            let sources: BTreeSet<_> = sources.collect();
-            let (server, source) = service.realservers.iter().find_map(|server| {
-                let source =
-                    sources.iter().find(|source| held.contains(&(server.endpoint.address(), **source)))?;
-                Some((&server.name, *source))
-            })?;
-            let what = format!(
-                "realserver {server} cannot answer: `source_nat` uses {source}, which that machine has itself for direct routing or a tunnel"
-            );
-            Some(
-                service
-                    .warning(what, "add another address to the vip, and name it in `source_addresses`")
-                    .into_advice(),
-            )
+            let mut sources = service.first_ids.iter().flat_map(|id| self.nat_sources(service, *id));
+            let (server, source) = sources
+                .find_map(|source| Some((direct.with_address(service, source).pop_first()?, source)))?;
+            let what = if service.source_addresses.contains(&source) {
+                format!(
+                    "realserver {server} cannot answer: `source_nat` uses {source}, which that machine has itself for direct routing or a tunnel"
+                )
+            } else {
+                format!(
+                    "the connections to {server} cannot survive a move: that realserver has {source} itself for direct routing or a tunnel, \
+                     so `source_nat` uses an address that stays on the owner"
+                )
+            };
+            let help = "add a [[vip]] with a free address that is `with` the service's vip, and name that address in `source_addresses`";
+            Some(service.warning(what, help).into_advice())
         };
         self.services.iter().filter(|service| service.source_nat).filter_map(warning).collect()
     }
@@ -143,18 +133,20 @@ mod tests {
 
     #[test]
     fn a_realserver_that_has_the_source_itself_causes_a_warning() {
-        let cannot_answer = |direct: &str| {
+        let warning = |keys: &str, direct: &str| {
             let text = format!(
-                "{}[[service]]\nname = 'd'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'ping'\nrealservers = ['{direct}']",
+                "{}{keys}\n[[service]]\nname = 'd'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'ping'\nrealservers = ['{direct}']",
                 FILE.replace("10.0.0.31", "192.0.2.31")
             );
-            let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
-            warnings
-                .iter()
-                .any(|warning| warning.message.contains("cannot answer: `source_nat` uses 192.0.2.1"))
+            let config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
+            config.own_source_warnings().pop().map(|warning| warning.message)
         };
-        assert!(cannot_answer("192.0.2.31"));
-        assert!(!cannot_answer("192.0.2.32"));
+        let chosen = "source_addresses = ['192.0.2.1']";
+        assert!(
+            warning(chosen, "192.0.2.31").unwrap().contains("cannot answer: `source_nat` uses 192.0.2.1")
+        );
+        assert!(warning("", "192.0.2.31").unwrap().contains("to 192.0.2.31 cannot survive a move"));
+        assert_eq!(warning("", "192.0.2.32"), None);
     }
 
     #[test]

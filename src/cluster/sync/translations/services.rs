@@ -1,6 +1,7 @@
 //! Tells which connections belong to services with source NAT or FTP.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipvs::ServiceId;
@@ -23,21 +24,22 @@ pub(super) enum SourceKind {
 #[derive(Default)]
 pub(super) struct Services {
     sources: Arc<Vec<ServiceSource>>,
-    kinds: BTreeMap<ServiceId, Option<SourceKind>>,
+    positions: BTreeMap<ServiceId, usize>,
 }
 
 impl Services {
     pub(super) fn source_kind(&mut self, inputs: &Inputs, target: &Target) -> Option<SourceKind> {
         if !Arc::ptr_eq(&self.sources, &inputs.sources) {
             self.sources = Arc::clone(&inputs.sources);
-            self.kinds = self.sources.iter().map(|service| (service.id, kind_of(service))).collect();
+            self.positions = self.sources.iter().map(|service| service.id).zip(0..).collect();
         }
-        *target.destinations().find_map(|(service, _)| self.kinds.get(&service))?
+        let position = target.destinations().find_map(|(service, _)| self.positions.get(&service))?;
+        kind_of(self.sources.get(*position)?, target.realserver.ip())
     }
 }
 
-fn kind_of(service: &ServiceSource) -> Option<SourceKind> {
-    match &service.source {
+fn kind_of(service: &ServiceSource, server: IpAddr) -> Option<SourceKind> {
+    match service.source_for(server) {
         Source::Translated(addresses) if addresses.is_empty() => Some(SourceKind::Masqueraded),
         _ if service.translated_until.is_some() => Some(SourceKind::Draining),
         _ => service.is_translated().then_some(SourceKind::Fixed),

@@ -69,12 +69,20 @@ impl PortPool {
     }
 }
 
-/// The [sources](PortPool::source) of each IPVS service with source NAT.
-pub(crate) fn shared_sources(services: &[ServiceSource]) -> BTreeMap<ServiceId, Vec<Option<IpAddr>>> {
-    let of_service = |service: &ServiceSource| match &service.source {
-        Source::Translated(addresses) if addresses.is_empty() => Some((service.id, vec![None])),
-        Source::Translated(addresses) => Some((service.id, addresses.iter().copied().map(Some).collect())),
-        _ => None,
-    };
-    services.iter().filter_map(of_service).collect()
+/// The [sources](PortPool::source) of the IPVS services with source NAT.
+pub(crate) struct SharedSources<'a>(BTreeMap<ServiceId, &'a ServiceSource>);
+
+impl<'a> SharedSources<'a> {
+    pub(crate) fn new(services: &'a [ServiceSource]) -> Self {
+        Self(services.iter().map(|service| (service.id, service)).collect())
+    }
+
+    /// `None` without source NAT.
+    pub(crate) fn towards(&self, id: ServiceId, server: IpAddr) -> Option<Vec<Option<IpAddr>>> {
+        match self.0.get(&id)?.source_for(server) {
+            Source::Translated(addresses) if addresses.is_empty() => Some(vec![None]),
+            Source::Translated(addresses) => Some(addresses.iter().copied().map(Some).collect()),
+            _ => None,
+        }
+    }
 }

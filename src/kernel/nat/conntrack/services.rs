@@ -27,7 +27,7 @@ impl StaleFlows {
         }
         let of_mark = self.services.behind_marks.get(&flow.reply.source.ip());
         let expected = match self.services.find(flow.protocol, flow.original.destination) {
-            Some(service) => service.source.as_ref(),
+            Some(service) => service.rules.as_ref().map(|rules| rules.source_for(flow.reply.source.ip())),
             None if of_mark.is_none() && self.was_translated(flow) => return true,
             None => of_mark,
         };
@@ -72,7 +72,8 @@ impl StaleFlows {
 
     fn was_translated(&self, flow: &Flow) -> bool {
         let former = self.former_services.find(flow.protocol, flow.original.destination);
-        former.is_some_and(|service| matches!(service.source, Some(Source::Translated(_))))
+        let rules = former.and_then(|service| service.rules.as_ref());
+        rules.is_some_and(|rules| matches!(rules.source, Source::Translated(_)))
     }
 }
 

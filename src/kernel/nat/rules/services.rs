@@ -3,7 +3,7 @@
 //! With `net.ipv4.vs.conntrack`, the NAT chains see the packets of all services. Services without `source_nat` then need a rule that keeps
 //! the client's address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -13,11 +13,12 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
 
 use super::{Action, Match, Rule, ip_keyword, nfproto, set_text, standby};
-use crate::config::{Config, Marks, Name, PortGroup, Ports, VirtualService, port_text};
+use crate::config::{Config, DirectServers, Marks, Name, PortGroup, Ports, VirtualService, port_text};
 use crate::kernel::nat::chain::Chain;
+use crate::support::format::listed;
 
 /// Which clients of a service a rule matches. By default, all of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clients {
     /// Only UDP from ports below 1024.
     pub(super) has_low_port: bool,
@@ -27,10 +28,12 @@ pub struct Clients {
     is_direct: bool,
     /// Only one part of the clients, by a hash of their address: the part's index, and the number of parts.
     share: Option<(usize, usize)>,
+    /// Unless empty, only the clients of these servers.
+    servers: Vec<IpAddr>,
 }
 
 impl Clients {
-    pub(super) fn text(self, id: ServiceId) -> String {
+    pub(super) fn text(&self, id: ServiceId) -> String {
         match id {
             ServiceId::Address { protocol, endpoint } => self.text_at(&PortGroup::single(protocol, endpoint)),
             ServiceId::Mark { mark, family } => {
@@ -40,7 +43,7 @@ impl Clients {
     }
 
     /// The match for the clients of a group with one protocol. Several ranges are left to the map that jumps to this rule.
-    pub(super) fn text_at(self, PortGroup { address, ports }: &PortGroup) -> String {
+    pub(super) fn text_at(&self, PortGroup { address, ports }: &PortGroup) -> String {
         let (family, protocols) =
             (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));
         let mut matches =
@@ -53,7 +56,7 @@ impl Clients {
         self.restrict(matches, family)
     }
 
-    fn restrict(self, mut matches: Vec<String>, family: Family) -> String {
+    fn restrict(&self, mut matches: Vec<String>, family: Family) -> String {
         let ip = ip_keyword(family);
         matches.extend(self.is_direct.then(|| "fib daddr type local".to_owned()));
         if self.has_low_port {
@@ -62,6 +65,9 @@ impl Clients {
         }
         if self.is_on_standby {
             matches.insert(0, format!("meta priority {}", standby::CLIENT));
+        }
+        if !self.servers.is_empty() {
+            matches.push(standby::destinations_text(family, &self.servers));
         }
         // With a fixed seed, all directors give a client the same source.
         matches.extend(
@@ -76,6 +82,9 @@ impl fmt::Display for Clients {
         f.write_str(if self.is_on_standby { " on this standby" } else { "" })?;
         f.write_str(if self.is_direct { " by direct routing" } else { "" })?;
         f.write_str(if self.has_low_port { " from low UDP ports" } else { "" })?;
+        if !self.servers.is_empty() {
+            write!(f, " at {}", listed(&self.servers, 5))?;
+        }
         self.share.map_or(Ok(()), |(index, count)| write!(f, " (part {} of {count})", index + 1))
     }
 }
@@ -128,6 +137,9 @@ pub struct ServiceSource {
     #[serde(deserialize_with = "name")]
     name: String,
     pub source: Source,
+    /// The servers that have the address of `source` themselves, and could not answer it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub masqueraded: BTreeSet<IpAddr>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ftp: bool,
     /// If the service has lost `source_nat` or `ftp`: the end of the drain of its translated connections.
@@ -153,14 +165,21 @@ impl ServiceSource {
             .flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
         let mut deadlines: BTreeMap<_, _> =
             draining.iter().map(|entry| (entry.id, entry.translated_until)).collect();
+        let direct = DirectServers::new(config);
         let mut list: Vec<_> = ids
-            .map(|(service, id)| Self::new(config, service, id, deadlines.remove(&id).flatten()))
+            .map(|(service, id)| Self::new(config, &direct, service, id, deadlines.remove(&id).flatten()))
             .collect();
         list.extend(draining.into_iter().filter(|entry| deadlines.contains_key(&entry.id)));
         list
     }
 
-    fn new(config: &Config, service: &VirtualService, id: ServiceId, deadline: Option<BootTime>) -> Self {
+    fn new(
+        config: &Config,
+        direct: &DirectServers,
+        service: &VirtualService,
+        id: ServiceId,
+        deadline: Option<BootTime>,
+    ) -> Self {
         let translated_until = if service.source_nat || service.ftp { None } else { deadline };
         // Tracking that only a drain needs must not expose new connections to the source NAT of other programs.
         let source = if translated_until.is_some() && !config.tracks_connections() {
@@ -168,7 +187,18 @@ impl ServiceSource {
         } else {
             Source::of(config, service, id)
         };
-        Self { id, name: service.name.to_string(), source, ftp: service.ftp, translated_until }
+        let masqueraded = match &source {
+            Source::Translated(addresses) => direct.masqueraded(service, addresses),
+            _ => BTreeSet::new(),
+        };
+        Self { id, name: service.name.to_string(), source, masqueraded, ftp: service.ftp, translated_until }
+    }
+
+    /// The source that one server of the service sees.
+    #[must_use]
+    pub fn source_for(&self, server: IpAddr) -> &Source {
+        static MASQUERADED: Source = Source::Translated(Vec::new());
+        if self.masqueraded.contains(&server) { &MASQUERADED } else { &self.source }
     }
 
     /// Whether netfilter translates connections of the service, which then depend on their conntrack entries.
@@ -213,15 +243,22 @@ impl ServiceSource {
         let (all, keep) = (Clients::default(), Action::KeepSource(self.id.family()));
         match &self.source {
             Source::Translated(addresses) => {
-                let mut actions = translate(addresses, has_udp);
+                let mut actions = Vec::new();
                 if self.needs_owner(config) {
-                    actions.insert(0, (Clients { is_on_standby: true, ..all }, Action::Masquerade));
+                    actions.push((Clients { is_on_standby: true, ..Clients::default() }, Action::Masquerade));
                 }
+                if !self.masqueraded.is_empty() {
+                    let servers = self.masqueraded.iter().copied().collect();
+                    actions.extend(translate(&Clients { servers, ..Clients::default() }, &[], has_udp));
+                }
+                actions.extend(translate(&all, addresses, has_udp));
                 actions
             }
             _ if self.ftp => vec![(all, Action::ChangePort(self.id.family()))],
             Source::Client => vec![(all, keep)],
-            Source::ClientIfDirect => vec![(Clients { is_direct: true, ..all }, keep), (all, Action::Accept)],
+            Source::ClientIfDirect => {
+                vec![(Clients { is_direct: true, ..Clients::default() }, keep), (all, Action::Accept)]
+            }
             Source::Unchanged => vec![(all, Action::Accept)],
         }
     }
@@ -243,7 +280,7 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 }
 
 /// The actions for a service with `source_nat`.
-fn translate(addresses: &[IpAddr], has_udp: bool) -> Vec<(Clients, Action)> {
+fn translate(selected: &Clients, addresses: &[IpAddr], has_udp: bool) -> Vec<(Clients, Action)> {
     let mut sources: Vec<Action> = addresses.iter().copied().map(Action::Snat).collect();
     if sources.is_empty() {
         sources.push(Action::Masquerade);
@@ -251,8 +288,8 @@ fn translate(addresses: &[IpAddr], has_udp: bool) -> Vec<(Clients, Action)> {
     let mut actions = Vec::new();
     for (index, &action) in sources.iter().enumerate() {
         let clients =
-            Clients { share: (sources.len() > 1).then_some((index, sources.len())), ..Clients::default() };
-        actions.extend(has_udp.then_some((Clients { has_low_port: true, ..clients }, action)));
+            Clients { share: (sources.len() > 1).then_some((index, sources.len())), ..selected.clone() };
+        actions.extend(has_udp.then_some((Clients { has_low_port: true, ..clients.clone() }, action)));
         actions.push((clients, action));
     }
     actions

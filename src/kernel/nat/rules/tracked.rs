@@ -24,7 +24,7 @@ pub struct Services {
 pub(in crate::kernel::nat) struct Service {
     group: PortGroup,
     /// `None` without rules.
-    pub(in crate::kernel::nat) source: Option<Source>,
+    pub(in crate::kernel::nat) rules: Option<ServiceSource>,
     pub(in crate::kernel::nat) nat: Nat,
 }
 
@@ -53,15 +53,14 @@ impl Services {
     pub(in crate::kernel::nat) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let is_tracked = config.tracks_connections() || sources.iter().any(ServiceSource::is_translated);
         let mut services = Self { vips: config.vip_addresses().collect(), is_tracked, ..Self::default() };
-        let mut remaining: BTreeMap<_, _> =
-            sources.iter().map(|entry| (entry.id, entry.source.clone())).collect();
+        let mut remaining: BTreeMap<_, _> = sources.iter().map(|entry| (entry.id, entry.clone())).collect();
         for service in &config.services {
             for &id in &service.ids {
-                let source = remaining.remove(&id);
+                let rules = remaining.remove(&id);
                 let nat = if is_tracked { Nat::of(service, id) } else { Nat::Never };
-                match (PortGroup::of(id, marks), source) {
-                    (Some(group), source) => services.add(Service { group, source, nat }),
-                    (None, Some(source)) if nat != Nat::Never => {
+                match (PortGroup::of(id, marks), rules) {
+                    (Some(group), rules) => services.add(Service { group, rules, nat }),
+                    (None, Some(ServiceSource { source, .. })) if nat != Nat::Never => {
                         let servers = service.servers().map(|(server, _)| (server.address(), source.clone()));
                         services.behind_marks.extend(servers);
                     }
@@ -69,9 +68,9 @@ impl Services {
                 }
             }
         }
-        for (id, source) in remaining {
+        for (id, rules) in remaining {
             if let Some(group) = PortGroup::of(id, marks) {
-                services.add(Service { group, source: Some(source), nat: Nat::Never });
+                services.add(Service { group, rules: Some(rules), nat: Nat::Never });
             }
         }
         for list in services.by_address.values_mut() {
