@@ -49,6 +49,9 @@ if [ "$1" = 0 ]; then
     # Without the program, nothing could remove the services and addresses any more.
     lvsd release || :
     systemctl --no-reload disable --now lvsd.service lvsd-witness.service || :
+elif lvsd --version | grep -q '^lvsd 0\.[123]\.'; then
+    # Earlier releases cannot replace a filter that is attached by tcx. Without its pin, the filter ends with its daemon.
+    rm -f /sys/fs/bpf/lvsd/*/tcx-*
 fi
 
 %postun

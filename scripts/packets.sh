@@ -19,6 +19,9 @@ EARLIER_COMMIT=4222e03b99d2de3a2eac528c307bcb9be39cf54a EARLIER_RELEASE='test(/^
 # shellcheck disable=SC2034 # for scripts/test
 LONG='test(=cluster::members::joining::a_token_expires)'
 
+# This test needs Linux 6.6 or later.
+NEEDS_TCX='test(=cluster::lease::hosts::the_filter_runs_before_the_tcx_programs_of_others)'
+
 core_names() { grep '^[a-z]' tests/lab/core.txt | sort -u; }
 
 # shellcheck disable=SC2034 # for scripts/test
@@ -59,7 +62,8 @@ core_tests() {
 packet_tests() {
     local status=0
     has_tests "$1" || die "no packet test matches $1"
-    ! has_tests "($1) - ($CONCURRENT)" || virtual_time_tests "($1) - ($CONCURRENT)" || status=1
+    ! has_tests "($1) - ($CONCURRENT) - $NEEDS_TCX" || virtual_time_tests "($1) - ($CONCURRENT) - $NEEDS_TCX" || status=1
+    ! has_tests "($1) & $NEEDS_TCX" || LVSD_LAB_KERNEL=${LVSD_LAB_KERNEL:-6.12} virtual_time_tests "$NEEDS_TCX" || status=1
     ! has_tests "($1) & ($CONCURRENT)" || real_time_tests "($1) & ($CONCURRENT)" || status=1
     return $status
 }

@@ -6,13 +6,13 @@ PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} pro
 
 # Each filter leaves out those above it, and the last has the rest. A new packet test therefore always belongs to one part.
 UPGRADE="(test(/^(cluster::upgrade|compatibility)::/) - $EARLIER_RELEASE)"
-FURTHER="all() - ($CORE) - ($CONCURRENT) - $CAMPAIGN - $LONG - $UPGRADE"
+FURTHER="all() - ($CORE) - ($CONCURRENT) - $CAMPAIGN - $LONG - $UPGRADE - $NEEDS_TCX"
 OPERATIONS="($FURTHER) & test(/^(cluster::(apply|cib_|members|deployment|drill|overrides|secrets|upgrade)|cli::|doctor::)/)"
 CLUSTER="($FURTHER) & test(/^cluster::/) - ($OPERATIONS)"
 DIRECTOR="($FURTHER) - ($OPERATIONS) - ($CLUSTER)"
 
-# Kernels differ in the conntrack entries that they accept from a program.
-TRANSLATIONS='test(/^cluster::translations::a_power_loss_/)'
+# Kernels differ in the conntrack entries that they accept from a program, and in their hooks for filters.
+BY_KERNEL='test(/^(cluster::translations::a_power_loss_|forwarding::ftp::announced_|cluster::lease::hosts::)/)'
 
 run_part() {
     case $1 in
@@ -27,7 +27,7 @@ run_part() {
         ;;
     director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
     races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
-    linux-6.12) stage "linux-6.12" 6 550 'LVSD_LAB_KERNEL=6.12 virtual_time_tests "$CORE + $TRANSLATIONS"' ;;
+    linux-6.12) stage "linux-6.12" 6 550 'LVSD_LAB_KERNEL=6.12 virtual_time_tests "$CORE + $BY_KERNEL"' ;;
     campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
     programs)
         other_programs

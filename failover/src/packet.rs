@@ -3,7 +3,7 @@
 #![expect(unsafe_code, reason = "no safe function creates a link-layer socket address")]
 
 use std::io::{self, Read as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::{Range, RangeInclusive};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
@@ -66,6 +66,18 @@ impl PacketListener {
     /// thread. After the interface was removed, the socket receives nothing more.
     pub fn arp(interface: u32) -> Result<Self, PacketError> {
         Self::open(interface, ARP, &packet_type_filter(0..OTHER_HOST))
+    }
+
+    /// Listens on all interfaces for ARP frames with one of these target addresses, which announcements have too.
+    pub fn arp_for(targets: impl Iterator<Item = Ipv4Addr>) -> Result<Self, PacketError> {
+        const TARGET_ADDRESS: u32 = 38;
+        let mut filter = vec![SockFilter::new(LOAD_WORD, 0, 0, TARGET_ADDRESS)];
+        for target in targets {
+            filter.push(SockFilter::new(JUMP_IF_EQUAL, 0, 1, target.to_bits()));
+            filter.push(SockFilter::new(RETURN, 0, 0, u32::MAX));
+        }
+        filter.push(SockFilter::new(RETURN, 0, 0, 0));
+        Self::open(0, ARP, &filter)
     }
 
     /// Listens for neighbour advertisements on the named interface. The messages arrive without their IPv6 header.

@@ -639,7 +639,10 @@ fn start_takeover(
     waker: Waker,
 ) -> anyhow::Result<(HeldLeases, TakeoverThread, Option<String>)> {
     let (mut filter, error) = match LeaseFilter::open() {
-        Ok(filter) => (Some(filter), None),
+        Ok(mut filter) => {
+            filter.set_tcx(settings.tcx);
+            (Some(filter), None)
+        }
         Err(error) => (None, Some(not_enforced_text(&error_text(&error), settings.core.deadtime))),
     };
     if let Some(filter) = filter.as_mut().filter(|_| !foreign.is_empty()) {

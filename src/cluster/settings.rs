@@ -33,6 +33,8 @@ pub struct ClusterSettings {
     gateways: BTreeSet<(Interface, IpAddr)>,
     /// See [`TakeoverConfig::unprobed`].
     unprobed: BTreeSet<IpAddr>,
+    /// `tcx` of `[host]`.
+    pub(super) tcx: Option<bool>,
     pub(super) config_digest: u64,
     /// The settings of the sync thread.
     pub(super) sync: peers::Settings,
@@ -99,6 +101,8 @@ pub(super) struct TakeoverConfig {
     pub(super) gateways: BTreeSet<(Interface, IpAddr)>,
     /// The addresses of the VIPs with `arp_probe = false`, for which the network itself answers.
     pub(super) unprobed: BTreeSet<IpAddr>,
+    /// `tcx` of `[host]`.
+    pub(super) tcx: Option<bool>,
     /// A node that is silent for so long is considered dead.
     pub(super) deadtime: Duration,
 }
@@ -179,6 +183,7 @@ impl ClusterSettings {
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
             gateways: routes.filter_map(|route| Some((route.interface.clone(), route.via?))).collect(),
             unprobed: config.unprobed_addresses(),
+            tcx: config.host.tcx,
             config_digest: config_digest(config),
             sync,
             adopt: false,
@@ -210,6 +215,7 @@ impl ClusterSettings {
             unprobed: self.unprobed.clone(),
             realservers: self.realservers.clone(),
             ping_hosts: self.ping_hosts.clone(),
+            tcx: self.tcx,
             deadtime: self.core.deadtime,
         }
     }

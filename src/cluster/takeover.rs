@@ -140,6 +140,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Applies a reloaded configuration.
     fn configure(&mut self, config: &TakeoverConfig) {
         self.addresses.configure(&config.vips);
+        self.addresses.set_tcx(config.tcx);
         self.unheard.retain(|vip, address| self.addresses.missing(vip).any(|it| it.net.addr() == address));
         self.forget_removed_addresses();
         self.set_config(config);
@@ -455,9 +456,8 @@ impl<I: Interfaces> Takeover<I> {
 
     /// The file descriptors that become readable when [`update`](Self::update) must be called.
     fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
-        let addresses: &dyn AsFd = self.addresses.notifier();
         let rules: &dyn AsFd = &self.rules;
-        self.neighbours.fds().chain([addresses, rules])
+        self.neighbours.fds().chain(self.addresses.fds()).chain([rules])
     }
 
     /// Removes all VIP addresses and then the SNAT rules, since the daemon ends. Unmanaged and `staying` VIPs keep both.

@@ -8,13 +8,15 @@
     reason = "aya loads programs only through `EbpfLoader`, and cannot map arrays into memory"
 )]
 
+use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, AtomicU64};
 
 use aya::maps::{Map, MapData, MapError};
-use aya_obj::generated::{BPF_F_MMAPABLE, bpf_attr, bpf_cmd, bpf_prog_type};
+use aya_obj::generated::{BPF_F_BEFORE, BPF_F_MMAPABLE, bpf_attr, bpf_cmd, bpf_prog_type};
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap};
@@ -24,6 +26,7 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 pub(super) const GLOBALS: &str = ".bss";
 
 /// An ELF file with eBPF programs and the definitions of their maps.
+#[derive(Debug)]
 pub(super) struct Object(aya_obj::Object);
 
 impl Object {
@@ -155,14 +158,65 @@ impl Program {
     }
 }
 
-/// The number of eBPF programs at a hook of an interface. `attach_type` is a value of `enum bpf_attach_type`. aya's `query_tcx` also opens
-/// the programs, which needs `CAP_SYS_ADMIN`.
-pub(super) fn count_programs(interface: u32, attach_type: u32) -> io::Result<u32> {
+/// The IDs of the eBPF programs at a tcx hook, in the order in which they run. `attach_type` is a value of `enum bpf_attach_type`. aya's
+/// `query_tcx` also opens the programs, which needs `CAP_SYS_ADMIN`.
+pub(super) fn query(interface: u32, attach_type: u32) -> io::Result<Vec<u32>> {
+    /// `BPF_MPROG_MAX`
+    const MAX_PROGRAMS: u32 = 64;
+    let mut ids = vec![0_u32; MAX_PROGRAMS as usize];
     let mut attributes = NO_ATTRIBUTES;
     attributes.query.__bindgen_anon_1.target_ifindex = interface;
     attributes.query.attach_type = attach_type;
-    // SAFETY: the attributes contain no address, and all their fields are initialised integers.
-    unsafe { call(bpf_cmd::BPF_PROG_QUERY, &mut attributes).map(|_| attributes.query.__bindgen_anon_2.count) }
+    attributes.query.prog_ids = address(ids.as_mut_ptr());
+    attributes.query.__bindgen_anon_2.count = MAX_PROGRAMS;
+    // SAFETY: the buffer is writable, and has the given length. All fields of the attributes are initialised integers.
+    let count = unsafe {
+        call(bpf_cmd::BPF_PROG_QUERY, &mut attributes).map(|_| attributes.query.__bindgen_anon_2.count)?
+    };
+    ids.truncate(count as usize);
+    Ok(ids)
+}
+
+/// The attachment of a program to a tcx hook. It lasts while a process has it open, or while it is pinned.
+#[derive(Debug)]
+pub(super) struct Link(OwnedFd);
+
+impl Link {
+    /// Attaches the program before all others.
+    pub(super) fn create(program: &Program, interface: u32, attach_type: u32) -> io::Result<Self> {
+        let mut attributes = NO_ATTRIBUTES;
+        attributes.link_create.__bindgen_anon_1.prog_fd = program.number();
+        attributes.link_create.__bindgen_anon_2.target_ifindex = interface;
+        attributes.link_create.attach_type = attach_type;
+        attributes.link_create.flags = BPF_F_BEFORE;
+        // SAFETY: the attributes contain no address. Nothing else owns the new descriptor.
+        Ok(Self(unsafe { OwnedFd::from_raw_fd(call(bpf_cmd::BPF_LINK_CREATE, &mut attributes)?) }))
+    }
+
+    pub(super) fn open(pin: &Path) -> io::Result<Self> {
+        let path = CString::new(pin.as_os_str().as_bytes())?;
+        let mut attributes = NO_ATTRIBUTES;
+        attributes.__bindgen_anon_4.pathname = address(path.as_ptr());
+        // SAFETY: the path is a C string. Nothing else owns the new descriptor.
+        Ok(Self(unsafe { OwnedFd::from_raw_fd(call(bpf_cmd::BPF_OBJ_GET, &mut attributes)?) }))
+    }
+
+    pub(super) fn pin(&self, pin: &Path) -> io::Result<()> {
+        let path = CString::new(pin.as_os_str().as_bytes())?;
+        let mut attributes = NO_ATTRIBUTES;
+        attributes.__bindgen_anon_4.pathname = address(path.as_ptr());
+        attributes.__bindgen_anon_4.bpf_fd = self.0.as_raw_fd().unsigned_abs();
+        // SAFETY: the path is a C string.
+        unsafe { call(bpf_cmd::BPF_OBJ_PIN, &mut attributes).map(drop) }
+    }
+
+    /// Takes effect at once, unlike the removal of the last pin.
+    pub(super) fn detach(self) -> io::Result<()> {
+        let mut attributes = NO_ATTRIBUTES;
+        attributes.link_detach.link_fd = self.0.as_raw_fd().unsigned_abs();
+        // SAFETY: the attributes contain no address.
+        unsafe { call(bpf_cmd::BPF_LINK_DETACH, &mut attributes).map(drop) }
+    }
 }
 
 // SAFETY: the union contains only integers.

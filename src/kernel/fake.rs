@@ -56,6 +56,7 @@ impl Default for Fake {
             carrier: true,
             loopback: false,
             mtu: 1500,
+            macvlan_parent: None,
         };
         let eth0 = Interface::new("eth0").expect("a valid name");
         world.actual.links.insert(eth0.clone(), link);

@@ -4,15 +4,17 @@
 //! The end of a [`Lease`] is an absolute boot time in memory that this process shares with the kernel. So renewing it needs no
 //! system call, and a process that was delayed cannot renew an expired lease by mistake.
 //!
-//! `LeaseFilter` loads two eBPF programs of `bpf/lease_filter.c`, and attaches them to the `tc` hooks of the VIPs' interfaces.
+//! `LeaseFilter` loads two eBPF programs of `bpf/lease_filter.c`, and `attachments` keeps them on the VIPs' interfaces.
 //! The `cluster` module moves the end of a lease whenever a majority has granted it again. The maps of addresses and leases are pinned in
 //! the BPF file system, so leases survive a restart of the daemon. `local_node` has the exceptions for a director that is also a
 //! realserver.
 
 mod address_map;
+mod attachments;
 mod local_node;
 mod syn_log;
 mod tc;
+mod tcx;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,6 +33,7 @@ use super::error_text;
 use super::rtnetlink::Link;
 
 use address_map::{AddressMap, Key};
+use attachments::{Attachments, detach};
 use local_node::{NO_LEASE, NOBODY};
 use tc::{Hook, Tc};
 
@@ -145,8 +148,7 @@ impl Leases {
 /// The eBPF filters that drop a VIP's traffic after its lease has expired, on the interfaces of one network namespace.
 #[derive(Debug)]
 pub struct LeaseFilter {
-    tc: Tc,
-    programs: Programs,
+    attachments: Attachments,
     addresses: AddressMap,
     /// The values are `struct forwarder` in `lease_filter.c`.
     forwarders: HashMap<MapData, Key, [i64; 2]>,
@@ -154,12 +156,10 @@ pub struct LeaseFilter {
     served: Served,
     /// The VIP addresses with leases, and the indices of their interfaces.
     leased: BTreeMap<IpAddr, u32>,
-    /// The `tc` hooks to which the lease filter is attached, by interface index.
-    interfaces: BTreeMap<u32, &'static [Hook]>,
-    /// By interface index, a description of another program's filter that runs before the lease filter.
-    predecessors: BTreeMap<u32, String>,
-    /// The indices of the interfaces that [`Self::prepare`] has seen.
+    /// The indices of the interfaces on which a takeover can need the filter.
     prepared: BTreeSet<u32>,
+    /// The indices of further interfaces that answer ARP for VIPs. They have the filter while any address has a lease.
+    answering: BTreeSet<u32>,
 }
 
 impl LeaseFilter {
@@ -170,7 +170,6 @@ impl LeaseFilter {
         let mut object = object()?;
         let (addresses, leases) = open_pinned(&object).or_else(|_| create_pinned(&object))?;
         let OwnMaps { forwarders, syns, globals } = link(&mut object, &addresses, &leases)?;
-        let programs = load_programs(&object)?;
         let addresses = AddressMap::new(addresses, &globals)
             .map_err(Error::new("read the leases of the previous process"))?;
         // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
@@ -178,8 +177,6 @@ impl LeaseFilter {
         let served =
             Served { addresses: served.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
         Ok(Self {
-            tc: Tc::open().map_err(Error::new("open a netlink socket"))?,
-            programs,
             leases: Leases {
                 times: bpf::share(&leases).map_err(Error::new("map the memory of a BPF map"))?,
                 syn_log: Some(SynLog::leak(syns).map_err(Error::new("create a BPF map"))?),
@@ -188,8 +185,8 @@ impl LeaseFilter {
             forwarders: bpf::typed(forwarders).map_err(Error::new("create a BPF map"))?,
             served,
             leased: BTreeMap::new(),
-            interfaces: BTreeMap::new(),
-            predecessors: BTreeMap::new(),
+            attachments: Attachments::new(object, [leases, globals])?,
+            answering: BTreeSet::new(),
             prepared: BTreeSet::new(),
         })
     }
@@ -206,13 +203,38 @@ impl LeaseFilter {
         Ok(slots.into_iter().filter_map(|(address, slot)| Some((address, lease(slot)?))).collect())
     }
 
-    /// Adds the filter's qdisc before a takeover needs it. The kernel stops the interface's queues meanwhile, and waits for a grace period
-    /// of RCU, which can take hundreds of milliseconds while it walks a large conntrack table.
-    pub fn prepare(&mut self, link: &Link) {
-        if link.mac.is_some() && self.prepared.insert(link.index) {
-            // `insert` tries again, and reports the error.
-            let _ = self.tc.hooks(link.index);
+    /// Sets `tcx` of `[host]`. Attached programs follow after [`forget_lost`](Self::forget_lost).
+    pub const fn set_tcx(&mut self, tcx: Option<bool>) {
+        self.attachments.tcx = tcx;
+    }
+
+    /// Sets the further interfaces that answer ARP for VIPs. [`insert`](Self::insert) attaches the filter there too.
+    pub fn set_answering(&mut self, interfaces: BTreeSet<u32>) {
+        for interface in std::mem::replace(&mut self.answering, interfaces) {
+            self.detach_unused(interface);
         }
+    }
+
+    /// Adds the filter's qdisc, or with tcx the filter itself, before a takeover needs it. The kernel waits for a grace period of RCU
+    /// meanwhile, which can take hundreds of milliseconds while it walks a large conntrack table.
+    pub fn prepare(&mut self, interfaces: &BTreeSet<u32>) {
+        let former = std::mem::replace(&mut self.prepared, interfaces.clone());
+        for interface in interfaces {
+            self.attachments.prepare(*interface);
+        }
+        for interface in former {
+            self.detach_unused(interface);
+        }
+    }
+
+    /// The programs at the tcx hooks of all relevant interfaces, whose changes the kernel does not announce. Empty without tcx.
+    #[must_use]
+    pub fn tcx_programs(&self) -> Vec<Vec<u32>> {
+        let interfaces = self.prepared.union(&self.served.interfaces);
+        interfaces
+            .flat_map(|interface| Hook::BOTH.map(|hook| tcx::programs(*interface, hook)))
+            .flatten()
+            .collect()
     }
 
     /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. Returns an error if packets can bypass the
@@ -228,21 +250,18 @@ impl LeaseFilter {
             self.set_forwarder(address, NOBODY)?;
         }
         // Remove the address if the filter cannot be attached, or a later process would believe that the kernel enforces this lease.
-        self.attach(link.index).inspect_err(|_| self.remove(address))?;
-        match self.interfaces.get(&link.index) {
-            Some([_]) => {
-                let cause = io::Error::other(
-                    "the qdisc `ingress` of another program does not support it; use `clsact`",
-                );
-                Err(Error { operation: "attach the filter for packets that leave", cause })
-            }
-            _ => self.predecessors.get(&link.index).map_or(Ok(()), |what| {
-                Err(Error {
-                    operation: "packets can bypass the filter",
-                    cause: io::Error::other(what.clone()),
-                })
-            }),
+        self.attachments.attach(link.index).inspect_err(|_| self.remove(address))?;
+        let mut result = self.attachments.check(link.index);
+        for &interface in &self.answering {
+            let attached =
+                self.attachments.attach(interface).and_then(|()| self.attachments.check(interface));
+            result = result.and(attached.map_err(|error| {
+                let cause =
+                    io::Error::other(format!("number {interface} in `ip link`: {}", error_text(&error)));
+                Error { operation: "a further interface answers ARP for the vip", cause }
+            }));
         }
+        result
     }
 
     /// Stops enforcing the lease of an address, which must not be on an interface any more. Removes the filters of the interface after its
@@ -256,57 +275,27 @@ impl LeaseFilter {
         };
         if let Some(interface) = self.leased.remove(&address) {
             self.detach_unused(interface);
+            for further in self.answering.clone() {
+                self.detach_unused(further);
+            }
         }
     }
 
     /// Forgets the lease filters that another program removed, so that [`insert`](Self::insert) attaches them again. Returns whether any
     /// filter was lost.
     pub fn forget_lost(&mut self) -> bool {
-        let mut is_lost = |hook: &Hook, interface| {
-            let program =
-                self.programs.iter().find(|(known, _)| known == hook).map(|(_, program)| program.id);
-            // If the kernel cannot be asked, the lease filter is probably still there.
-            self.tc.attached(interface, *hook).is_ok_and(|attached| attached != program)
-        };
-        let before = self.interfaces.len();
-        self.interfaces.retain(|interface, hooks| !hooks.iter().any(|hook| is_lost(hook, *interface)));
-        self.find_predecessors();
-        self.interfaces.len() < before
-    }
-
-    fn find_predecessors(&mut self) {
-        let find = |(interface, hooks): (&u32, &&[Hook])| {
-            Some((*interface, hooks.iter().find_map(|hook| self.tc.predecessor(*interface, *hook))?))
-        };
-        self.predecessors = self.interfaces.iter().filter_map(find).collect();
+        self.attachments.forget_lost()
     }
 
     /// Removes the lease filters from the interface with this index, also those of an earlier process, unless an address needs them.
     pub fn detach_unused(&mut self, interface: u32) {
-        if self.served.interfaces.contains(&interface) || self.leased.values().any(|it| *it == interface) {
-            return;
-        }
-        self.interfaces.remove(&interface);
-        if let Err(error) = detach(&mut self.tc, interface) {
+        let is_needed = self.served.interfaces.contains(&interface)
+            || self.leased.values().any(|leased| *leased == interface)
+            || self.answering.contains(&interface) && !self.leased.is_empty()
+            || self.prepared.contains(&interface) && self.attachments.wants_tcx(interface);
+        if !is_needed && let Err(error) = self.attachments.detach(interface) {
             tracing::warn!(error = error_text(&error), "a filter stays on interface {interface}");
         }
-    }
-
-    fn attach(&mut self, interface: u32) -> Result<(), Error> {
-        if self.interfaces.contains_key(&interface) {
-            return Ok(());
-        }
-        let mut attach = || {
-            let hooks = self.tc.hooks(interface)?;
-            for (hook, program) in self.programs.iter().filter(|(hook, _)| hooks.contains(hook)) {
-                self.tc.attach(interface, *hook, program)?;
-            }
-            Ok(hooks)
-        };
-        let hooks = attach().map_err(Error::new("attach the filter that enforces leases"))?;
-        self.interfaces.insert(interface, hooks);
-        self.find_predecessors();
-        Ok(())
     }
 }
 
@@ -395,12 +384,6 @@ pub fn remove_all() -> Result<(), Error> {
     // Ignore errors: the directory of pinned BPF maps may not exist.
     let _ = directory().and_then(fs::remove_dir_all);
     detached
-}
-
-fn detach(tc: &mut Tc, interface: u32) -> Result<(), Error> {
-    let detached = [Hook::Ingress, Hook::Egress].map(|hook| tc.detach(interface, hook));
-    let detached = detached.into_iter().fold(Ok(()), Result::and);
-    detached.map_err(Error::new("remove the filter that enforces leases"))
 }
 
 /// The expiry times of the leases that the last process in this network namespace has left. Fails if there are no pinned maps.

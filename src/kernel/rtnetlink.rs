@@ -56,6 +56,8 @@ pub struct Link {
     pub loopback: bool,
     /// The MTU in bytes.
     pub mtu: u32,
+    /// For a macvlan, the index of its parent, if that is in the same network namespace.
+    pub macvlan_parent: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,8 +209,18 @@ pub(super) fn parse_link(body: &[u8]) -> io::Result<Option<(Interface, Link)>> {
         carrier: header.flags.contains(LinkFlags::LowerUp),
         loopback: header.flags.contains(LinkFlags::Loopback),
         mtu: attribute(attributes, libc::IFLA_MTU, parse_u32)?.unwrap_or_default(),
+        macvlan_parent: macvlan_parent(attributes),
     };
     Ok(Some((name, link)))
+}
+
+fn macvlan_parent(attributes: &[u8]) -> Option<u32> {
+    let has_kind = |info: &[u8]| Ok(attribute(info, libc::IFLA_INFO_KIND, |kind| Ok(kind == b"macvlan\0")));
+    let is_macvlan = attribute(attributes, libc::IFLA_LINKINFO, has_kind).ok()??.ok()??;
+    if !is_macvlan || attribute(attributes, libc::IFLA_LINK_NETNSID, parse_u32).ok()?.is_some() {
+        return None;
+    }
+    attribute(attributes, libc::IFLA_LINK, parse_u32).ok()?
 }
 
 /// The body of an `RTM_GETLINK` message for all interfaces.

@@ -25,6 +25,7 @@ const HOST: Schema = Schema {
         "tcp_timeout",
         "tcp_fin_timeout",
         "udp_timeout",
+        "tcx",
     ],
 };
 
@@ -51,6 +52,8 @@ pub struct Host {
     pub prepare_realserver: Option<bool>,
     /// The IPVS connection timeouts in seconds. A timeout of 0 leaves the kernel's value unchanged.
     pub timeouts: Timeouts,
+    /// Whether the filter that enforces leases is attached by tcx. By default, only beside another program's tcx filter.
+    pub tcx: Option<bool>,
 }
 
 impl Config {
@@ -89,6 +92,7 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let prepare_realserver = section.optional("prepare_realserver", value::boolean);
     let [tcp, tcp_fin, udp] = ["tcp_timeout", "tcp_fin_timeout", "udp_timeout"]
         .map(|key| section.optional(key, timeout).map(Option::unwrap_or_default));
+    let tcx = section.optional("tcx", value::boolean);
     Ok(Host {
         ip_forward: ip_forward?,
         send_redirects: send_redirects?,
@@ -100,6 +104,7 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
         expire_nodest_conn: expire_nodest_conn?,
         prepare_realserver: prepare_realserver?,
         timeouts: Timeouts { tcp: tcp?, tcp_fin: tcp_fin?, udp: udp? },
+        tcx: tcx?,
     })
 }
 

@@ -386,6 +386,7 @@ fn host(
         expire_nodest_conn,
         prepare_realserver,
         timeouts: times,
+        tcx,
     }: &Host,
 ) -> Keys {
     let mut keys = Keys::default()
@@ -397,7 +398,8 @@ fn host(
         .with_some("keep_source", *keep_source)
         .with_some("conn_reuse_mode", *conn_reuse_mode)
         .with_some("expire_nodest_conn", *expire_nodest_conn)
-        .with_some("prepare_realserver", *prepare_realserver);
+        .with_some("prepare_realserver", *prepare_realserver)
+        .with_some("tcx", *tcx);
     timeouts(&mut keys, *times);
     keys
 }

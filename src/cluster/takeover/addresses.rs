@@ -22,7 +22,6 @@ use std::time::Duration;
 use failover::{BootTime, VipFault, VipId};
 
 use super::interfaces::Interfaces;
-use crate::cluster::leases::MIN_LIFETIME_DEADTIME;
 use crate::cluster::os::now;
 use crate::cluster::report::ClusterEvent;
 use crate::config::Interface;
@@ -81,9 +80,9 @@ pub(in crate::cluster) struct VipAddresses<I> {
     failures: BTreeMap<InterfaceAddress, String>,
     /// The addresses whose leases the kernel does not enforce, each with the reason.
     unenforced: BTreeMap<IpAddr, String>,
-    /// How often the lifetimes of addresses are renewed. `None` if they have none, since the kernel enforces leases or the leases are too
-    /// short.
-    renewal_interval: Option<Duration>,
+    /// The held addresses that have a lifetime, since the kernel does not enforce their leases.
+    expiring: BTreeSet<IpAddr>,
+    deadtime: Duration,
     next_renewal: BootTime,
     local_node: LocalNode,
     outcomes: Vec<Outcome>,
@@ -133,7 +132,6 @@ impl<I: Interfaces> VipAddresses<I> {
         realservers: BTreeSet<IpAddr>,
         deadtime: Duration,
     ) -> Result<Self, Error> {
-        let has_lifetimes = !interfaces.enforces_leases() && deadtime >= MIN_LIFETIME_DEADTIME;
         let mut this = Self {
             interfaces,
             watch: AddressWatch::in_cluster(),
@@ -148,7 +146,8 @@ impl<I: Interfaces> VipAddresses<I> {
             next_check: None,
             failures: BTreeMap::new(),
             unenforced: BTreeMap::new(),
-            renewal_interval: has_lifetimes.then_some(deadtime / 10),
+            expiring: BTreeSet::new(),
+            deadtime,
             next_renewal: BootTime::default(),
             local_node: LocalNode::default(),
             outcomes: Vec::new(),
@@ -325,6 +324,7 @@ impl<I: Interfaces> VipAddresses<I> {
                 if !self.held.keys().any(|held| held.net.addr() == ip) {
                     self.removed.insert(ip, now + DROP_AFTER_RELEASE);
                     self.unenforced.remove(&ip);
+                    self.expiring.remove(&ip);
                 }
             }
             if released.iter().any(remains) {
@@ -540,16 +540,24 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// The next timer deadline for the VIP addresses, by which [`update`](Self::update) must be called.
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
-        let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
+        let renewal = self.has_lifetimes().then_some(self.next_renewal);
         let removed = self.removed.values().min().copied();
         let announcement = self.watch.poll_timeout();
-        let timeouts = [self.next_check, renewal, removed, announcement, self.local_node.poll_timeout()];
+        let timeouts = [
+            self.next_check,
+            renewal,
+            removed,
+            announcement,
+            self.local_node.poll_timeout(),
+            self.interfaces.next_poll(),
+        ];
         timeouts.into_iter().flatten().min()
     }
 
-    /// A file descriptor that becomes readable when addresses or links have changed.
-    pub(in crate::cluster) const fn notifier(&self) -> &impl AsFd {
-        &self.interfaces
+    /// The file descriptors that become readable when addresses or links have changed.
+    pub(in crate::cluster) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
+        let notices: &dyn AsFd = &self.interfaces;
+        self.interfaces.arp_fd().into_iter().chain([notices])
     }
 
     /// Lets the kernel forward packets again for VIP addresses that were removed long enough ago.
@@ -581,6 +589,7 @@ impl<I: Interfaces> VipAddresses<I> {
             thread::sleep(end.since(now()));
             self.remove_leases(end);
         }
+        self.interfaces.unprepare_lease_filter();
         staying
     }
 }

@@ -1,12 +1,15 @@
 //! Access to the network interfaces: addresses, links and raw Ethernet frames.
 
+mod arp_flux;
 #[cfg(test)]
 pub(in crate::cluster) mod fake;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
+use failover::BootTime;
 use failover::packet::{PacketError, PacketSocket};
 
 use crate::config::Interface;
@@ -15,6 +18,10 @@ use crate::kernel::host::next_hop;
 use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
 use crate::kernel::rtnetlink::{Changes, Error, Link, NetlinkMonitor};
 use crate::kernel::{InterfaceAddress, KernelState};
+use arp_flux::ArpFlux;
+
+/// The programs at tcx hooks are compared when the thread wakes after this time, and at the latest after twice this time.
+const TCX_INTERVAL: Duration = Duration::from_millis(750);
 
 /// Unassigned addresses, which only a default route covers: the former prefix of 6to4 relays (RFC 7526), and the start of `2000::/3`.
 const REMOTE: [IpAddr; 2] =
@@ -24,6 +31,16 @@ const REMOTE: [IpAddr; 2] =
 pub(in crate::cluster) trait Interfaces: AsFd {
     /// Returns what has changed on the network interfaces since the last call, without blocking.
     fn changes(&mut self) -> Result<Changes, Error>;
+
+    /// When to call [`changes`](Self::changes) even without a notification.
+    fn next_poll(&self) -> Option<BootTime> {
+        None
+    }
+
+    /// A further descriptor that becomes readable when [`changes`](Self::changes) must be called.
+    fn arp_fd(&self) -> Option<&dyn AsFd> {
+        None
+    }
 
     fn links(&mut self) -> Result<BTreeMap<Interface, Link>, Error>;
 
@@ -50,8 +67,14 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Whether the kernel can enforce leases.
     fn enforces_leases(&self) -> bool;
 
-    /// Does the slow part of [`enforce_lease`](Self::enforce_lease) in advance.
-    fn prepare_lease_filter(&mut self, link: &Link);
+    /// Does the slow part of [`enforce_lease`](Self::enforce_lease) in advance, for the addresses of each VIP.
+    fn prepare_lease_filter(&mut self, _vips: &[&[InterfaceAddress]], _links: &BTreeMap<Interface, Link>) {}
+
+    /// Removes the filters that were attached only in advance.
+    fn unprepare_lease_filter(&mut self) {}
+
+    /// Sets `tcx` of `[host]`.
+    fn set_tcx(&mut self, _tcx: Option<bool>) {}
 
     /// Makes the kernel drop traffic for an address unless the lease is valid.
     fn enforce_lease(
@@ -84,6 +107,10 @@ pub(in crate::cluster) struct Linux {
     packets: PacketSocket,
     /// The eBPF lease filter. `None` if the kernel cannot enforce leases.
     lease_filter: Option<LeaseFilter>,
+    arp_flux: ArpFlux,
+    /// The last result of [`LeaseFilter::tcx_programs`], and its time.
+    tcx_programs: Vec<Vec<u32>>,
+    tcx_polled: BootTime,
 }
 
 impl Linux {
@@ -93,13 +120,38 @@ impl Linux {
             addresses: Addresses::open()?,
             packets: PacketSocket::open()?,
             lease_filter,
+            arp_flux: ArpFlux::default(),
+            tcx_programs: Vec::new(),
+            tcx_polled: BootTime::default(),
         })
+    }
+
+    /// Returns whether the programs have changed.
+    fn poll_tcx(&mut self) -> bool {
+        let programs = self.lease_filter.as_ref().map(LeaseFilter::tcx_programs).unwrap_or_default();
+        let is_changed = programs != self.tcx_programs;
+        self.tcx_programs = programs;
+        self.tcx_polled = BootTime::now();
+        is_changed
     }
 }
 
 impl Interfaces for Linux {
     fn changes(&mut self) -> Result<Changes, Error> {
-        self.notices.drain()
+        let mut changes = self.notices.drain()?;
+        changes.filters |= self.arp_flux.receive();
+        if self.tcx_polled + TCX_INTERVAL <= BootTime::now() {
+            changes.filters |= self.poll_tcx();
+        }
+        Ok(changes)
+    }
+
+    fn next_poll(&self) -> Option<BootTime> {
+        (!self.tcx_programs.is_empty()).then(|| self.tcx_polled + TCX_INTERVAL * 2)
+    }
+
+    fn arp_fd(&self) -> Option<&dyn AsFd> {
+        self.arp_flux.fd()
     }
 
     fn links(&mut self) -> Result<BTreeMap<Interface, Link>, Error> {
@@ -132,9 +184,24 @@ impl Interfaces for Linux {
         self.lease_filter.as_ref().map_or_else(|| Ok(BTreeMap::new()), LeaseFilter::addresses)
     }
 
-    fn prepare_lease_filter(&mut self, link: &Link) {
+    fn prepare_lease_filter(&mut self, vips: &[&[InterfaceAddress]], links: &BTreeMap<Interface, Link>) {
+        let Some(filter) = &mut self.lease_filter else { return };
+        self.arp_flux.configure(vips, links);
+        filter.set_answering(self.arp_flux.interfaces());
+        let of_vips = vips.iter().filter_map(|addresses| links.get(&addresses.first()?.interface));
+        let ethernet = of_vips.filter(|link| link.mac.is_some()).map(|link| link.index);
+        filter.prepare(&ethernet.chain(self.arp_flux.interfaces()).collect());
+    }
+
+    fn unprepare_lease_filter(&mut self) {
         if let Some(filter) = &mut self.lease_filter {
-            filter.prepare(link);
+            filter.prepare(&BTreeSet::new());
+        }
+    }
+
+    fn set_tcx(&mut self, tcx: Option<bool>) {
+        if let Some(filter) = &mut self.lease_filter {
+            filter.set_tcx(tcx);
         }
     }
 

@@ -35,6 +35,7 @@ fn config(vips: &[(VipId, Vec<InterfaceAddress>)]) -> TakeoverConfig {
         nodes: BTreeSet::new(),
         gateways: BTreeSet::new(),
         unprobed: BTreeSet::new(),
+        tcx: None,
         deadtime: Duration::from_secs(1),
     }
 }

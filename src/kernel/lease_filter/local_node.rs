@@ -59,7 +59,7 @@ impl LeaseFilter {
                 self.remove(address);
             }
         }
-        results.extend(served.interfaces.into_iter().map(|interface| self.attach(interface)));
+        results.extend(served.interfaces.into_iter().map(|interface| self.attachments.attach(interface)));
         results.into_iter().collect()
     }
 

@@ -10,7 +10,7 @@ use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::super::netlink::{NetlinkClient, malformed};
-use crate::kernel::bpf::{self, Program};
+use crate::kernel::bpf::Program;
 
 /// The `tc` filters of an interface run in the order of their priorities, from 1 on.
 const PRIORITY: u32 = 1;
@@ -26,13 +26,7 @@ pub(super) enum Hook {
 }
 
 impl Hook {
-    /// `BPF_TCX_INGRESS` and `BPF_TCX_EGRESS` in the kernel's `include/uapi/linux/bpf.h`.
-    const fn tcx(self) -> u32 {
-        match self {
-            Self::Ingress => 46,
-            Self::Egress => 47,
-        }
-    }
+    pub(super) const BOTH: [Self; 2] = [Self::Ingress, Self::Egress];
 
     fn foreign_filter(self) -> String {
         format!(
@@ -88,15 +82,8 @@ impl Tc {
         }
     }
 
-    /// Describes a foreign tcx program or `tc` filter that runs first and can let packets bypass the lease filter, with the remedy.
+    /// Describes a foreign `tc` filter that runs first and can let packets bypass the lease filter, with the remedy.
     pub(super) fn predecessor(&mut self, interface: u32, hook: Hook) -> Option<String> {
-        // Kernels before 6.6 have no tcx, and reject the query.
-        if bpf::count_programs(interface, hook.tcx()).is_ok_and(|count| count > 0) {
-            return Some(format!(
-                "another program has attached eBPF to tcx/{hook}, which runs before it; `bpftool net` lists it; detach it, or use \
-                 another interface for the vip"
-            ));
-        }
         self.is_preceded(interface, hook).then(|| hook.foreign_filter())
     }
 

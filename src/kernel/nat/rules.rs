@@ -37,7 +37,7 @@ pub use notrack::DirectPackets;
 pub use services::{Clients, ServiceSource, Source};
 
 /// The group of `nfnetlink_log` that gets the new transfers of FTP: "lv" in ASCII.
-pub const FTP_LOG_GROUP: u16 = 0x6c76;
+pub(super) const FTP_LOG_GROUP: u16 = 0x6c76;
 
 /// A rule of lvsd's nftables table. In the NAT chain, the first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]

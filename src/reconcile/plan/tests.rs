@@ -219,7 +219,15 @@ fn assignment(text: &str) -> InterfaceAddress {
 }
 
 fn with_eth0(mut state: KernelState) -> KernelState {
-    let link = Link { index: 2, mac: None, up: true, carrier: true, loopback: false, mtu: 1500 };
+    let link = Link {
+        index: 2,
+        mac: None,
+        up: true,
+        carrier: true,
+        loopback: false,
+        mtu: 1500,
+        macvlan_parent: None,
+    };
     state.links.insert(Interface::new("eth0").unwrap(), link);
     state
 }

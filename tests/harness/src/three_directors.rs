@@ -120,6 +120,11 @@ impl ThreeDirectors {
         node.address("eth0", &format!("fd00:71::{number}/64"))
     }
 
+    /// Gives a director a further interface, `eth2`, in the switch of the service network.
+    pub fn add_second_card(&mut self, index: usize, address: &str) {
+        self.nodes[index] = self.nodes[index].clone().link(&self.service, address);
+    }
+
     /// Adds a machine with the links of a director. The first three directors have the numbers 1 to 3.
     pub fn add_machine(&self, name: &str, number: usize) -> Node {
         connect_director(self.lab.node(name), number, &self.service, &self.heartbeat)

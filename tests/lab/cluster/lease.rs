@@ -1,6 +1,9 @@
 //! Faults of the owner with short leases: there are never two owners of the VIPs, over IPv4 or IPv6, and clients get
 //! answers.
 
+mod hosts;
+mod tcx;
+
 use std::fs;
 use std::path::Path;
 use std::thread::sleep;

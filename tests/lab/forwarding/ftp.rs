@@ -11,6 +11,7 @@ use std::time::Duration;
 use harness::director::LVSD;
 use harness::network::{Node, Process};
 use harness::realserver::{Forward, endpoint};
+use harness::repetitions;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
 use harness::topology::{Topology, VIP6, service};
 use harness::wait::until;
@@ -208,7 +209,7 @@ fn series_of_transfers_survive_moves() {
                 }
             });
         }
-        for owner in [1, 0, 2, 1, 2, 0].repeat(5) {
+        for owner in [1, 0, 2, 1, 2, 0].repeat(repetitions(2, 20)) {
             cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
             cluster.until_owner(owner);
         }

@@ -1,11 +1,12 @@
 //! Makes the kernel enforce the leases on addresses. If it cannot, limits the lifetimes of the addresses instead.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::{BootTime, VipId};
 
 use super::VipAddresses;
-use crate::cluster::leases::not_enforced_text;
+use crate::cluster::leases::{MIN_LIFETIME_DEADTIME, not_enforced_text};
 use crate::cluster::os;
 use crate::cluster::report::ClusterEvent;
 use crate::cluster::takeover::interfaces::Interfaces;
@@ -22,29 +23,57 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(super) fn add(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         self.removed.remove(&address.net.addr());
         self.enforce(address, lease);
-        self.interfaces.add(address, self.lifetime(lease))
+        self.set_lifetime(address, lease)
     }
 
-    /// The lifetime of an address, in seconds. If the kernel does not enforce leases, it at least removes the addresses before a lease
-    /// ends.
-    fn lifetime(&self, lease: Lease) -> u32 {
-        if self.renewal_interval.is_none() {
-            return FOREVER;
+    /// If the kernel does not enforce a lease, it at least removes the address before the lease ends.
+    fn needs_lifetime(&self, ip: IpAddr) -> bool {
+        let is_enforced = self.interfaces.enforces_leases() && !self.unenforced.contains_key(&ip);
+        !is_enforced && self.deadtime >= MIN_LIFETIME_DEADTIME
+    }
+
+    /// Whether any address has a lifetime, or is about to get one.
+    pub(super) fn has_lifetimes(&self) -> bool {
+        !self.expiring.is_empty() || self.unenforced.keys().any(|ip| self.needs_lifetime(*ip))
+    }
+
+    /// Also adds the address if it is missing.
+    fn set_lifetime(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
+        let ip = address.net.addr();
+        if !self.needs_lifetime(ip) {
+            self.interfaces.add(address, FOREVER)?;
+            self.expiring.remove(&ip);
+            return Ok(());
+        }
+        // A permanent IPv6 address would give its new lifetime to the route of its network. So would an address with `FOREVER`.
+        if ip.is_ipv6() && self.held.contains_key(address) && !self.expiring.contains(&ip) {
+            self.interfaces.remove(address)?;
         }
         let rest = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
-        // Stay below `FOREVER`: an IPv6 address that was permanent before would give its lifetime to the route of its network.
-        u32::try_from(rest.as_secs().max(1)).unwrap_or(FOREVER - 1)
+        let seconds = u32::try_from(rest.as_secs().max(1)).unwrap_or(FOREVER - 1);
+        self.interfaces.add(address, seconds)?;
+        self.expiring.insert(ip);
+        Ok(())
     }
 
     pub(super) fn renew_lifetimes(&mut self, now: BootTime) {
-        let Some(interval) = self.renewal_interval.filter(|_| self.next_renewal <= now) else { return };
-        self.next_renewal = now + interval;
+        if now < self.next_renewal || !self.has_lifetimes() {
+            return;
+        }
+        self.next_renewal = now + self.deadtime / 10;
         for (address, lease) in self.leased() {
-            if os::now() + LIFETIME_DELAY < lease.end() {
-                let renewed = self.interfaces.add(&address, self.lifetime(lease));
+            let ip = address.net.addr();
+            let is_affected = self.needs_lifetime(ip) || self.expiring.contains(&ip);
+            if is_affected && os::now() + LIFETIME_DELAY < lease.end() {
+                let renewed = self.set_lifetime(&address, lease);
                 self.check_result(&address, renewed);
             }
         }
+    }
+
+    /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
+    pub(in crate::cluster) fn set_tcx(&mut self, tcx: Option<bool>) {
+        self.interfaces.set_tcx(tcx);
     }
 
     /// Makes the kernel drop traffic for an address unless the lease is valid. Otherwise two nodes could answer if this process is
@@ -60,9 +89,7 @@ impl<I: Interfaces> VipAddresses<I> {
             return;
         };
         let error = format!("{}: {}", address.interface, error_text(&error));
-        // A zero deadtime keeps the warning from promising that the address expires: addresses have lifetimes only if the kernel enforces
-        // no lease at all.
-        let error = not_enforced_text(&error, Duration::ZERO);
+        let error = not_enforced_text(&error, self.deadtime);
         if !self.unenforced.values().any(|known| *known == error) {
             self.events.push(ClusterEvent::LeasesNotEnforced(error.clone()));
         }
@@ -75,15 +102,12 @@ impl<I: Interfaces> VipAddresses<I> {
         if self.interfaces.lost_lease_filters() {
             self.events.push(ClusterEvent::LeaseFilterRestored);
         }
+        let vips: Vec<_> = self.vips.values().map(|vip| vip.addresses.as_slice()).collect();
+        self.interfaces.prepare_lease_filter(&vips, &self.links);
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);
         }
         self.serve();
-        for interface in self.interfaces() {
-            if let Some(link) = self.links.get(&interface) {
-                self.interfaces.prepare_lease_filter(link);
-            }
-        }
     }
 
     /// The addresses of acquired VIPs that are on this node, with their leases.
@@ -99,10 +123,8 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.interfaces.remove_lease(ip);
             }
         }
-        for interface in self.interfaces() {
-            if let Some(link) = self.links.get(&interface) {
-                self.interfaces.remove_lease_filter(link);
-            }
+        for link in self.links.values().filter(|link| link.mac.is_some()) {
+            self.interfaces.remove_lease_filter(link);
         }
     }
 

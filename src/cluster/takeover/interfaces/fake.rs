@@ -70,6 +70,7 @@ impl Default for Fake {
             carrier: true,
             loopback: false,
             mtu: 1500,
+            macvlan_parent: None,
         };
         let state = State { links: [(Interface::new("eth0").unwrap(), link)].into(), ..State::default() };
         Self { state: Rc::new(RefCell::new(state)), notices: Rc::new(EventFd::new().unwrap()) }
@@ -168,8 +169,6 @@ impl Interfaces for Fake {
     fn lost_lease_filters(&mut self) -> bool {
         false
     }
-
-    fn prepare_lease_filter(&mut self, _: &Link) {}
 
     fn remove_lease_filter(&mut self, _: &Link) {}
 

@@ -77,9 +77,9 @@ fn new_programs_enforce_the_leases_of_the_previous_process_with_and_without_cap_
     remove_all().unwrap();
     let addresses = addresses_with_one_suffix();
     LeaseFilter::open().unwrap().addresses.insert(addresses[0], 0).unwrap();
-    assert_verdicts(&LeaseFilter::open().unwrap().programs, addresses, [DROP, PASS, PASS]);
+    assert_verdicts(&LeaseFilter::open().unwrap().attachments.programs, addresses, [DROP, PASS, PASS]);
     keep_only_cap_bpf_and_cap_net_admin();
-    assert_verdicts(&LeaseFilter::open().unwrap().programs, addresses, [DROP, PASS, PASS]);
+    assert_verdicts(&LeaseFilter::open().unwrap().attachments.programs, addresses, [DROP, PASS, PASS]);
     remove_all().unwrap();
 }
 

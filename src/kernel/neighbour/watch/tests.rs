@@ -7,7 +7,15 @@ fn at(milliseconds: u64) -> BootTime {
 }
 
 fn update(watch: &mut AddressWatch, now: u64, address: &InterfaceAddress, carrier: bool) {
-    let link = Link { index: 2, mac: Some([2; 6]), up: true, carrier, loopback: false, mtu: 1500 };
+    let link = Link {
+        index: 2,
+        mac: Some([2; 6]),
+        up: true,
+        carrier,
+        loopback: false,
+        mtu: 1500,
+        macvlan_parent: None,
+    };
     watch.update(at(now), [address], &[(address.interface.clone(), link)].into());
 }
 

@@ -1,0 +1,86 @@
+//! Finds the further interfaces that answer ARP for VIPs.
+//!
+//! An IPv4 address belongs to the host. A second card in the same switch therefore answers for a VIP, also after the lease of a frozen
+//! daemon has ended. Such a card reveals itself by receiving the VIP's announcements. Other interfaces need no filter.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsFd, AsRawFd};
+
+use failover::arp::Arp;
+use failover::packet::PacketListener;
+use nix::libc;
+use nix::sys::socket::{LinkAddr, recvfrom};
+
+use crate::config::Interface;
+use crate::kernel::InterfaceAddress;
+use crate::kernel::rtnetlink::Link;
+
+/// How many frames are read at once, so that a flood cannot keep the caller busy.
+const BATCH: usize = 512;
+
+#[derive(Default)]
+pub(super) struct ArpFlux {
+    /// One address of each VIP, with the index of its interface.
+    targets: BTreeMap<Ipv4Addr, u32>,
+    listener: Option<PacketListener>,
+    /// The indices of the further interfaces, each with the index of the VIP's interface.
+    found: BTreeMap<u32, u32>,
+}
+
+impl ArpFlux {
+    pub(super) fn configure(&mut self, vips: &[&[InterfaceAddress]], links: &BTreeMap<Interface, Link>) {
+        let mut targets = BTreeMap::new();
+        for addresses in vips {
+            let first = addresses.iter().find_map(|address| match address.net.addr() {
+                IpAddr::V4(ip) => Some((ip, links.get(&address.interface)?)),
+                IpAddr::V6(_) => None,
+            });
+            let Some((ip, link)) = first else { continue };
+            targets.insert(ip, link.index);
+            // The parent of a macvlan receives the broadcasts of other hosts, but not the announcements of this machine.
+            self.found.extend(link.macvlan_parent.map(|parent| (parent, link.index)));
+        }
+        self.found.retain(|further, own| {
+            let exists = links.values().any(|link| link.index == *further && link.mac.is_some());
+            exists && targets.values().any(|index| index == own)
+        });
+        if !targets.keys().eq(self.targets.keys()) {
+            let listener = PacketListener::arp_for(targets.keys().copied());
+            let warn =
+                |error: &_| tracing::warn!(%error, "cannot find further interfaces that answer ARP for vips");
+            self.listener = listener.inspect_err(warn).ok();
+        }
+        self.targets = targets;
+    }
+
+    /// Reads the waiting frames. Returns whether they reveal another interface.
+    pub(super) fn receive(&mut self) -> bool {
+        let Some(listener) = &self.listener else { return false };
+        let known = self.found.len();
+        let mut frame = [0; 64];
+        for _ in 0..BATCH {
+            let Ok((length, Some(arrival))) = recvfrom::<LinkAddr>(listener.as_fd().as_raw_fd(), &mut frame)
+            else {
+                break;
+            };
+            if arrival.pkttype() == libc::PACKET_BROADCAST
+                && let Some(arp) = frame.get(..length).and_then(Arp::parse)
+                && let Some(own) = self.targets.get(&arp.target)
+                && let Ok(interface) = u32::try_from(arrival.ifindex())
+                && interface != *own
+            {
+                self.found.insert(interface, *own);
+            }
+        }
+        self.found.len() > known
+    }
+
+    pub(super) fn interfaces(&self) -> BTreeSet<u32> {
+        self.found.keys().copied().collect()
+    }
+
+    pub(super) fn fd(&self) -> Option<&dyn AsFd> {
+        Some(self.listener.as_ref()?)
+    }
+}
