@@ -53,6 +53,7 @@ use clap_mangen::Man;
 use crate::api;
 use crate::config::{Config, Purpose, Report};
 use crate::daemon::{Options, node_name};
+use crate::kernel::interface_names;
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Store};
 use crate::support::log;
@@ -347,11 +348,11 @@ fn file_error(path: &Path, report: &impl Display) -> anyhow::Error {
 fn load_discovered(purpose: &Purpose, path: &Path) -> Result<(Config, Vec<discovery::Lookup>), Report> {
     let config = Config::load_for(purpose, path)?;
     if config.discovered.is_empty() {
-        return Ok((config, Vec::new()));
+        return Ok((interface_names::resolve(config, &[]), Vec::new()));
     }
     let mut known = state::read_discovered(&Store::default_directory());
     let lookups = discovery::look_up_missing(&mut known, &config.discovered);
-    Ok((config.with_discovered(&known)?, lookups))
+    Ok((interface_names::resolve(config.with_discovered(&known)?, &[]), lookups))
 }
 
 /// The node of `--node`, or the node with this machine's name.

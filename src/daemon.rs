@@ -79,6 +79,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     let version = stored_version(&config, &store, &node)?;
     let is_file_outdated = version.is_some();
     let config = discover(version.unwrap_or(config), &store, &node);
+    let config = kernel::interface_names::resolve(config, &[]);
     let settings =
         ClusterSettings::new(&config, &node)?.map(|it| received_file::prefer_keys(it, store.directory()));
     if let Some(removal) = Removal::check(store.directory(), &config, &node) {

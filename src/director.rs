@@ -248,6 +248,7 @@ impl Director {
     /// Updates all components after the last event, in the order of their dependencies: overrides and via-VIP checks decide which
     /// realservers serve, routed VIPs depend on these realservers, and the cluster is told about both.
     async fn propagate(&mut self) {
+        self.loader.follow_interfaces(&self.config, self.reconciler.observed());
         self.update_overrides(false);
         if let Some(member) = &self.cluster {
             let reports = member.peer_reports.borrow().clone();

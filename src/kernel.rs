@@ -28,6 +28,7 @@ pub mod fake;
 pub mod ftp_modules;
 pub mod host;
 mod injector;
+pub mod interface_names;
 mod ipvs_changes;
 pub mod lease_filter;
 mod linux;

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use super::discovery::Lookups;
 use super::{Applied, Preview, RequestError};
 use crate::cluster::{self, received_file};
-use crate::config::{Config, Diagnostic, Difference, Discovered, Purpose, Server, Source};
+use crate::config::{Config, Diagnostic, Difference, Discovered, Interface, Purpose, Server, Source};
+use crate::kernel::{KernelState, interface_names};
 use crate::realservers::checks::trial::Trial;
 use crate::realservers::discovery::{Lookup, look_up_all};
 use crate::reconcile::state::{Store, StoreError};
@@ -52,6 +53,15 @@ pub(super) enum Job {
         source: Source,
         servers: Vec<Server>,
     },
+    /// An alternative name, or `auto`, stands for another interface now.
+    Interfaces,
+}
+
+impl Job {
+    /// Whether the job keeps the active text, and only follows a change of the surroundings.
+    const fn is_discovery(&self) -> bool {
+        matches!(self, Self::Discovery { .. } | Self::Interfaces)
+    }
 }
 
 /// What a reload reads.
@@ -101,6 +111,8 @@ pub(super) struct ConfigLoader {
     waiting: VecDeque<Job>,
     running: JoinSet<(Job, Step)>,
     pub(super) lookups: Lookups,
+    /// The interfaces for which the last [`Job::Interfaces`] was started.
+    new_interfaces: Vec<Interface>,
     file: ActiveConfig,
     /// When and why the latest version of the configuration file was rejected.
     rejected: Option<(Timestamp, String)>,
@@ -125,6 +137,7 @@ impl ConfigLoader {
             waiting: VecDeque::new(),
             running: JoinSet::new(),
             lookups: Lookups::new(events.clone()),
+            new_interfaces: Vec::new(),
             file: ActiveConfig::of(&Config::default(), Timestamp::now()),
             rejected: None,
             needs_restart: Vec::new(),
@@ -176,6 +189,14 @@ impl ConfigLoader {
         }
     }
 
+    pub(super) fn follow_interfaces(&mut self, active: &Config, kernel: &KernelState) {
+        let changed = interface_names::changed(active, kernel);
+        if !changed.is_empty() && changed != self.new_interfaces {
+            self.load(active, Job::Interfaces);
+        }
+        self.new_interfaces = changed;
+    }
+
     pub(super) fn load(&mut self, active: &Config, job: Job) {
         self.waiting.push_back(job);
         self.start_next_job(active);
@@ -183,7 +204,7 @@ impl ConfigLoader {
 
     /// Continues loading a configuration with [`Step::Saved`] once the planned state file is on disk.
     pub(super) fn wait_for_disk(&mut self, job: Job, loaded: Box<Loaded>, store: &Arc<Store>) {
-        let is_discovery = matches!(job, Job::Discovery { .. });
+        let is_discovery = job.is_discovery();
         let flushed = store.flushed(if is_discovery { DISCOVERY_TIMEOUT } else { RELOAD_TIMEOUT });
         // A full disk must not prevent the return to the former version.
         let needs_disk = matches!(job, Job::Reload { input: Input::File(_), .. });
@@ -267,10 +288,10 @@ impl ConfigLoader {
             Job::Reload { input: Input::Active, .. } => {
                 (active.path.clone(), Some(active.text.expose().clone()))
             }
-            Job::Reload { .. } | Job::Discovery { .. } => (active.path.clone(), None),
+            Job::Reload { .. } | Job::Discovery { .. } | Job::Interfaces => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
         };
-        let is_discovery = matches!(job, Job::Discovery { .. });
+        let is_discovery = job.is_discovery();
         let is_trial = matches!(job, Job::Preview { try_checks: true, .. });
         let is_version = matches!(
             job,
@@ -280,12 +301,15 @@ impl ConfigLoader {
             Job::Discovery { source, servers } => {
                 active.discovered.clone().into_iter().chain([(source.clone(), servers.clone())]).collect()
             }
+            Job::Interfaces => active.discovered.clone(),
             _ => self.lookups.accepted(&active.discovered),
         };
         let unanswered = RequestError::Unread { path: path.clone(), limit: READ_TIMEOUT };
         let read = move || {
             let purpose = Purpose::Node(node.clone());
             let config = match text {
+                // The routes of `active` have lost their declared interfaces. With discovered realservers, `complete` parses the text.
+                _ if is_discovery && active.discovered.is_empty() => active.with_discovered(&known),
                 _ if is_discovery => Ok(active.clone()),
                 Some(text) => Config::parse_for(&purpose, &path, &text),
                 None => Config::load_for(&purpose, &path)
@@ -328,6 +352,7 @@ fn complete(
         }
         config = config.with_discovered(&known).map_err(RequestError::File)?;
     }
+    let config = interface_names::resolve(config, &active.vips);
     let cluster = cluster::ClusterSettings::new(&config, node)?;
     let mut config = if active.is_witness { config.for_witness() } else { config };
     // Skip the status page's warnings for discovered realservers: its files may have been corrected since the last reload.

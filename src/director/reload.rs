@@ -47,6 +47,16 @@ impl Director {
                 drop(reply.send(result));
             }
             Job::Preview { reply, .. } => self.answer_preview(loaded, reply),
+            Job::Interfaces => {
+                if let Err(error) = self.reload(loaded, false, Cause::Drift).await {
+                    self.events.record(
+                        Kind::Refused,
+                        self.config.path.display().to_string(),
+                        error.to_string(),
+                        Cause::Drift,
+                    );
+                }
+            }
             Job::Discovery { source, .. } => {
                 let error = self.reload(loaded, false, Cause::Discovery).await.err();
                 self.loader.lookups.set_rejection(source, error.map(|error| (error.headline(), None)));

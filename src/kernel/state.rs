@@ -304,8 +304,16 @@ impl KernelState {
 pub fn missing_interface(vip: &Vip, links: &BTreeMap<Interface, Link>) -> Option<String> {
     let Vip { name, interface, .. } = vip;
     let present = || links.keys().map(Interface::as_str).collect::<Vec<_>>().join(", ");
-    (!links.contains_key(interface))
-        .then(|| format!("vip {name}: this machine has no interface {interface}; it has {}", present()))
+    if links.contains_key(interface) {
+        None
+    } else if interface.is_auto() {
+        Some(format!(
+            "vip {name}: no interface of this machine has an address in its network; in place of \"auto\", name one of {}",
+            present()
+        ))
+    } else {
+        Some(format!("vip {name}: this machine has no interface {interface}; it has {}", present()))
+    }
 }
 
 #[must_use]

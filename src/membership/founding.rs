@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::cluster::Report;
 use crate::cluster::peers::node_key;
 use crate::config::{Config, MAX_BYTES, Purpose, read_limited};
+use crate::kernel::interface_names;
 use crate::reconcile::state::read_discovered;
 use crate::rollout::Rollout;
 use crate::support::background::Pending;
@@ -193,7 +194,8 @@ impl Founder {
             Config::parse_for(&Purpose::Node(self.node.clone()), self.file(), text).map_err(|report| {
                 anyhow!("the daemon could not start again with {}\n{report}", self.file().display())
             })?;
-        Ok(config.with_discovered(&read_discovered(&self.directory)).unwrap_or(config))
+        let config = config.with_discovered(&read_discovered(&self.directory)).unwrap_or(config);
+        Ok(interface_names::resolve(config, &[]))
     }
 
     /// The content of `lvsd.toml`, if that is not the active configuration.

@@ -311,6 +311,9 @@ impl Change<'_> {
         if config.services.iter().any(VirtualService::has_separate_source) {
             reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
         }
+        if config.vips.iter().any(|vip| vip.declared_interface.is_auto()) {
+            reasons.insert("does not know interface = \"auto\"".to_owned());
+        }
         if config.host.tcx.is_some() {
             reasons.insert("does not know `tcx` of [host]".to_owned());
         }

@@ -130,7 +130,7 @@ impl Cluster {
         let vip = |vip: &Vip| Resource {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
-            interface: vip.interface.to_string(),
+            interface: vip.declared_interface.to_string(),
             prefer: vip.prefer.iter().map(|(node, score)| (node.to_string(), *score)).collect(),
             stickiness: vip.stickiness,
             migration_threshold: vip.migration_threshold,

@@ -60,6 +60,12 @@ impl Interface {
     /// The maximum length of an interface name in bytes: `IFNAMSIZ` without the terminating NUL.
     pub const MAX_LENGTH: usize = 15;
 
+    /// Whether this is the value of a VIP's `interface` that stands for the interface in the VIP's network.
+    #[must_use]
+    pub fn is_auto(&self) -> bool {
+        self.as_str() == "auto"
+    }
+
     /// Validates an interface name; `None` if it is invalid.
     #[must_use]
     pub fn new(name: &str) -> Option<Self> {

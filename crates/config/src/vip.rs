@@ -72,6 +72,9 @@ pub struct Vip {
     pub name: Name,
     /// The VIP's addresses with their prefix lengths; never empty. No address appears twice in a file.
     pub addresses: Vec<IpNet>,
+    /// The value in the file, which is the same on all nodes. It can be an alternative name, or [`auto`](Interface::is_auto).
+    pub declared_interface: Interface,
+    /// The kernel's name of the interface on this machine. Equals `declared_interface` until that is resolved.
     pub interface: Interface,
     /// Each director's preference score for owning the VIP; 0 if not listed. Empty without a cluster.
     pub prefer: BTreeMap<Name, Score>,
@@ -265,6 +268,7 @@ fn vip(
     Ok(Vip {
         name: name?,
         addresses: addresses?,
+        declared_interface: interface.clone()?,
         interface: interface?,
         prefer: prefer?,
         stickiness: stickiness?.unwrap_or_default(),

@@ -109,7 +109,8 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     let Vip {
         name,
         addresses,
-        interface,
+        declared_interface,
+        interface: _,
         prefer,
         stickiness,
         migration_threshold,
@@ -133,7 +134,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     });
     let keys = named(name)
         .with("addresses", Value::texts(addresses))
-        .with("interface", interface.as_str())
+        .with("interface", declared_interface.as_str())
         .with_some("snat", list(snat))
         .with_some("routes", list(routes.iter().map(route)))
         .with_some("rules", list(rules.iter().map(rule)))

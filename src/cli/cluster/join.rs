@@ -26,6 +26,7 @@ use crate::cluster::peers::{Identity, pin_keys_of};
 use crate::config::text::{decode, operand};
 use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use crate::daemon::node_name;
+use crate::kernel::interface_names;
 use crate::membership::joining::{Applicant, Joiner};
 use crate::membership::token::Token;
 use crate::rollout::record_joined_file;
@@ -80,6 +81,7 @@ impl Machine {
                 anyhow!("the cluster's file has problems here; the files and programs that it names are not copied\n{report}")
             })
         })?;
+        let config = interface_names::resolve(config, &[]);
         let cluster =
             config.cluster.clone().filter(|it| it.node(&self.name).is_some_and(|me| me.role == self.role));
         let cluster = cluster.context("the director has sent a file without this node")?;

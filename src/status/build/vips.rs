@@ -39,6 +39,7 @@ impl Snapshot<'_> {
         let mine = vip.addresses.iter().all(holds);
         let has_interface = self.kernel.links.contains_key(&vip.interface);
         let reason = match (has_interface, mine) {
+            (false, _) if vip.interface.is_auto() => "no interface has an address in its network".to_owned(),
             (false, _) => format!("this machine has no interface {}", vip.interface),
             (true, false) => "an address is missing".to_owned(),
             (true, true) => "this director is standalone".to_owned(),

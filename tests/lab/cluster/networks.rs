@@ -106,3 +106,38 @@ fn a_missing_interface_is_called_missing() {
     cluster.start_with(&(with_witness() + VIPS));
     until("the owner names the cause", || has_problem(&cluster, 0, "its interface is missing"));
 }
+
+#[test]
+fn directors_find_interfaces_with_other_names_also_after_their_start() {
+    const INNER: &str = "[[vip]]\nname = 'inner'\naddresses = ['10.7.0.50/24']\ninterface = 'auto'\n\
+                         prefer = { litsha21 = 200 }\nroutes = [{ to = '10.8.0.0/24' }]\n";
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let [first, second, _] = cluster.nodes.clone();
+    let _server = Responder::start(&second, ["0.0.0.0:80"]);
+    first.add_address("eth1", "10.7.0.21/24");
+    for command in [
+        "link set eth0 down",
+        "link set eth0 name ens192",
+        "link set ens192 up",
+        "route add default via 192.168.71.1",
+    ] {
+        second.run(format!("ip {command}").split(' '));
+    }
+    cluster.start_with(&(with_witness() + VIPS + INNER));
+    until("the network selects the interface", || first.has_address("eth1", "10.7.0.50"));
+    until("the standby lacks its interfaces", || has_problem(&cluster, 0, "its interface is missing"));
+
+    second.run("ip link property add dev ens192 altname eth0".split(' '));
+    second.add_address("ens192", "10.7.0.22/24");
+    until("all nodes are content", || cluster.status(0).problems.is_empty());
+    cluster.run(1, ["reload"]);
+    cluster.cut_off(0);
+    until("the next owner answers", || cluster.client.request(SERVICE).is_ok());
+    until("the route follows", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("ens192"));
+
+    second.run("ip address delete 10.7.0.22/24 dev ens192".split(' '));
+    second.add_address("eth1", "10.7.0.22/24");
+    until("the VIP follows its network", || second.has_address("eth1", "10.7.0.50"));
+    until("the route follows again", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("eth1"));
+    assert!(!second.has_address("ens192", "10.7.0.50"));
+}
