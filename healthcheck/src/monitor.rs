@@ -120,6 +120,8 @@ pub enum Check {
     Process(String),
     /// A health check that asks this machine's systemd whether this unit is active.
     Systemd(String),
+    /// A health check that passes while this interface of this machine has a carrier.
+    Link(String),
 }
 
 impl Check {
@@ -153,7 +155,7 @@ impl Check {
     /// Whether the check examines this machine, and so has neither an address nor a port.
     #[must_use]
     pub const fn is_local(&self) -> bool {
-        matches!(self, Self::Process(_) | Self::Systemd(_))
+        matches!(self, Self::Process(_) | Self::Systemd(_) | Self::Link(_))
     }
 
     /// Whether the check uses UDP.

@@ -68,7 +68,8 @@ pub fn in_check(check: &Check) -> Vec<Password<'_>> {
         | Check::Idle
         | Check::Grpc(_)
         | Check::Process(_)
-        | Check::Systemd(_) => Vec::new(),
+        | Check::Systemd(_)
+        | Check::Link(_) => Vec::new(),
     }
 }
 

@@ -17,6 +17,7 @@ mod exec;
 mod grpc;
 mod http;
 mod idle;
+mod link;
 mod mysql;
 pub(crate) mod ping;
 mod postgresql;
@@ -109,6 +110,7 @@ impl Prober {
             Check::Redis(login) => Box::pin(redis::check(&attempt, login, &self.tls_configs)).await,
             Check::Grpc(grpc) => Box::pin(grpc::check(&attempt, grpc, &self.tls_configs)).await,
             Check::Process(name) => Box::pin(process::check(&attempt, name)).await,
+            Check::Link(name) => Box::pin(link::check(&attempt, name)).await,
             Check::Systemd(unit) => {
                 Box::pin(self.units.check(&attempt, unit, &self.programs, &context)).await
             }

@@ -39,7 +39,7 @@ impl Monitor {
             Check::Dns(dns) => format!("{kind} {address}: {} {}", dns.record.1, dns.name),
             Check::Grpc(grpc) => format!("{kind} {address}: service {:?}", grpc.service),
             Check::Exec(exec) => format!("{kind} {}", exec.program.display()),
-            Check::Process(name) | Check::Systemd(name) => format!("{kind} {name}"),
+            Check::Process(name) | Check::Systemd(name) | Check::Link(name) => format!("{kind} {name}"),
             _ => format!("{kind} {address}"),
         }
     }

@@ -314,6 +314,11 @@ impl Change<'_> {
         if config.vips.iter().any(|vip| vip.declared_interface.is_auto()) {
             reasons.insert("does not know interface = \"auto\"".to_owned());
         }
+        let of_vips = config.vips.iter().flat_map(|vip| &vip.monitors).map(|own| &own.monitor);
+        let mut monitors = config.cluster.iter().flat_map(|cluster| &cluster.monitors).chain(of_vips);
+        if monitors.any(|monitor| matches!(monitor.check, healthcheck::Check::Link(_))) {
+            reasons.insert("does not know monitors of the type \"link\"".to_owned());
+        }
         if config.host.tcx.is_some() {
             reasons.insert("does not know `tcx` of [host]".to_owned());
         }

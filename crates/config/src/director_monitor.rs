@@ -9,6 +9,7 @@ use healthcheck::{Check, Hosts, Monitor, Via};
 use ipnet::IpNet;
 
 use crate::monitor::{MonitorContext, MonitorSpec, monitors};
+use crate::node::ClusterContext;
 use crate::report::Reported;
 use crate::section::{Section, collect_all};
 
@@ -46,7 +47,7 @@ pub fn describe_monitor(monitor: &Monitor) -> String {
     let kind = monitor.check.name();
     match (&monitor.check, monitor.address, monitor.port) {
         (Check::Exec(exec), ..) => exec.program.display().to_string(),
-        (Check::Process(name) | Check::Systemd(name), ..) => format!("{kind} {name}"),
+        (Check::Process(name) | Check::Systemd(name) | Check::Link(name), ..) => format!("{kind} {name}"),
         (_, Some(address), Some(port)) => format!("{kind} {}", SocketAddr::new(address, port)),
         (_, Some(address), None) => format!("{kind} {address}"),
         (_, None, _) => kind.to_owned(),
@@ -64,6 +65,7 @@ pub(crate) fn of_cluster(
 pub(crate) fn of_vip(
     section: &Section<'_>,
     addresses: &[IpNet],
+    cluster: &ClusterContext,
     context: &MonitorContext,
 ) -> Result<Vec<VipMonitor>, Reported> {
     let specs = monitors(section, context)?.unwrap_or_default();
@@ -78,6 +80,15 @@ pub(crate) fn of_vip(
         {
             let what = "a check of the vip reaches its owner, and says nothing about the other directors";
             return Err(section.problems.add(span, what, "use address = \"127.0.0.1\", without `via`"));
+        }
+        if required && !cluster.has_cluster()? {
+            let what =
+                "without a [cluster], the vip stays on this director, so its monitor cannot be required";
+            return Err(section.problems.add(
+                span,
+                what,
+                "take `required` out, and add it after `lvsd cluster init`",
+            ));
         }
         if required && matches!(monitor.check, Check::Idle | Check::Agent(_)) {
             let what = format!(
@@ -101,7 +112,7 @@ fn complete(
     match &mut monitor.check {
         Check::Exec(exec) if monitor.address.is_none() => exec.hosts = Hosts::None,
         Check::Exec(exec) if exec.hosts != Hosts::None => exec.hosts = Hosts::Own,
-        Check::Exec(_) | Check::Process(_) | Check::Systemd(_) => {}
+        Check::Exec(_) | Check::Process(_) | Check::Systemd(_) | Check::Link(_) => {}
         _ if monitor.address.is_none() || needs_port && monitor.port.is_none() => {
             let (and_port, port) = if needs_port { (" and a port", ", port = 80") } else { ("", "") };
             let what = format!("a monitor of type {kind:?} needs an address{and_port} here");

@@ -26,8 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use Kind::{
-    Agent, Dns, Exec, Grpc, Http, Https, Idle, Mysql, Ping, Postgresql, Process, Redis, Smtp, Systemd, Tcp,
-    Tls, Udp,
+    Agent, Dns, Exec, Grpc, Http, Https, Idle, Link, Mysql, Ping, Postgresql, Process, Redis, Smtp, Systemd,
+    Tcp, Tls, Udp,
 };
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Via, passwords};
 use rustc_hash::FxHashSet;
@@ -63,13 +63,14 @@ enum Kind {
     Grpc,
     Process,
     Systemd,
+    Link,
 }
 
 const WAYS: [(&str, Via); 2] = [("realserver", Via::Realserver), ("vip", Via::Vip)];
 
 const CHECKS: &[Kind] = &[
     Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent, Mysql, Postgresql, Redis, Grpc, Process,
-    Systemd,
+    Systemd, Link,
 ];
 const WITH_ADDRESS: &[Kind] =
     &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent, Mysql, Postgresql, Redis, Grpc];
@@ -90,7 +91,10 @@ const KEYS: [(&str, &[Kind]); 47] = [
     ("port", WITH_PORT),
     ("via", WITH_ADDRESS),
     ("source", WITH_SOCKET),
-    ("interface", WITH_SOCKET),
+    (
+        "interface",
+        &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent, Mysql, Postgresql, Redis, Grpc, Link],
+    ),
     ("timeout", CHECKS),
     ("interval", CHECKS),
     ("fast_interval", CHECKS),
@@ -99,7 +103,7 @@ const KEYS: [(&str, &[Kind]); 47] = [
         "rise",
         &[
             Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Mysql, Postgresql, Redis, Grpc, Process,
-            Systemd,
+            Systemd, Link,
         ],
     ),
     ("fall", CHECKS),
@@ -420,6 +424,7 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext) -> Result<
         Redis => Check::Redis(Box::new(database::redis(section)?)),
         Grpc => Check::Grpc(Box::new(http::grpc(section)?)),
         Process => Check::Process(local::process(section)?),
+        Link => Check::Link(local::link(section)?),
         Systemd => Check::Systemd(local::unit(section)?),
     })
 }

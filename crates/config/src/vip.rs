@@ -56,8 +56,8 @@ const VIP: Schema = Schema {
 };
 
 /// The keys of `[[vip]]` that control placement, and so require a `[cluster]`.
-const PLACEMENT_KEYS: [&str; 7] =
-    ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout", "monitor", "with"];
+const PLACEMENT_KEYS: [&str; 6] =
+    ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout", "with"];
 
 /// The keys that a VIP with `with` leaves to the VIP that it names.
 const LEADER_KEYS: [&str; 4] = ["prefer", "stickiness", "preempt_delay", "monitor"];
@@ -257,7 +257,8 @@ fn vip(
     let programs = programs::programs(section, cluster);
     check_placement_keys(section, cluster)?;
     let with = with(section, all);
-    let monitors = director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), monitors);
+    let monitors =
+        director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), cluster, monitors);
     let prefer = prefer(section, cluster);
     let stickiness = section.optional("stickiness", stickiness);
     let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));

@@ -140,13 +140,13 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("rules", list(rules.iter().map(rule)))
         // Earlier releases can read the result unless the file uses this key.
         .with_some("arp_probe", (!arp_probe).then_some(false));
+    let own = own.iter().map(|it| monitor(&it.monitor).with("required", it.required));
     if !is_cluster {
-        return keys;
+        return keys.with_some("monitor", list(own));
     }
     let hook =
         |VipProgram { program, timeout }: &VipProgram| self::program(program).with("timeout", *timeout);
     let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
-    let own = own.iter().map(|it| monitor(&it.monitor).with("required", it.required));
     let keys = match with {
         Some(leader) => keys.with("with", leader.as_str()),
         None => {

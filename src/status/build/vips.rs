@@ -2,6 +2,8 @@
 
 use std::iter::zip;
 
+use healthcheck::Health;
+
 use super::routed_vip::{ClusterView, Route, routed_vip};
 use super::snapshot::Snapshot;
 use crate::config;
@@ -9,7 +11,7 @@ use crate::kernel::{ADVERTISED_INTERFACE, InterfaceAddress, mac_text};
 use crate::realservers::health::vip_monitors;
 use crate::reconcile::routed_vips::{self, RouteInputs};
 use crate::status::cluster::{Conflict, LeaseState};
-use crate::status::{RouteState, RoutedVip, Snat, Vip};
+use crate::status::{RouteState, RoutedVip, Snat, Vip, VipMonitor};
 
 impl Snapshot<'_> {
     pub(super) fn vips(&self) -> Vec<Vip> {
@@ -53,8 +55,25 @@ impl Snapshot<'_> {
             since: self.file.loaded_at,
             reason,
             lease: if mine { LeaseState::Held } else { LeaseState::None },
+            monitors: self.standalone_monitors(vip),
             ..Vip::default()
         }
+    }
+
+    fn standalone_monitors(&self, vip: &config::Vip) -> Vec<VipMonitor> {
+        let monitors = vip_monitors(vip).map(|(key, monitor)| {
+            let health = self.health.get(&key).map(|record| record.health);
+            let nodes_with =
+                |wanted| if health == Some(wanted) { vec![self.node.to_owned()] } else { Vec::new() };
+            VipMonitor {
+                name: monitor.name(),
+                required: monitor.required,
+                passes_on: nodes_with(Health::Up),
+                fails_on: nodes_with(Health::Down),
+                last_check: None,
+            }
+        });
+        monitors.collect()
     }
 
     pub(super) fn routed_vips(&self) -> Vec<RoutedVip> {

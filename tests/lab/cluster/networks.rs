@@ -141,3 +141,36 @@ fn directors_find_interfaces_with_other_names_also_after_their_start() {
     until("the route follows again", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("eth1"));
     assert!(!second.has_address("ens192", "10.7.0.50"));
 }
+
+const TRACKING: &str =
+    "monitor = { type = 'link', interface = 'eth1', interval = '1s', fall = 1, rise = 1 }\n";
+
+#[test]
+fn a_vip_leaves_an_owner_whose_tracked_interface_fails() {
+    let (cluster, _servers) = start(&(with_witness() + VIPS + TRACKING));
+    cluster.nodes[0].eth(1).cut();
+    cluster.until_owner(1);
+    until("the status names the interface", || has_problem(&cluster, 1, "link eth1 fails on litsha21"));
+    cluster.nodes[0].eth(1).restore();
+    cluster.until_settled();
+}
+
+#[test]
+fn a_floating_address_with_a_monitor_can_begin_on_one_machine() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.start_first(
+        1,
+        &format!("[[vip]]\nname = 'web'\naddresses = ['{VIP}/24']\ninterface = 'auto'\n{TRACKING}"),
+    );
+    let passes = || cluster.status(0).vips[0].monitors[0].passes_on == [NAMES[0]];
+    until("the monitor passes", passes);
+    cluster.nodes[0].eth(1).cut();
+    until("the status names the monitor", || has_problem(&cluster, 0, "link eth1 fails on litsha21"));
+    assert!(cluster.has_vip(0));
+    cluster.nodes[0].eth(1).restore();
+    until("the monitor passes again", passes);
+
+    cluster.run(0, ["cluster", "init"]);
+    throughout(Duration::from_secs(2), "the VIP stays", || cluster.has_vip(0));
+    until("the monitor passes in the cluster", passes);
+}

@@ -1,4 +1,4 @@
-//! Monitors of the types `process` and `systemd`, which check the director itself.
+//! Monitors of the types `process`, `systemd` and `link`, which check the director itself.
 
 use std::env::split_paths;
 
@@ -40,6 +40,11 @@ pub(super) fn unit(section: &Section<'_>) -> Result<String, Reported> {
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte))
         })
     })
+}
+
+pub(super) fn link(section: &Section<'_>) -> Result<String, Reported> {
+    const HELP: &str = "write { type = \"link\", interface = \"eth1\" }";
+    Ok(section.required("interface", HELP, value::interface)?.to_string())
 }
 
 fn has_systemctl(search_path: &str) -> bool {

@@ -90,7 +90,7 @@ const fn has_own_target(monitor: &Monitor) -> bool {
 
 const fn transport(check: &Check) -> Option<Protocol> {
     match check {
-        Check::Ping | Check::Exec(_) | Check::Process(_) | Check::Systemd(_) => None,
+        Check::Ping | Check::Exec(_) | Check::Process(_) | Check::Systemd(_) | Check::Link(_) => None,
         _ if check.uses_udp() => Some(Protocol::Udp),
         _ => Some(Protocol::Tcp),
     }

@@ -13,8 +13,8 @@ use crate::support::object::Object;
 
 impl List<'_> {
     pub(super) fn vip_monitors(&mut self, snapshot: &Snapshot<'_>, status: &Status) {
-        let Some((cluster, seen)) = status.cluster.as_ref().zip(snapshot.cluster.as_ref()) else { return };
-        status.vips.iter().for_each(|vip| self.failing_monitors(cluster, vip));
+        status.vips.iter().for_each(|vip| self.failing_monitors(status.cluster.as_ref(), vip));
+        let Some(seen) = &snapshot.cluster else { return };
         status
             .vips
             .iter()
@@ -50,9 +50,10 @@ impl List<'_> {
         }
     }
 
-    fn failing_monitors(&mut self, cluster: &Cluster, vip: &Vip) {
+    fn failing_monitors(&mut self, cluster: Option<&Cluster>, vip: &Vip) {
+        let nodes = cluster.map(|cluster| cluster.nodes.as_slice()).unwrap_or_default();
         let is_online =
-            |name: &String| cluster.nodes.iter().any(|it| it.name == *name && it.state == NodeState::Online);
+            |name: &String| nodes.iter().any(|it| it.name == *name && it.state == NodeState::Online);
         for (position, monitor) in vip.monitors.iter().enumerate() {
             let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
                 Health::Critical
@@ -91,7 +92,7 @@ mod tests {
                 last_check: None,
             }];
             let mut list = List::new(&starts, before(ago));
-            list.failing_monitors(status.cluster.as_ref().unwrap(), &status.vips[0]);
+            list.failing_monitors(status.cluster.as_ref(), &status.vips[0]);
             assert_eq!(list.problems[0].since, before(since), "{nodes}");
             starts = list.starts;
         }

@@ -98,7 +98,14 @@ fn directives_that_lose_nothing_are_no_notes() {
                  authentication {\nauth_type PASS\nauth_pass hidden\n}";
     pair(lines, "vrrp_script unused { script /bin/false }").lacks("hidden").lacks("/bin/false").notes(&[]);
     pair("advert_int 5", "").notes(&["`deadtime`"; 2]);
-    pair("track_interface { eth1 }", "").notes(&["track_interface: left out"; 2]);
+}
+
+#[test]
+fn further_tracked_interfaces_become_monitors() {
+    pair("track_interface {\neth0\neth1\n}", "")
+        .has(&[r#"monitor = { type = "link", interface = "eth1", "#, "required = true"])
+        .notes(&[]);
+    pair("track_interface { eth1 weight -60 }", "").has(&[r#"type = "link""#]).lacks("required = true");
 }
 
 #[test]

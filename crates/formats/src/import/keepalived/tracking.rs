@@ -1,6 +1,8 @@
-//! Converts the scripts and processes that VRRP instances track to monitors of their VIP.
+//! Converts the scripts, processes and interfaces that VRRP instances track to monitors of their VIP.
 
 use std::time::Duration;
+
+use config::Interface;
 
 use super::Director;
 use super::scripts::{command, user};
@@ -41,21 +43,58 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 "vrrp_script" => script(definition, weight == 0, director, machine),
                 _ => process(definition, weight == 0),
             };
-            if let Some(monitor) = monitor.filter(|monitor| !group.monitors.contains(monitor)) {
-                group.monitors.push(monitor);
-                group.weights.extend((weight != 0).then(|| (source.at.clone(), weight)));
+            if let Some(monitor) = monitor {
+                add(group, monitor, source, weight);
             }
+        }
+    }
+    for owner in blocks {
+        add_interfaces(owner, group, allows_weights || owner.name() != "vrrp_instance");
+    }
+}
+
+fn add_interfaces(owner: &Directive, group: &mut Group, allows_weights: bool) {
+    if owner.block.peek("track_interface").is_none_or(|list| has_only_own_interfaces(list, group)) {
+        return;
+    }
+    for line in owner.block.all("track_interface").flat_map(|list| list.block.iter()) {
+        if is_own_interface(line, group) {
+            line.excuse("lvsd does this by itself");
+            continue;
+        }
+        let Some((source, weight)) = weight(line, line) else { continue };
+        if Interface::new(line.name()).is_none() {
+            line.leave_out("this is not the name of an interface");
+        } else if weight != 0 && !allows_weights {
+            line.leave_out("keepalived ignores an interface with a weight in an instance of a sync group");
+        } else {
+            let pace = Pace { fall: 1, rise: 1, ..Pace::new(INTERVAL, INTERVAL) };
+            let monitor = pace.apply(monitor("link").with("interface", line.name()));
+            add(group, monitor.with_some("required", (weight == 0).then_some(true)), source, weight);
         }
     }
 }
 
+fn add(group: &mut Group, monitor: Monitor, source: &Directive, weight: i16) {
+    if !group.monitors.contains(&monitor) {
+        group.monitors.push(monitor);
+        group.weights.extend((weight != 0).then(|| (source.at.clone(), weight)));
+    }
+}
+
+fn is_own_interface(line: &Directive, group: &Group) -> bool {
+    ["", "weight"].contains(&line.peek(1))
+        && group.addresses.iter().any(|address| address.interface == line.name())
+}
+
+fn has_only_own_interfaces(list: &Directive, group: &Group) -> bool {
+    list.peek(1).is_empty() && list.block.iter().all(|line| is_own_interface(line, group))
+}
+
 /// Excuses each `track_interface` that names only interfaces of the group's addresses.
 pub(super) fn excuse_own_interfaces(blocks: &[&Directive], group: &Group) {
-    let is_own = |line: &Directive| {
-        ["", "weight"].contains(&line.peek(1)) && group.addresses.iter().any(|it| it.interface == line.name())
-    };
     for list in blocks.iter().filter_map(|owner| owner.block.peek("track_interface")) {
-        if list.peek(1).is_empty() && list.block.iter().all(is_own) {
+        if has_only_own_interfaces(list, group) {
             list.excuse("lvsd does this by itself");
         }
     }

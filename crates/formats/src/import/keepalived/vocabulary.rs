@@ -58,7 +58,7 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         ),
         (
             "track_interface, dont_track_primary, interface_up_down_delays",
-            "a VIP leaves at once if its own interface fails; for others, use --ping ADDRESS",
+            "a VIP leaves at once if its own interface fails; for others, a cluster needs a `monitor` with type = \"link\"",
         ),
         (
             "track_file, vrrp_track_file",
