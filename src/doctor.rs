@@ -105,6 +105,7 @@ impl DoctorRun {
         findings.extend(self.local_clients());
         findings.extend(self.routing_problems());
         findings.extend(self.asymmetric_routes());
+        findings.extend(self.unrouted_answers());
         findings.extend(host::findings(&self.config, &self.host));
         findings.extend(self.services().filter_map(|service| services::scheduler(&self.config, service)));
         findings.extend(findings::peers::findings(&self.status));

@@ -1,14 +1,15 @@
 //! Routes of this machine that keep clients or checks from a realserver.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
+use ipvs::Forward;
 
 use super::DoctorRun;
 use crate::config::VirtualService;
 use crate::config::text::shell_word;
-use crate::kernel::host::{next_hop, reverse_path_drops};
+use crate::kernel::host::{REMOTE, lacks_transit_route, next_hop, reverse_path_drops};
 use crate::kernel::routing::vrfs;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::Finding;
@@ -16,10 +17,40 @@ use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit};
 use crate::support::object::Object;
 
-/// A documentation address (RFC 5737) that stands for remote clients, since only the default route leads to it.
-const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+const fn remote_client(vip: IpAddr) -> IpAddr {
+    let [ipv4, ipv6] = REMOTE;
+    if vip.is_ipv4() { ipv4 } else { ipv6 }
+}
 
 impl DoctorRun {
+    /// Finds the services by NAT whose VIP reaches remote clients by a routing rule, which their realservers lack. The kernel routes an
+    /// answer before IPVS gives it the VIP as its source.
+    pub(super) fn unrouted_answers(&self) -> impl Iterator<Item = Finding> {
+        self.services().filter_map(|service| {
+            service.endpoints().find_map(|vip| self.unrouted_answer(service, vip.address()))
+        })
+    }
+
+    fn unrouted_answer(&self, service: &VirtualService, vip: IpAddr) -> Option<Finding> {
+        let client = remote_client(vip);
+        let of_vip = next_hop(client, Some(vip))?;
+        let by_nat = service.servers().filter(|(_, destination)| destination.forward == Forward::Masquerade);
+        let mut servers =
+            by_nat.map(|(server, _)| server.address()).filter(|server| server.is_ipv4() == vip.is_ipv4());
+        let server = servers.find(|&server| {
+            next_hop(server, None).is_some_and(|hop| lacks_transit_route(client, server, hop.interface))
+        })?;
+
+        let what = format!(
+            "the answers of {server} have no route to remote clients: the kernel routes them before they get the source {vip}"
+        );
+        let family = if vip.is_ipv4() { "" } else { " -6" };
+        let gateway = of_vip.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
+        let interface = shell_word(self.kernel.interface(of_vip.interface)?.as_str());
+        let command = format!("ip{family} route add default{gateway} dev {interface}");
+        Some(Code::NatAnswersUnrouted.finding(Object::Service(service.name.to_string()), what, command))
+    }
+
     /// Finds VIP interfaces whose strict `rp_filter` drops the packets of remote clients. Reports nothing until the kernel has counted a
     /// drop, since there may be no remote clients.
     pub(super) fn asymmetric_routes(&self) -> Vec<Finding> {
@@ -33,7 +64,7 @@ impl DoctorRun {
             let addresses = vip.addresses.iter().map(IpNet::addr).filter(IpAddr::is_ipv4);
             let served =
                 addresses.filter(|address| self.services().any(|service| service.has_address(*address)));
-            let hops = served.filter_map(|address| next_hop(REMOTE_CLIENT.into(), Some(address)));
+            let hops = served.filter_map(|address| next_hop(remote_client(address), Some(address)));
             let other = hops
                 .filter_map(|hop| self.kernel.interface(hop.interface))
                 .find(|it| **it != vip.interface)?;

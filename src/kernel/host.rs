@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
@@ -81,6 +81,10 @@ pub fn reverse_path_drops() -> Option<u64> {
     count.parse().ok()
 }
 
+/// Unassigned addresses, which only a default route covers: the former prefix of 6to4 relays (RFC 7526), and the start of `2000::/3`.
+pub const REMOTE: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(192, 88, 99, 1)), IpAddr::V6(Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 1))];
+
 /// The next hop and MTU of a route.
 #[derive(Clone, Copy, Debug)]
 pub struct NextHop {
@@ -103,4 +107,13 @@ pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
         return None;
     };
     Some(NextHop { interface, gateway, source, mtu: rtnetlink::parse_mtu(&answer) })
+}
+
+/// Whether the kernel has no route for a packet of another host that arrives on the interface with this index.
+#[must_use]
+pub fn lacks_transit_route(to: IpAddr, from: IpAddr, interface: u32) -> bool {
+    let body = rtnetlink::transit_route_body(to, from, interface);
+    let answer = NetlinkClient::open(NETLINK_ROUTE)
+        .and_then(|mut netlink| netlink.request(libc::RTM_GETROUTE, 0, &body));
+    answer.is_err_and(|error| error.raw_os_error() == Some(libc::ENETUNREACH))
 }

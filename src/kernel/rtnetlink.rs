@@ -334,6 +334,11 @@ pub(super) fn route_from_body(to: IpAddr, from: IpAddr) -> Vec<u8> {
     bytes(&message)
 }
 
+/// Like [`route_from_body`], for a packet that arrives on the interface with this index.
+pub(super) fn transit_route_body(to: IpAddr, from: IpAddr, interface: u32) -> Vec<u8> {
+    [route_from_body(to, from), bytes(&RouteAttribute::Iif(interface))].concat()
+}
+
 /// The MTU in an `RTM_NEWROUTE` message: that of the route, or one that the kernel has learned.
 pub(super) fn parse_mtu(body: &[u8]) -> Option<u32> {
     const RTAX_MTU: u16 = 2;

@@ -30,6 +30,8 @@ pub(crate) enum Code {
     AnswersDropped,
     #[strum(message = "they hang while they connect")]
     NatAnswersDropped,
+    #[strum(message = "those behind a router hang while they connect")]
+    NatAnswersUnrouted,
     #[strum(message = "they hang or are refused")]
     PacketsDropped,
     #[strum(message = "they do not reach the realservers")]

@@ -5,7 +5,7 @@ mod arp_flux;
 pub(in crate::cluster) mod fake;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use failover::packet::{PacketError, PacketSocket};
 
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
-use crate::kernel::host::next_hop;
+use crate::kernel::host::{REMOTE, next_hop};
 use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
 use crate::kernel::rtnetlink::{Changes, Error, Link, NetlinkMonitor};
 use crate::kernel::{InterfaceAddress, KernelState};
@@ -22,10 +22,6 @@ use arp_flux::ArpFlux;
 
 /// The programs at tcx hooks are compared when the thread wakes after this time, and at the latest after twice this time.
 const TCX_INTERVAL: Duration = Duration::from_millis(750);
-
-/// Unassigned addresses, which only a default route covers: the former prefix of 6to4 relays (RFC 7526), and the start of `2000::/3`.
-const REMOTE: [IpAddr; 2] =
-    [IpAddr::V4(Ipv4Addr::new(192, 88, 99, 1)), IpAddr::V6(Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 1))];
 
 /// Network interfaces, which tests replace. Readable when an address or a link has changed.
 pub(in crate::cluster) trait Interfaces: AsFd {

@@ -32,6 +32,17 @@ fn settings_of_the_file() {
 }
 
 #[test]
+fn answers_of_nat_without_a_route() {
+    let healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, topology, .. } = &healthy;
+    let commands = "ip route add $(ip route show default) table 100 && ip rule add from 192.168.71.205 table 100 && ip route delete default";
+    assert_eq!(shell.run(commands).0, Some(0));
+    assert!(topology.client.request("192.168.71.205:80").is_err());
+    shell.cures("nat_answers_unrouted");
+    topology.client.requests("192.168.71.205:80", 2);
+}
+
+#[test]
 fn sysctls() {
     let healthy = Healthy::new(Forward::Nat);
     let Healthy { shell, topology, .. } = &healthy;
