@@ -43,7 +43,7 @@ mod overload;
 pub(crate) mod routing;
 pub mod rtnetlink;
 pub mod segments;
-mod sock_diag;
+pub(crate) mod sock_diag;
 mod state;
 pub mod sysctl;
 mod table_cache;

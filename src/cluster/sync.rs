@@ -36,6 +36,7 @@ mod former_owner;
 mod handshakes;
 mod inventory;
 mod listing;
+mod local_sockets;
 mod mirror;
 mod own_checks;
 mod persistence;
@@ -65,7 +66,7 @@ use super::peers::message::Message;
 use super::peers::{Calls, Settings, Summaries, listener};
 use crate::config::Marks;
 use crate::kernel::lease_filter::{Lease, SynLog};
-use crate::kernel::mirror::{MirrorHandle, Request as MirrorRequest};
+use crate::kernel::mirror::{Established, MirrorHandle, Request as MirrorRequest};
 use crate::kernel::nat::ServiceSource;
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 use crate::kernel::{Destinations, KernelState};
@@ -351,6 +352,8 @@ enum Update {
     Found(Arc<[u8]>),
     /// Conntrack entries of this director's connections.
     Translations(Arc<[ServiceFlow]>),
+    /// Connections of this machine's programs at a VIP that has left.
+    Ended(Arc<[Established]>),
     /// The kernel dropped this many messages of the master sync daemon.
     Lost(u64),
     Moved(Moved),

@@ -19,6 +19,7 @@ mod drill;
 mod failures;
 mod handshakes;
 mod lease;
+mod local_programs;
 mod maintenance;
 mod members;
 mod membership;

@@ -35,12 +35,15 @@
 //! | 27   | `Recalled`     | records                                                       |
 //! | 28   | `Translations` | as `DetailedFlows`                                            |
 //! | 29   | `Local`        | connections (8)                                               |
+//! | 30   | `Ended`        | connections of [`ENDED_BYTES`] each                           |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use failover::stream::MAX_BODY;
 use failover::{MAX_VIPS, NodeId, VipId};
+use ipvs::Endpoint;
 
+use crate::kernel::mirror::Established;
 use crate::kernel::nat::conntrack::ftp::FtpFlow;
 use crate::kernel::nat::conntrack::ftp::expectations::Expectation;
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
@@ -55,7 +58,10 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 30;
+const KINDS: u8 = 31;
+/// The size of an ended connection: its client and its end at the VIP, encoded as in a flow.
+const ENDED_BYTES: usize = 2 * (16 + 2);
+pub(in crate::cluster) const MAX_ENDED: usize = (MAX_BODY - 1) / ENDED_BYTES;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -100,6 +106,8 @@ pub(in crate::cluster) enum Message {
     DetailedFlows(Vec<ServiceFlow>),
     /// Conntrack entries of the sending director's connections, also those whose source cannot move. Needs format level 5.
     Translations(Vec<ServiceFlow>),
+    /// TCP connections of the sending director's own programs, whose VIP has left. Needs format level 5.
+    Ended(Vec<Established>),
     /// Requests summaries of the other director's status instead of its IPVS connections.
     SubscribeSummaries,
     /// Follows `SubscribeSummaries`, and requests peer reports on the same stream. Earlier releases never read a second message.
@@ -133,9 +141,10 @@ impl Message {
             Self::Remaining(records) => [&[9], &records[..]].concat(),
             Self::Inventory(records) => [&[16], &records[..]].concat(),
             Self::Compare(vips) => [vec![17], vips.iter().flat_map(vip).collect()].concat(),
-            Self::Flows(flows) => encode_flows(10, flows, append_flow),
-            Self::DetailedFlows(flows) => encode_flows(19, flows, append_detailed_flow),
-            Self::Translations(flows) => encode_flows(28, flows, append_detailed_flow),
+            Self::Flows(flows) => encode_list(10, flows, append_flow),
+            Self::DetailedFlows(flows) => encode_list(19, flows, append_detailed_flow),
+            Self::Translations(flows) => encode_list(28, flows, append_detailed_flow),
+            Self::Ended(connections) => encode_list(30, connections, append_ended),
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
             Self::UsageCall => vec![20],
@@ -229,6 +238,10 @@ impl Message {
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
             19 => Self::DetailedFlows(reader.detailed_flows()?),
+            30 => {
+                let count = reader.0.len() / ENDED_BYTES;
+                Self::Ended((0..count).map(|_| reader.ended()).collect::<Option<_>>()?)
+            }
             29 => Self::Local(reader.u64()?),
             28 => Self::Translations(reader.detailed_flows()?),
             _ => return None,
@@ -239,6 +252,7 @@ impl Message {
                 | Self::Flows(_)
                 | Self::DetailedFlows(_)
                 | Self::Translations(_)
+                | Self::Ended(_)
                 | Self::Compare(_)
                 | Self::Recall(_)
         );
@@ -246,12 +260,18 @@ impl Message {
     }
 }
 
-fn encode_flows(kind: u8, flows: &[ServiceFlow], append: fn(&mut Vec<u8>, &ServiceFlow)) -> Vec<u8> {
+fn encode_list<T>(kind: u8, items: &[T], append: fn(&mut Vec<u8>, &T)) -> Vec<u8> {
     let mut bytes = vec![kind];
-    for flow in flows {
-        append(&mut bytes, flow);
+    for item in items {
+        append(&mut bytes, item);
     }
     bytes
+}
+
+fn append_ended(bytes: &mut Vec<u8>, connection: &Established) {
+    for end in [connection.client, connection.virtual_] {
+        append_address(bytes, SocketAddr::new(end.address(), end.port()));
+    }
 }
 
 fn append_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
@@ -346,6 +366,13 @@ impl Reader<'_> {
             _ => return None,
         };
         Some(ServiceFlow { is_closed: is_closed != 0, ftp, ..flow })
+    }
+
+    fn ended(&mut self) -> Option<Established> {
+        let mut endpoint = || self.socket_address().and_then(|end| Endpoint::new(end.ip(), end.port()).ok());
+        let client = endpoint()?;
+        let virtual_ = endpoint()?;
+        Some(Established { client, virtual_, realserver: virtual_ })
     }
 
     fn expectation(&mut self) -> Option<Expectation> {
@@ -487,6 +514,15 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn an_ended_connection_has_two_ends() {
+        let client = "192.0.2.1:1000".parse().unwrap();
+        let virtual_ = "192.0.2.2:80".parse().unwrap();
+        let message = Message::Ended(vec![Established { client, virtual_, realserver: virtual_ }]);
+        assert_eq!(Message::decode(message.encode()[..ENDED_BYTES].to_vec()), None);
+        assert_eq!(Message::decode(message.encode()), Some(message));
     }
 
     #[test]

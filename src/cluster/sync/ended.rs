@@ -2,6 +2,7 @@
 //!
 //! Only the owner of a VIP can prompt clients. If the VIP moves while the connections of a dead realserver end, the former owner has lost
 //! the address, and the next owner has already deleted its copies. Each director therefore remembers these clients for a while.
+//! The same applies to the clients of `local_sockets`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover::{BootTime, VipId};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Context, DROP_RESETS};
 use crate::kernel::mirror::Established;
@@ -22,6 +23,8 @@ const MEMORY: Duration = Duration::from_secs(120);
 /// The pause between two rounds of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const ROUNDS: usize = 3;
+/// How long the tickles wait for a former owner that can still send missing connections.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The connections that lvsd has ended lately.
 #[derive(Default)]
@@ -62,8 +65,27 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
         former = present;
         if !acquired.is_empty() {
             let feed = Arc::clone(&context.feed);
-            tokio::spawn(reset(move || feed.ended.at(&acquired)));
+            let inventories = inventories_end(&context);
+            tokio::spawn(async move {
+                // Resets are dropped while the former owner sends its inventory.
+                inventories.await;
+                reset(move || feed.ended.at(&acquired)).await;
+            });
         }
+    }
+}
+
+/// Takes the connections that a former owner has ended.
+pub(super) fn receive(context: &Context, mut connections: Vec<Established>) {
+    connections.retain(|connection| context.addresses.contains(&connection.virtual_.address()));
+    // These connections precede the inventory, for whose end the prompts of a new owner wait.
+    context.feed.ended.remember(BootTime::now(), connections);
+}
+
+pub(super) fn inventories_end(context: &Context) -> impl Future<Output = ()> + use<> {
+    let inventories = context.translations.inventories.clone();
+    async move {
+        let _ = timeout(INVENTORY_TIMEOUT, inventories.closed()).await;
     }
 }
 

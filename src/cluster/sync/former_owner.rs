@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::daemons::MASTER_DELAY;
 use super::listing::Purpose;
 use super::report::Moved;
-use super::{Context, audit, delivery, handshakes};
+use super::{Context, audit, delivery, handshakes, local_sockets};
 use crate::kernel::connection_table::SMALL_TABLE;
 use crate::kernel::lease_filter::SynLog;
 
@@ -60,6 +60,9 @@ impl FormerOwner {
             tracing::warn!(%error, "cannot hand over the half-open connections");
         }
         delivery::drain(&context).await?;
+        if let Err(error) = local_sockets::end(&context, &self.vips).await {
+            tracing::warn!(%error, "cannot end the connections of this machine's programs at a vip that has moved");
+        }
 
         let entries = context.counters.read().await?.entries;
         let is_small = entries <= SMALL_TABLE;

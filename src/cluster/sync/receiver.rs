@@ -15,7 +15,7 @@ use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
 use super::sender::{COMPARE_LEVEL, MIRROR_LEVEL};
 use super::translations::{dump, local, standby};
-use super::{Context, Update, delivery};
+use super::{Context, Update, delivery, ended};
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
@@ -184,6 +184,7 @@ impl Receiver<'_> {
                 }
                 delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
+            Message::Ended(connections) => ended::receive(context, connections),
             Message::Recalled(records) => self.on_recalled(&records).await?,
             Message::Flows(flows) | Message::DetailedFlows(flows) => dump::receive(context, flows).await?,
             Message::Translations(flows) => {

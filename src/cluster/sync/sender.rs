@@ -318,6 +318,7 @@ impl Sender<'_> {
         match update {
             Ok(Update::Records(records)) => self.writer.send(&Message::Records(records.to_vec())).await,
             Ok(Update::Found(records)) => self.on_found(&records).await,
+            Ok(Update::Ended(connections)) => self.send_ended(&connections).await,
             Ok(Update::Translations(flows)) => self.send_translations(&flows).await,
             Ok(Update::Moved(Moved { vip, to, synced, total, is_verified, .. })) => {
                 let is_lower_bound =

@@ -11,15 +11,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::translations::Transfer;
-use super::{COMPARE_LEVEL, Sender};
+use super::{COMPARE_LEVEL, MIRROR_LEVEL, Sender};
 use crate::cluster::peers::PeerError;
-use crate::cluster::peers::message::Message;
+use crate::cluster::peers::message::{MAX_ENDED, Message};
 use crate::cluster::sync::Handover;
 use crate::cluster::sync::former_owner::{Expected, FormerOwner};
 use crate::cluster::sync::mirror::{Cursor, GroupId};
 use crate::cluster::sync::report::Moved;
 use crate::cluster::sync::translations::dump::{self, TransferredFlows};
 use crate::cluster::sync::translations::{ftp, owner};
+use crate::kernel::mirror::Established;
 
 /// The moves of VIPs to one peer.
 #[derive(Default)]
@@ -120,6 +121,15 @@ impl Sender<'_> {
         }
         self.send_copies(current).await?;
         self.send_late(remaining, Message::Remaining).await
+    }
+
+    pub(super) async fn send_ended(&mut self, connections: &[Established]) -> Result<(), PeerError> {
+        if self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+            for part in connections.chunks(MAX_ENDED) {
+                self.writer.send(&Message::Ended(part.to_vec())).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn on_searched(

@@ -4,21 +4,17 @@
 //! former source and port, the connection continues. Otherwise, the realserver resets it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use failover::{BootTime, VipId};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::services::SourceKind;
 use super::{flow_key, local, standby};
 use crate::cluster::sync::Context;
-use crate::cluster::sync::ended::{PAUSE, ROUNDS, reset, send_tickles};
+use crate::cluster::sync::ended::{PAUSE, ROUNDS, inventories_end, reset, send_tickles};
 use crate::cluster::sync::mirror::{STEP, Translation};
 use crate::kernel::mirror::Established;
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey};
-
-/// How long the tickles wait for a former owner that can still send the missing entries.
-const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Client {
     key: FlowKey,
@@ -31,7 +27,7 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
     if !context.inputs.borrow().has_source_nat {
         return;
     }
-    let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
+    inventories_end(context).await;
     let ended =
         context.translations.log_failure(local::end_connections(context, vips).await).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
