@@ -50,7 +50,7 @@ if [ "$1" = 0 ]; then
     lvsd release || :
     systemctl --no-reload disable --now lvsd.service lvsd-witness.service || :
 elif lvsd --version | grep -q '^lvsd 0\.[123]\.'; then
-    # Earlier releases cannot replace a filter that is attached by tcx. Without its pin, the filter ends with its daemon.
+    # Earlier releases cannot replace a filter that is attached by tcx. Without the pins, the filter ends, or its daemon changes to tc.
     rm -f /sys/fs/bpf/lvsd/*/tcx-*
 fi
 

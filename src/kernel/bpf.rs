@@ -130,15 +130,8 @@ pub(super) struct Program {
 
 impl Program {
     fn new(fd: OwnedFd) -> io::Result<Self> {
-        // The start of `struct bpf_prog_info`.
-        let mut type_and_id = [0_u32; 2];
-        let mut attributes = NO_ATTRIBUTES;
-        attributes.info.bpf_fd = fd.as_raw_fd().unsigned_abs();
-        attributes.info.info_len = size_of_val(&type_and_id).try_into().map_err(io::Error::other)?;
-        attributes.info.info = address(&raw mut type_and_id);
-        // SAFETY: the buffer is writable, and has the given length.
-        unsafe { call(bpf_cmd::BPF_OBJ_GET_INFO_BY_FD, &mut attributes)? };
-        Ok(Self { fd, id: type_and_id[1] })
+        let [_type, id] = info(&fd)?;
+        Ok(Self { fd, id })
     }
 
     /// Runs the program once on an Ethernet frame, and returns its return value.
@@ -210,6 +203,20 @@ impl Link {
         unsafe { call(bpf_cmd::BPF_OBJ_PIN, &mut attributes).map(drop) }
     }
 
+    /// The ID of the attached program.
+    pub(super) fn program(&self) -> io::Result<u32> {
+        let [_type, _id, program] = info(&self.0)?;
+        Ok(program)
+    }
+
+    pub(super) fn update(&self, program: &Program) -> io::Result<()> {
+        let mut attributes = NO_ATTRIBUTES;
+        attributes.link_update.link_fd = self.0.as_raw_fd().unsigned_abs();
+        attributes.link_update.__bindgen_anon_1.new_prog_fd = program.number();
+        // SAFETY: the attributes contain no address.
+        unsafe { call(bpf_cmd::BPF_LINK_UPDATE, &mut attributes).map(drop) }
+    }
+
     /// Takes effect at once, unlike the removal of the last pin.
     pub(super) fn detach(self) -> io::Result<()> {
         let mut attributes = NO_ATTRIBUTES;
@@ -217,6 +224,18 @@ impl Link {
         // SAFETY: the attributes contain no address.
         unsafe { call(bpf_cmd::BPF_LINK_DETACH, &mut attributes).map(drop) }
     }
+}
+
+/// The first fields of `struct bpf_prog_info` or `struct bpf_link_info`.
+fn info<const N: usize>(fd: &OwnedFd) -> io::Result<[u32; N]> {
+    let mut fields = [0_u32; N];
+    let mut attributes = NO_ATTRIBUTES;
+    attributes.info.bpf_fd = fd.as_raw_fd().unsigned_abs();
+    attributes.info.info_len = size_of_val(&fields).try_into().map_err(io::Error::other)?;
+    attributes.info.info = address(&raw mut fields);
+    // SAFETY: the buffer is writable, has the given length, and contains no address.
+    unsafe { call(bpf_cmd::BPF_OBJ_GET_INFO_BY_FD, &mut attributes)? };
+    Ok(fields)
 }
 
 // SAFETY: the union contains only integers.

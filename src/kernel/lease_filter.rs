@@ -10,6 +10,7 @@
 //! realserver.
 
 mod address_map;
+mod answering;
 mod attachments;
 mod local_node;
 mod syn_log;
@@ -37,6 +38,7 @@ use attachments::{Attachments, detach};
 use local_node::{NO_LEASE, NOBODY};
 use tc::{Hook, Tc};
 
+pub use answering::Answering;
 pub use local_node::{FOR_LOCAL_NODE, Served};
 pub use syn_log::{Syn, SynLog};
 
@@ -47,6 +49,7 @@ const SLOTS: u32 = 1024;
 const ADDRESSES: &str = "addresses";
 const LEASES: &str = "leases";
 const FORWARDERS: &str = "forwarders";
+const PARENTS: &str = "parents";
 const SYNS: &str = "syns";
 /// The directory for pinned maps in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not
 /// create it.
@@ -158,8 +161,8 @@ pub struct LeaseFilter {
     leased: BTreeMap<IpAddr, u32>,
     /// The indices of the interfaces on which a takeover can need the filter.
     prepared: BTreeSet<u32>,
-    /// The indices of further interfaces that answer ARP for VIPs. They have the filter while any address has a lease.
-    answering: BTreeSet<u32>,
+    answering: BTreeSet<Answering>,
+    parents: HashMap<MapData, u32, [u8; 8]>,
 }
 
 impl LeaseFilter {
@@ -169,7 +172,7 @@ impl LeaseFilter {
     pub fn open() -> Result<Self, Error> {
         let mut object = object()?;
         let (addresses, leases) = open_pinned(&object).or_else(|_| create_pinned(&object))?;
-        let OwnMaps { forwarders, syns, globals } = link(&mut object, &addresses, &leases)?;
+        let OwnMaps { forwarders, parents, syns, globals } = link(&mut object, &addresses, &leases)?;
         let addresses = AddressMap::new(addresses, &globals)
             .map_err(Error::new("read the leases of the previous process"))?;
         // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
@@ -187,6 +190,7 @@ impl LeaseFilter {
             leased: BTreeMap::new(),
             attachments: Attachments::new(object, [leases, globals])?,
             answering: BTreeSet::new(),
+            parents: bpf::typed(parents).map_err(Error::new("create a BPF map"))?,
             prepared: BTreeSet::new(),
         })
     }
@@ -204,15 +208,8 @@ impl LeaseFilter {
     }
 
     /// Sets `tcx` of `[host]`. Attached programs follow after [`forget_lost`](Self::forget_lost).
-    pub const fn set_tcx(&mut self, tcx: Option<bool>) {
-        self.attachments.tcx = tcx;
-    }
-
-    /// Sets the further interfaces that answer ARP for VIPs. [`insert`](Self::insert) attaches the filter there too.
-    pub fn set_answering(&mut self, interfaces: BTreeSet<u32>) {
-        for interface in std::mem::replace(&mut self.answering, interfaces) {
-            self.detach_unused(interface);
-        }
+    pub fn set_tcx(&mut self, tcx: Option<bool>) {
+        self.attachments.set_tcx(tcx);
     }
 
     /// Adds the filter's qdisc, or with tcx the filter itself, before a takeover needs it. The kernel waits for a grace period of RCU
@@ -237,6 +234,12 @@ impl LeaseFilter {
             .collect()
     }
 
+    /// Whether a filter by tcx would end with this process, because its pin was removed.
+    #[must_use]
+    pub fn lacks_pin(&self) -> bool {
+        self.attachments.lacks_pin()
+    }
+
     /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. Returns an error if packets can bypass the
     /// filters, or if another program's qdisc has no egress hook; in the latter case, only ingress packets are filtered.
     pub fn insert(&mut self, link: &Link, address: IpAddr, lease: Lease) -> Result<(), Error> {
@@ -251,17 +254,8 @@ impl LeaseFilter {
         }
         // Remove the address if the filter cannot be attached, or a later process would believe that the kernel enforces this lease.
         self.attachments.attach(link.index).inspect_err(|_| self.remove(address))?;
-        let mut result = self.attachments.check(link.index);
-        for &interface in &self.answering {
-            let attached =
-                self.attachments.attach(interface).and_then(|()| self.attachments.check(interface));
-            result = result.and(attached.map_err(|error| {
-                let cause =
-                    io::Error::other(format!("number {interface} in `ip link`: {}", error_text(&error)));
-                Error { operation: "a further interface answers ARP for the vip", cause }
-            }));
-        }
-        result
+        let further = if address.is_ipv4() { self.attach_answering(link.index) } else { Ok(()) };
+        self.attachments.check(link.index).and(further)
     }
 
     /// Stops enforcing the lease of an address, which must not be on an interface any more. Removes the filters of the interface after its
@@ -276,7 +270,7 @@ impl LeaseFilter {
         if let Some(interface) = self.leased.remove(&address) {
             self.detach_unused(interface);
             for further in self.answering.clone() {
-                self.detach_unused(further);
+                self.detach_unused(further.interface);
             }
         }
     }
@@ -289,9 +283,13 @@ impl LeaseFilter {
 
     /// Removes the lease filters from the interface with this index, also those of an earlier process, unless an address needs them.
     pub fn detach_unused(&mut self, interface: u32) {
+        let has_lease = |index| self.leased.values().any(|leased| *leased == index);
         let is_needed = self.served.interfaces.contains(&interface)
-            || self.leased.values().any(|leased| *leased == interface)
-            || self.answering.contains(&interface) && !self.leased.is_empty()
+            || has_lease(interface)
+            || self
+                .answering
+                .iter()
+                .any(|further| further.interface == interface && has_lease(further.for_interface))
             || self.prepared.contains(&interface) && self.attachments.wants_tcx(interface);
         if !is_needed && let Err(error) = self.attachments.detach(interface) {
             tracing::warn!(error = error_text(&error), "a filter stays on interface {interface}");
@@ -338,6 +336,7 @@ fn create_map(object: &Object, name: &str) -> Result<MapData, Error> {
 /// The maps that each process creates for itself.
 struct OwnMaps {
     forwarders: MapData,
+    parents: MapData,
     syns: MapData,
     globals: MapData,
 }
@@ -345,17 +344,19 @@ struct OwnMaps {
 /// Links the programs to their maps.
 fn link(object: &mut Object, addresses: &MapData, leases: &MapData) -> Result<OwnMaps, Error> {
     let forwarders = create_map(object, FORWARDERS)?;
+    let parents = create_map(object, PARENTS)?;
     let syns = create_map(object, SYNS)?;
     let globals = create_map(object, GLOBALS)?;
     let maps = [
         (ADDRESSES, addresses),
         (LEASES, leases),
         (FORWARDERS, &forwarders),
+        (PARENTS, &parents),
         (SYNS, &syns),
         (GLOBALS, &globals),
     ];
     object.link(&maps).map_err(Error::new("link the BPF programs"))?;
-    Ok(OwnMaps { forwarders, syns, globals })
+    Ok(OwnMaps { forwarders, parents, syns, globals })
 }
 
 /// Loads the ingress and egress programs, with their fast path if the kernel accepts it.

@@ -500,11 +500,10 @@ impl Changes {
                     _ => self.routes = true,
                 },
                 libc::RTM_NEWRULE | libc::RTM_DELRULE | RTM_NEWNEXTHOP | RTM_DELNEXTHOP => self.routes = true,
-                libc::RTM_NEWQDISC
-                | libc::RTM_DELQDISC
-                | libc::RTM_NEWTFILTER
-                | libc::RTM_DELTFILTER
-                | RTM_DELCHAIN => self.filters = true,
+                // A new qdisc removes no filter, and the kernel also sends `RTM_NEWQDISC` for each of lvsd's own queries.
+                libc::RTM_DELQDISC | libc::RTM_NEWTFILTER | libc::RTM_DELTFILTER | RTM_DELCHAIN => {
+                    self.filters = true
+                }
                 _ => {}
             }
         }

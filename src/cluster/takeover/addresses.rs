@@ -192,6 +192,7 @@ impl<I: Interfaces> VipAddresses<I> {
         }
         self.announce(None, now());
         self.repair_enforcement();
+        self.doubt_lifetimes();
     }
 
     /// The acquired VIPs with their leases.
@@ -571,6 +572,8 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Removes the addresses at shutdown, except those of the `staying` VIPs and of unmanaged VIPs. Returns all VIPs that stay.
     pub(in crate::cluster) fn clear(&mut self, mut staying: BTreeSet<VipId>) -> BTreeSet<VipId> {
+        // A downgrade can just have removed the pins of filters that must outlive this process.
+        self.repair_enforcement();
         let is_unmanaged = |vip: &Vip| vip.lease.is_some_and(|lease| lease.end() == BootTime::MAX);
         // The next process must start before the leases end. That process also removes unused entries from the filter.
         let is_restart = self.vips.iter().any(|(id, vip)| staying.contains(id) && !is_unmanaged(vip));
@@ -589,7 +592,7 @@ impl<I: Interfaces> VipAddresses<I> {
             thread::sleep(end.since(now()));
             self.remove_leases(end);
         }
-        self.interfaces.unprepare_lease_filter();
+        self.interfaces.prepare_lease_filter(&BTreeSet::new());
         staying
     }
 }

@@ -63,11 +63,18 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Whether the kernel can enforce leases.
     fn enforces_leases(&self) -> bool;
 
-    /// Does the slow part of [`enforce_lease`](Self::enforce_lease) in advance, for the addresses of each VIP.
-    fn prepare_lease_filter(&mut self, _vips: &[&[InterfaceAddress]], _links: &BTreeMap<Interface, Link>) {}
+    /// Makes [`enforce_lease`](Self::enforce_lease) include the further interfaces that answer ARP for the addresses of each VIP. Returns
+    /// the indices of these interfaces.
+    fn find_answering(
+        &mut self,
+        _vips: &[&[InterfaceAddress]],
+        _links: &BTreeMap<Interface, Link>,
+    ) -> BTreeSet<u32> {
+        BTreeSet::new()
+    }
 
-    /// Removes the filters that were attached only in advance.
-    fn unprepare_lease_filter(&mut self) {}
+    /// Does the slow part of [`enforce_lease`](Self::enforce_lease) in advance, on the interfaces with these indices and on no others.
+    fn prepare_lease_filter(&mut self, _interfaces: &BTreeSet<u32>) {}
 
     /// Sets `tcx` of `[host]`.
     fn set_tcx(&mut self, _tcx: Option<bool>) {}
@@ -122,13 +129,13 @@ impl Linux {
         })
     }
 
-    /// Returns whether the programs have changed.
+    /// Returns whether the programs or their pins have changed.
     fn poll_tcx(&mut self) -> bool {
         let programs = self.lease_filter.as_ref().map(LeaseFilter::tcx_programs).unwrap_or_default();
         let is_changed = programs != self.tcx_programs;
         self.tcx_programs = programs;
         self.tcx_polled = BootTime::now();
-        is_changed
+        is_changed || self.lease_filter.as_ref().is_some_and(LeaseFilter::lacks_pin)
     }
 }
 
@@ -180,18 +187,21 @@ impl Interfaces for Linux {
         self.lease_filter.as_ref().map_or_else(|| Ok(BTreeMap::new()), LeaseFilter::addresses)
     }
 
-    fn prepare_lease_filter(&mut self, vips: &[&[InterfaceAddress]], links: &BTreeMap<Interface, Link>) {
-        let Some(filter) = &mut self.lease_filter else { return };
+    fn find_answering(
+        &mut self,
+        vips: &[&[InterfaceAddress]],
+        links: &BTreeMap<Interface, Link>,
+    ) -> BTreeSet<u32> {
+        let Some(filter) = &mut self.lease_filter else { return BTreeSet::new() };
         self.arp_flux.configure(vips, links);
-        filter.set_answering(self.arp_flux.interfaces());
-        let of_vips = vips.iter().filter_map(|addresses| links.get(&addresses.first()?.interface));
-        let ethernet = of_vips.filter(|link| link.mac.is_some()).map(|link| link.index);
-        filter.prepare(&ethernet.chain(self.arp_flux.interfaces()).collect());
+        let answering = self.arp_flux.answering(links);
+        filter.set_answering(&answering);
+        answering.iter().map(|further| further.interface).collect()
     }
 
-    fn unprepare_lease_filter(&mut self) {
+    fn prepare_lease_filter(&mut self, interfaces: &BTreeSet<u32>) {
         if let Some(filter) = &mut self.lease_filter {
-            filter.prepare(&BTreeSet::new());
+            filter.prepare(interfaces);
         }
     }
 

@@ -20,6 +20,7 @@
 
 #include <linux/bpf.h>
 #include <linux/if_ether.h>
+#include <linux/if_packet.h>
 #include <linux/in.h>
 #include <linux/ip.h>
 #include <linux/ipv6.h>
@@ -108,6 +109,8 @@ struct map addresses SEC("maps") = {BPF_MAP_TYPE_HASH, sizeof(struct address), s
 struct map leases SEC("maps") = {BPF_MAP_TYPE_ARRAY, sizeof(__u32), sizeof(__u64), SLOTS, BPF_F_MMAPABLE};
 // Has an entry for each address of the local node.
 struct map forwarders SEC("maps") = {BPF_MAP_TYPE_HASH, sizeof(struct address), sizeof(struct forwarder), 16 * SLOTS, BPF_F_NO_PREALLOC};
+// The MAC address of each interface that is the parent of a VIP's macvlan, by its index.
+struct map parents SEC("maps") = {BPF_MAP_TYPE_HASH, sizeof(__u32), sizeof(__u64), SLOTS, BPF_F_NO_PREALLOC};
 struct map syns SEC("maps") = {BPF_MAP_TYPE_ARRAY, sizeof(__u32), sizeof(struct ring), RINGS, 0};
 
 // A summary of `addresses` by their last two bytes: NO_ADDRESS, or their slot plus 1. If they have different slots, the value lies
@@ -203,6 +206,15 @@ static __noinline int log_syn(struct __sk_buff *skb) {
     return PASS;
 }
 
+// The hooks of a macvlan's parent also see the frames of containers, which must still reach the next owner. A broadcast is for them too.
+static __always_inline bool is_of_sibling(struct __sk_buff *skb, enum hook hook) {
+    __u64 interface = skb->ifindex;
+    __u64 *mac = bpf_map_lookup_elem(&parents, &interface);
+    if (!mac)
+        return false;
+    return hook == INGRESS ? skb->pkt_type != PACKET_HOST : source_mac(skb) != *mac;
+}
+
 // Passes health checks, and packets that the VIP's owner forwards, to the local node. Learns the owner's MAC address from announcements.
 static __always_inline int local_node_verdict(struct __sk_buff *skb, enum kind kind, const struct address *address) {
     struct forwarder *forwarder = bpf_map_lookup_elem(&forwarders, address);
@@ -230,7 +242,7 @@ static __noinline int ingress_verdict(struct __sk_buff *skb) {
     if (!slot)
         return PASS;
     if (!is_running(*slot))
-        return local_node_verdict(skb, kind, &address);
+        return local_node_verdict(skb, kind, &address) == PASS || is_of_sibling(skb, INGRESS) ? PASS : DROP;
     return kind == IP && has_tcp_flag(skb, TCP_SYN) ? log_syn(skb) : PASS;
 }
 
@@ -242,7 +254,7 @@ static __noinline int egress_verdict(struct __sk_buff *skb) {
         return PASS;
     __u64 slot = *entry;
     if (!is_running(slot))
-        return kind == IP && bpf_map_lookup_elem(&forwarders, &address) ? PASS : DROP;
+        return (kind == IP && bpf_map_lookup_elem(&forwarders, &address)) || is_of_sibling(skb, EGRESS) ? PASS : DROP;
     // A new owner must not reset the connections that IPVS does not know yet.
     return kind == IP && !is_forwarded(skb) && has_tcp_flag(skb, TCP_RST) && is_running(slot + RESETS) ? DROP : PASS;
 }

@@ -21,11 +21,13 @@ pub(super) struct Attachments {
     /// The maps of `object` that nothing else keeps open.
     _maps: [MapData; 2],
     /// `tcx` of `[host]`.
-    pub(super) tcx: Option<bool>,
+    tcx: Option<bool>,
     attached: BTreeMap<u32, Attachment>,
+    /// The attachments that wait for their replacement. A link without a pin ends when it is dropped.
+    outdated: BTreeMap<u32, Attachment>,
     /// Why packets can bypass the attached programs.
     bypasses: BTreeMap<u32, String>,
-    /// Why tcx has failed. These interfaces use `tc`.
+    /// Why tcx has failed. These interfaces use `tc` until the next reload.
     tcx_errors: BTreeMap<u32, String>,
     has_qdisc: BTreeSet<u32>,
 }
@@ -53,10 +55,23 @@ impl Attachments {
             _maps: maps,
             tcx: None,
             attached: BTreeMap::new(),
+            outdated: BTreeMap::new(),
             bypasses: BTreeMap::new(),
             tcx_errors: BTreeMap::new(),
             has_qdisc: BTreeSet::new(),
         })
+    }
+
+    pub(super) fn set_tcx(&mut self, tcx: Option<bool>) {
+        self.tcx = tcx;
+        // Without tcx in the kernel, another attempt is useless.
+        self.tcx_errors.retain(|interface, _| tcx::programs(*interface, Hook::Ingress).is_err());
+    }
+
+    pub(super) fn lacks_pin(&self) -> bool {
+        let mut by_tcx =
+            self.attached.iter().filter(|(_, attachment)| matches!(attachment, Attachment::Tcx(_)));
+        by_tcx.any(|(interface, _)| !tcx::has_pins(*interface))
     }
 
     pub(super) fn wants_tcx(&self, interface: u32) -> bool {
@@ -90,15 +105,16 @@ impl Attachments {
     }
 
     fn attach_by_tcx(&mut self, interface: u32) -> Result<(), Error> {
+        tcx::programs(interface, Hook::Ingress)
+            .map_err(Error::new("attach by tcx (this needs Linux 6.6)"))?;
         let mut links = Vec::new();
         for (hook, program) in load_programs(&self.object)? {
             let link = tcx::attach(interface, hook, &program);
-            links.push(
-                link.map_err(Error::new("attach by tcx (this needs Linux 6.6, and a BPF file system)"))?,
-            );
+            links.push(link.map_err(Error::new("attach by tcx (this needs a BPF file system)"))?);
             self.tc.detach(interface, hook).map_err(Error::new("remove the tc filter"))?;
         }
         self.attached.insert(interface, Attachment::Tcx(links));
+        self.outdated.remove(&interface);
         self.bypasses.remove(&interface);
         Ok(())
     }
@@ -106,12 +122,20 @@ impl Attachments {
     fn attach_by_tc(&mut self, interface: u32) -> io::Result<()> {
         let hooks = self.tc.hooks(interface)?;
         for (hook, program) in &self.programs {
-            if hooks.contains(hook) {
-                self.tc.attach(interface, *hook, program)?;
+            // Each change causes a notification, and so another attempt. A failed attempt must therefore change nothing twice.
+            if hooks.contains(hook) && self.tc.attached(interface, *hook).ok().flatten() != Some(program.id) {
+                match self.tc.attach(interface, *hook, program) {
+                    Err(error) if *hook == Hook::Egress => {
+                        self.bypasses.insert(interface, error.to_string());
+                        return Ok(());
+                    }
+                    result => result?,
+                }
             }
             tcx::detach(interface, *hook)?;
         }
         self.attached.insert(interface, Attachment::Tc(hooks));
+        self.outdated.remove(&interface);
         self.find_bypass(interface, hooks);
         Ok(())
     }
@@ -123,6 +147,11 @@ impl Attachments {
                 io::Error::other("the qdisc `ingress` of another program does not support it; use `clsact`");
             return Err(Error { operation: "attach the filter for packets that leave", cause });
         }
+        self.check_bypass(interface)
+    }
+
+    /// Like [`check`](Self::check), but accepts a qdisc without an egress hook.
+    pub(super) fn check_bypass(&self, interface: u32) -> Result<(), Error> {
         match self.bypasses.get(&interface) {
             Some(why) => Err(Error {
                 operation: "packets can bypass the filter",
@@ -135,6 +164,7 @@ impl Attachments {
     /// Also removes the programs of an earlier process.
     pub(super) fn detach(&mut self, interface: u32) -> Result<(), Error> {
         self.attached.remove(&interface);
+        self.outdated.remove(&interface);
         self.bypasses.remove(&interface);
         detach(&mut self.tc, interface)
     }
@@ -153,6 +183,8 @@ impl Attachments {
             is_any_removed |= condition == Condition::Removed;
             if condition == Condition::Intact {
                 self.attached.insert(interface, attachment);
+            } else {
+                self.outdated.insert(interface, attachment);
             }
         }
         is_any_removed
@@ -168,7 +200,11 @@ impl Attachments {
         if self.wants_tcx(interface) { Condition::Outdated } else { Condition::Intact }
     }
 
-    fn condition_of_tcx(&self, interface: u32, links: &[tcx::Attached]) -> Condition {
+    fn condition_of_tcx(&mut self, interface: u32, links: &[tcx::Attached]) -> Condition {
+        if !tcx::has_pins(interface) {
+            let why = "use tcx until `lvsd reload`, because its pins were removed as for a downgrade";
+            self.tcx_errors.insert(interface, why.to_owned());
+        }
         for link in links {
             let programs = tcx::programs(interface, link.hook).unwrap_or_default();
             match programs.iter().position(|id| *id == link.program) {
@@ -200,9 +236,10 @@ impl Attachments {
 
 /// Tries all hooks, and returns the first error.
 pub(super) fn detach(tc: &mut Tc, interface: u32) -> Result<(), Error> {
-    let results = Hook::BOTH.map(|hook| tc.detach(interface, hook).and(tcx::detach(interface, hook)));
+    let results = Hook::BOTH.map(|hook| [tc.detach(interface, hook), tcx::detach(interface, hook)]);
     results
         .into_iter()
+        .flatten()
         .collect::<io::Result<()>>()
         .map_err(Error::new("remove the filter that enforces leases"))
 }

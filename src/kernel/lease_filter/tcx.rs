@@ -15,7 +15,7 @@ use crate::kernel::bpf::{self, Link, Program};
 pub(super) struct Attached {
     pub(super) hook: Hook,
     pub(super) program: u32,
-    /// Keeps the program attached until this process ends, also if the downgrade of a package has removed the pin.
+    /// Keeps the program attached if the downgrade of a package removes the pin, until a `tc` filter replaces it.
     _link: Link,
 }
 
@@ -27,11 +27,26 @@ pub(super) fn programs(interface: u32, hook: Hook) -> io::Result<Vec<u32>> {
 /// Whether a program other than lvsd's is at this hook.
 pub(super) fn has_foreign_program(interface: u32, hook: Hook) -> bool {
     let count = programs(interface, hook).unwrap_or_default().len();
-    count > 1 || count == 1 && !pin(interface, hook).is_ok_and(|pin| pin.exists())
+    count > 1 || count == 1 && !is_pinned(interface, hook)
+}
+
+pub(super) fn has_pins(interface: u32) -> bool {
+    Hook::BOTH.into_iter().all(|hook| is_pinned(interface, hook))
+}
+
+fn is_pinned(interface: u32, hook: Hook) -> bool {
+    pin(interface, hook).is_ok_and(|pin| pin.exists())
 }
 
 /// Attaches a program before all others, in place of lvsd's earlier program. Packets are never without a filter meanwhile.
 pub(super) fn attach(interface: u32, hook: Hook, program: &Program) -> io::Result<Attached> {
+    // Unlike a new link, an update waits for no grace period of RCU. A restart has little time.
+    if let Ok(link) = Link::open(&pin(interface, hook)?)
+        && programs(interface, hook)?.first() == Some(&link.program()?)
+    {
+        link.update(program)?;
+        return Ok(Attached { hook, program: program.id, _link: link });
+    }
     let link = Link::create(program, interface, attach_type(hook))?;
     let former = unpin(interface, hook)?;
     link.pin(&pin(interface, hook)?)?;

@@ -37,6 +37,14 @@ impl<I: Interfaces> VipAddresses<I> {
         !self.expiring.is_empty() || self.unenforced.keys().any(|ip| self.needs_lifetime(*ip))
     }
 
+    /// Lets the next renewal remove any lifetimes that the previous process has given to addresses whose leases are enforced now.
+    pub(super) fn doubt_lifetimes(&mut self) {
+        if self.deadtime >= MIN_LIFETIME_DEADTIME {
+            let held = self.held.keys().map(|address| address.net.addr());
+            self.expiring = held.filter(|ip| !self.needs_lifetime(*ip)).collect();
+        }
+    }
+
     /// Also adds the address if it is missing.
     fn set_lifetime(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         let ip = address.net.addr();
@@ -103,11 +111,15 @@ impl<I: Interfaces> VipAddresses<I> {
             self.events.push(ClusterEvent::LeaseFilterRestored);
         }
         let vips: Vec<_> = self.vips.values().map(|vip| vip.addresses.as_slice()).collect();
-        self.interfaces.prepare_lease_filter(&vips, &self.links);
+        let mut interfaces = self.interfaces.find_answering(&vips, &self.links);
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);
         }
+        // A filter that is attached before this step would drop the packets of the local node.
         self.serve();
+        let of_vips = self.vip_interfaces().filter_map(|(_, name)| self.links.get(name));
+        interfaces.extend(of_vips.filter(|link| link.mac.is_some()).map(|link| link.index));
+        self.interfaces.prepare_lease_filter(&interfaces);
     }
 
     /// The addresses of acquired VIPs that are on this node, with their leases.
@@ -123,8 +135,12 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.interfaces.remove_lease(ip);
             }
         }
-        for link in self.links.values().filter(|link| link.mac.is_some()) {
-            self.interfaces.remove_lease_filter(link);
+        // A further interface can answer ARP for a resumed VIP, and has not received an announcement yet.
+        let of_vips = self.interfaces();
+        for (name, link) in self.links.iter().filter(|(_, link)| link.mac.is_some()) {
+            if self.held.is_empty() || of_vips.contains(name) {
+                self.interfaces.remove_lease_filter(link);
+            }
         }
     }
 

@@ -1,7 +1,8 @@
 //! Finds the further interfaces that answer ARP for VIPs.
 //!
 //! An IPv4 address belongs to the host. A second card in the same switch therefore answers for a VIP, also after the lease of a frozen
-//! daemon has ended. Such a card reveals itself by receiving the VIP's announcements. Other interfaces need no filter.
+//! daemon has ended. Such a card reveals itself by receiving the VIP's announcements and probes.
+//! Other interfaces need no filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,6 +15,7 @@ use nix::sys::socket::{LinkAddr, recvfrom};
 
 use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
+use crate::kernel::lease_filter::Answering;
 use crate::kernel::rtnetlink::Link;
 
 /// How many frames are read at once, so that a flood cannot keep the caller busy.
@@ -25,7 +27,7 @@ pub(super) struct ArpFlux {
     targets: BTreeMap<Ipv4Addr, u32>,
     listener: Option<PacketListener>,
     /// The indices of the further interfaces, each with the index of the VIP's interface.
-    found: BTreeMap<u32, u32>,
+    found: BTreeSet<(u32, u32)>,
 }
 
 impl ArpFlux {
@@ -41,7 +43,7 @@ impl ArpFlux {
             // The parent of a macvlan receives the broadcasts of other hosts, but not the announcements of this machine.
             self.found.extend(link.macvlan_parent.map(|parent| (parent, link.index)));
         }
-        self.found.retain(|further, own| {
+        self.found.retain(|(further, own)| {
             let exists = links.values().any(|link| link.index == *further && link.mac.is_some());
             exists && targets.values().any(|index| index == own)
         });
@@ -70,14 +72,20 @@ impl ArpFlux {
                 && let Ok(interface) = u32::try_from(arrival.ifindex())
                 && interface != *own
             {
-                self.found.insert(interface, *own);
+                self.found.insert((interface, *own));
             }
         }
         self.found.len() > known
     }
 
-    pub(super) fn interfaces(&self) -> BTreeSet<u32> {
-        self.found.keys().copied().collect()
+    pub(super) fn answering(&self, links: &BTreeMap<Interface, Link>) -> BTreeSet<Answering> {
+        let link = |index| links.values().find(|link| link.index == index);
+        let describe = |&(interface, for_interface)| {
+            let is_parent = link(for_interface)?.macvlan_parent == Some(interface);
+            let parent_mac = if is_parent { link(interface)?.mac } else { None };
+            Some(Answering { interface, for_interface, parent_mac })
+        };
+        self.found.iter().filter_map(describe).collect()
     }
 
     pub(super) fn fd(&self) -> Option<&dyn AsFd> {

@@ -1,5 +1,7 @@
 //! Leases on hosts with further interfaces, and with the filters of other programs.
 
+use std::os::fd::AsRawFd;
+use std::process;
 use std::time::Duration;
 
 use harness::three_directors::{ThreeDirectors, VIP, VIPS, with_witness};
@@ -48,6 +50,15 @@ fn the_parent_of_a_macvlan_falls_silent_with_the_lease() {
     until("the first director has the VIP", || cluster.nodes[0].has_address("virtual", VIP));
     cluster.until_dc(&[0, 1, 2]);
     assert_failover(&cluster, Signal::SIGSTOP, "virtual");
+
+    let container = cluster.add_host("container", 40);
+    container.run(["ip", "link", "delete", "eth0"]);
+    let namespace = format!("/proc/{}/fd/{}", process::id(), container.namespace().as_raw_fd());
+    cluster.nodes[0]
+        .run(format!("ip link add sibling link eth0 netns {namespace} type macvlan mode bridge").split(' '));
+    container.run(["ip", "link", "set", "sibling", "up"]);
+    container.add_address("sibling", "192.168.71.40/24");
+    container.run(["ping", "-c", "1", "-w", "3", VIP]);
 }
 
 #[test]
@@ -97,6 +108,22 @@ fn a_filter_by_tcx_outlives_a_killed_daemon_but_not_a_stop() {
     cluster.stop(0, Signal::SIGTERM);
     assert_eq!(tcx::count(&owner).unwrap_or_default(), 0);
     assert!(!has_tc_filter(&cluster, "eth0"));
+}
+
+#[test]
+fn a_filter_without_its_pins_is_replaced_by_one_that_earlier_releases_know() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.start_with(&format!("{}{VIPS}[host]\ntcx = true\n", with_witness().replace("\"1s\"", "\"3s\"")));
+    cluster.until_settled();
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.start_again(0);
+    cluster.until_settled();
+    assert!(!cluster.has_event(1, "vip_acquired", ""));
+    assert!(matches!(tcx::count(&cluster.nodes[0]), None | Some(1)));
+
+    cluster.nodes[0].run(["sh", "-c", "rm -f /sys/fs/bpf/lvsd/*/tcx-*"]);
+    until("tcx is unused", || cluster.nodes.iter().all(|node| tcx::count(node).unwrap_or_default() == 0));
+    assert_failover(&cluster, Signal::SIGKILL, "eth0");
 }
 
 #[test]
