@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use failover::rollout::{Author, Origin};
 use jiff::Timestamp;
@@ -30,6 +30,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long newly discovered realservers wait for the state file to be saved before they are used nevertheless.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The time between two attempts to move VIPs to other interfaces.
+const INTERFACE_RETRY: Duration = Duration::from_secs(10);
 
 /// How many loaded files wait for the history. If its disk hangs, the history misses the oldest ones.
 const FILE_QUEUE: usize = 8;
@@ -113,6 +116,7 @@ pub(super) struct ConfigLoader {
     pub(super) lookups: Lookups,
     /// The interfaces for which the last [`Job::Interfaces`] was started.
     new_interfaces: Vec<Interface>,
+    next_interface_retry: Instant,
     file: ActiveConfig,
     /// When and why the latest version of the configuration file was rejected.
     rejected: Option<(Timestamp, String)>,
@@ -138,6 +142,7 @@ impl ConfigLoader {
             running: JoinSet::new(),
             lookups: Lookups::new(events.clone()),
             new_interfaces: Vec::new(),
+            next_interface_retry: Instant::now(),
             file: ActiveConfig::of(&Config::default(), Timestamp::now()),
             rejected: None,
             needs_restart: Vec::new(),
@@ -191,7 +196,9 @@ impl ConfigLoader {
 
     pub(super) fn follow_interfaces(&mut self, active: &Config, kernel: &KernelState) {
         let changed = interface_names::changed(active, kernel);
-        if !changed.is_empty() && changed != self.new_interfaces {
+        let is_retry_due = || self.is_idle() && self.next_interface_retry <= Instant::now();
+        if !changed.is_empty() && (changed != self.new_interfaces || is_retry_due()) {
+            self.next_interface_retry = Instant::now() + INTERFACE_RETRY;
             self.load(active, Job::Interfaces);
         }
         self.new_interfaces = changed;

@@ -18,9 +18,7 @@ pub fn resolve(mut config: Config, active: &[Vip]) -> Config {
     let Ok(kernel) = Addresses::open().and_then(|mut addresses| addresses.read()) else { return config };
     let resolver = Resolver::new(&config, &kernel);
     for vip in &mut config.vips {
-        let former = active
-            .iter()
-            .find(|known| known.name == vip.name && known.declared_interface == vip.declared_interface);
+        let former = active.iter().find(|known| known.name == vip.name && known.selects_same_interface(vip));
         vip.interface =
             resolver.of_vip(vip, former.map_or(&vip.declared_interface, |known| &known.interface));
 
@@ -40,39 +38,68 @@ pub fn resolve(mut config: Config, active: &[Vip]) -> Config {
 /// The interfaces that [`resolve`] would now select in place of those in `config`.
 #[must_use]
 pub fn changed(config: &Config, kernel: &KernelState) -> Vec<Interface> {
+    let is_unresolved = |name: &&Interface| !kernel.links.contains_key(name);
     let is_plain =
-        |vip: &Vip| vip.interface == vip.declared_interface && kernel.links.contains_key(&vip.interface);
+        |vip: &Vip| vip.interface == vip.declared_interface && names(vip).all(|name| !is_unresolved(&name));
+    let mut changed = Vec::new();
     if config.is_witness || config.vips.iter().all(is_plain) {
-        return Vec::new();
+        return changed;
     }
     let resolver = Resolver::new(config, kernel);
-    let found = config.vips.iter().map(|vip| (vip, resolver.of_vip(vip, &vip.interface)));
-    found.filter(|(vip, interface)| vip.interface != *interface).map(|(_, interface)| interface).collect()
+    for vip in &config.vips {
+        let interface = resolver.of_vip(vip, &vip.interface);
+        if interface != vip.interface {
+            changed.push(interface);
+        }
+        let further = names(vip).filter(|name| **name != vip.interface).filter(is_unresolved);
+        changed.extend(further.filter_map(|name| resolver.by_name(name).filter(|found| found != name)));
+    }
+    changed
+}
+
+fn names(vip: &Vip) -> impl Iterator<Item = &Interface> {
+    let of_routes = vip.routes.iter().map(|route| &route.interface);
+    let of_snat = vip.snat.iter().filter_map(|snat| snat.traffic.out.as_ref());
+    of_routes.chain(of_snat).chain([&vip.interface])
 }
 
 struct Resolver<'a> {
     kernel: &'a KernelState,
-    /// The addresses that stay on this machine, except those on `lo`.
+    /// The addresses of Ethernet interfaces that stay on this machine.
     own: Vec<&'a InterfaceAddress>,
 }
 
 impl<'a> Resolver<'a> {
     fn new(config: &Config, kernel: &'a KernelState) -> Self {
         let vips: BTreeSet<IpAddr> = config.vip_addresses().collect();
-        let loopback = kernel.loopback();
         let is_own = |address: &&InterfaceAddress| {
-            !vips.contains(&address.net.addr()) && Some(&address.interface) != loopback
+            !vips.contains(&address.net.addr())
+                && kernel.links.get(&address.interface).is_some_and(|link| link.mac.is_some())
         };
         Self { kernel, own: kernel.addresses.iter().filter(is_own).collect() }
     }
 
     /// A VIP keeps its `present` interface while no other is found, for example while DHCP replaces the machine's address.
     fn of_vip(&self, vip: &Vip, present: &Interface) -> Interface {
-        let mut found = self.by_name(&vip.declared_interface);
-        if found.is_none() && vip.declared_interface.is_auto() {
-            found = vip.addresses.iter().find_map(|net| self.by_network(*net, present));
+        if let Some(named) = self.by_name(&vip.declared_interface) {
+            return named;
         }
-        found.unwrap_or_else(|| present.clone())
+        if !vip.declared_interface.is_auto() {
+            return present.clone();
+        }
+        // After a restart, only the VIP's addresses show the former choice.
+        let present = if self.kernel.links.contains_key(present) {
+            present
+        } else {
+            self.holder(vip).unwrap_or(present)
+        };
+        vip.addresses.iter().find_map(|net| self.by_network(*net, present)).unwrap_or_else(|| present.clone())
+    }
+
+    fn holder(&self, vip: &Vip) -> Option<&Interface> {
+        let mut held = self.kernel.addresses.iter().filter(|address| vip.addresses.contains(&address.net));
+        held.find(|address| Some(&address.interface) != self.kernel.loopback())
+            .map(|address| &address.interface)
     }
 
     fn by_name(&self, name: &Interface) -> Option<Interface> {
@@ -83,13 +110,15 @@ impl<'a> Resolver<'a> {
         Interface::new(primary.to_str().ok()?)
     }
 
-    /// Of several interfaces in the network, the longest prefix wins, then the interface that has the VIP, and then the first name.
+    /// Of several interfaces in the network, the longest prefix wins, then the present interface, a carrier, and the first name.
     fn by_network(&self, net: IpNet, present: &Interface) -> Option<Interface> {
-        let candidates = self.own.iter().rev().filter(|own| own.net.contains(&net.addr()));
+        // A wider network on another card, such as 10.0.0.0/8 for 10.7.0.50/24, is not the network of the VIP.
+        let is_host = net.prefix_len() == net.max_prefix_len();
+        let is_in_network =
+            |own: IpNet| own.contains(&net.addr()) && (is_host || own.prefix_len() >= net.prefix_len());
+        let candidates = self.own.iter().rev().filter(|own| is_in_network(own.net));
         let best = candidates.max_by_key(|own| {
-            let has_vip =
-                self.kernel.has_address(&InterfaceAddress { interface: own.interface.clone(), net });
-            (own.net.prefix_len(), own.interface == *present, has_vip)
+            (own.net.prefix_len(), own.interface == *present, self.kernel.has_carrier(&own.interface))
         });
         best.map(|own| own.interface.clone())
     }

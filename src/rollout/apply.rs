@@ -1,6 +1,6 @@
 //! `lvsd apply` up to the commit: each node tries the file, and then stores it. An error until then has changed nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::outcome::{self, Outcome, Report};
 use super::peers::Peer;
 use super::storage::checksum;
 use crate::cluster::EditError;
-use crate::config::{Config, Interface, Purpose, VirtualService};
+use crate::config::{Config, Purpose, Vip, VirtualService};
 use crate::support::events::{Cause, Kind};
 use crate::support::format::listed;
 
@@ -265,9 +265,12 @@ impl Change<'_> {
             return Ok(());
         }
         // An interface that has failed must not block other changes.
-        let before = self.interfaces(self.node.text(self.former).await?).await?;
-        let after = self.interfaces(Arc::clone(&self.text)).await?;
-        ownerless.retain(|vip| before.get(vip) != after.get(vip));
+        let before = self.describe(self.node.text(self.former).await?).await?.vips;
+        let after = self.describe(Arc::clone(&self.text)).await?.vips;
+        let is_unchanged = |vip: &Vip| {
+            before.iter().any(|known| known.name == vip.name && known.selects_same_interface(vip))
+        };
+        ownerless.retain(|name| after.iter().any(|vip| vip.name.as_str() == name && !is_unchanged(vip)));
         ensure!(
             ownerless.is_empty(),
             "vip {} would have no owner: no running director has its interface; correct `interface`, or use --force",
@@ -330,12 +333,6 @@ impl Change<'_> {
         let path = self.node.file.clone();
         let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
         Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())
-    }
-
-    /// The interface of each VIP. Empty if the file is invalid here.
-    async fn interfaces(&self, text: Text) -> anyhow::Result<BTreeMap<String, Interface>> {
-        let config = self.describe(text).await?;
-        Ok(config.vips.iter().map(|vip| (vip.name.to_string(), vip.interface.clone())).collect())
     }
 
     async fn is_unchanged(&self) -> bool {

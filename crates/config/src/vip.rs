@@ -117,6 +117,14 @@ impl Vip {
         service.first_ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
     }
 
+    /// Whether two versions of a VIP mean the same interface.
+    #[must_use]
+    pub fn selects_same_interface(&self, other: &Self) -> bool {
+        let is_shared = |net: &IpNet| other.addresses.iter().any(|known| known.trunc() == net.trunc());
+        self.declared_interface == other.declared_interface
+            && (!self.declared_interface.is_auto() || self.addresses.iter().any(is_shared))
+    }
+
     /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
     #[must_use]
     pub fn program_timeout(&self) -> Duration {

@@ -189,17 +189,17 @@ impl List<'_> {
     fn reachability(&mut self, vip: &Vip) {
         let object = || Object::Vip(vip.name.clone());
         for node in &vip.isolated {
-            let interface = &vip.interface;
+            // The interface can have another name on that node.
             let (severity, what) = if vip.owner.as_ref() == Some(node) {
-                (Health::Critical, format!("is cut off: no host answers its owner {node} on {interface}"))
+                (Health::Critical, format!("is cut off: no host answers its owner {node} in its network"))
             } else {
                 (
                     Health::Degraded,
-                    format!("would be cut off on {node}: no host answers there on {interface}"),
+                    format!("would be cut off on {node}: no host answers there in its network"),
                 )
             };
             let what = format!("{what}; check the VLAN of the switch port");
-            let command = format!("ssh {} ip neighbour show dev {}", operand(node), shell_word(interface));
+            let command = format!("ssh {} ip neighbour show", operand(node));
             self.discover(Kind::Isolated(node.clone()), severity, object(), what, command);
         }
         if vip.pending
