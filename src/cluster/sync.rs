@@ -524,13 +524,14 @@ impl Worker {
 
 impl Context {
     /// Passes a VIP handover to the task that sends connections to the next owner.
-    fn hand_over(&self, mut handover: Handover) {
+    fn hand_over(self: &Arc<Self>, mut handover: Handover) {
         handover.syn_log =
             self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
         handover.ftp_sessions = translations::ftp::count_sessions(self, handover.vip);
         let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
         let (vip, to) = (handover.vip, handover.to);
         if stream.is_none_or(|stream| stream.handovers.try_send(handover).is_err()) {
+            tokio::spawn(former_owner::without_stream(Arc::clone(self), [vip].into()));
             let total = self.total(&[vip].into()).all;
             self.report_moved(Moved {
                 vip,

@@ -24,8 +24,8 @@ const COOKIE: Range<usize> = 44..52;
 /// The size and the position of `inet_diag_sockid` in `inet_diag_msg`.
 const ID_SIZE: usize = 48;
 const ID: usize = 4;
-/// A bit for each of `ESTABLISHED`, `FIN_WAIT1`, `FIN_WAIT2`, `CLOSE_WAIT`, `LAST_ACK` and `CLOSING`.
-const CONNECTED_STATES: u32 = 1 << 1 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11;
+/// A bit for each of `ESTABLISHED`, `SYN_RECV`, `FIN_WAIT1`, `FIN_WAIT2`, `CLOSE_WAIT`, `LAST_ACK` and `CLOSING`.
+const CONNECTED_STATES: u32 = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11;
 
 /// A connected TCP socket of this machine.
 pub(crate) struct TcpSocket {

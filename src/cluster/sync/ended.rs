@@ -65,28 +65,30 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
         former = present;
         if !acquired.is_empty() {
             let feed = Arc::clone(&context.feed);
-            let inventories = inventories_end(&context);
-            tokio::spawn(async move {
-                // Resets are dropped while the former owner sends its inventory.
-                inventories.await;
-                reset(move || feed.ended.at(&acquired)).await;
-            });
+            tokio::spawn(reset(move || feed.ended.at(&acquired)));
         }
     }
 }
 
 /// Takes the connections that a former owner has ended.
-pub(super) fn receive(context: &Context, mut connections: Vec<Established>) {
+pub(super) fn receive(context: &Arc<Context>, mut connections: Vec<Established>) {
     connections.retain(|connection| context.addresses.contains(&connection.virtual_.address()));
-    // These connections precede the inventory, for whose end the prompts of a new owner wait.
-    context.feed.ended.remember(BootTime::now(), connections);
+    context.feed.ended.remember(BootTime::now(), connections.clone());
+    let context = Arc::clone(context);
+    tokio::spawn(async move {
+        // Resets are dropped while the former owner sends its inventory, which can outlast the prompts of `run`.
+        inventories_end(&context).await;
+        let of_owned_vips = || {
+            let owned = context.settings.addresses(&context.owned());
+            connections.retain(|connection| owned.contains(&connection.virtual_.address()));
+            connections
+        };
+        reset(of_owned_vips).await;
+    });
 }
 
-pub(super) fn inventories_end(context: &Context) -> impl Future<Output = ()> + use<> {
-    let inventories = context.translations.inventories.clone();
-    async move {
-        let _ = timeout(INVENTORY_TIMEOUT, inventories.closed()).await;
-    }
+pub(super) async fn inventories_end(context: &Context) {
+    let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
 }
 
 /// Waits until the lease filter lets resets pass, and prompts the clients that `select` returns then.

@@ -48,9 +48,7 @@ impl FormerOwner {
         let rescheduled: Vec<_> =
             self.vips.iter().map(|vip| (*vip, rescheduled_flows(&context, *vip))).collect();
         // Until the release, all peers would get the half-open connections as established.
-        let mut owned = context.owned.clone();
-        let released = owned.wait_for(|owned| self.vips.iter().all(|vip| !owned.contains_key(vip)));
-        let is_released = timeout(RELEASE_TIMEOUT, released).await.is_ok();
+        let is_released = until_released(&context, &self.vips).await;
         let is_flushed = self.is_flushed || context.flush().await?;
         if let Some(log) = self.syn_log
             && is_released
@@ -60,9 +58,7 @@ impl FormerOwner {
             tracing::warn!(%error, "cannot hand over the half-open connections");
         }
         delivery::drain(&context).await?;
-        if let Err(error) = local_sockets::end(&context, &self.vips).await {
-            tracing::warn!(%error, "cannot end the connections of this machine's programs at a vip that has moved");
-        }
+        local_sockets::end(&context, &self.vips).await;
 
         let entries = context.counters.read().await?.entries;
         let is_small = entries <= SMALL_TABLE;
@@ -119,4 +115,17 @@ impl Expected {
 fn rescheduled_flows(context: &Context, vip: VipId) -> u64 {
     let own = context.own_connections(&[vip].into());
     context.feed.mirror().rescheduled_flows(|group| own.contains(group))
+}
+
+/// What remains of a handover without a stream to the next owner.
+pub(super) async fn without_stream(context: Arc<Context>, vips: BTreeSet<VipId>) {
+    until_released(&context, &vips).await;
+    local_sockets::end(&context, &vips).await;
+}
+
+/// Returns `false` after a timeout.
+async fn until_released(context: &Context, vips: &BTreeSet<VipId>) -> bool {
+    let mut owned = context.owned.clone();
+    let released = owned.wait_for(|owned| vips.iter().all(|vip| !owned.contains_key(vip)));
+    timeout(RELEASE_TIMEOUT, released).await.is_ok()
 }

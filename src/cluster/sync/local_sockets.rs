@@ -3,10 +3,11 @@
 //! Without the lease, the former owner cannot send resets. It passes the connections on as `ended`, and the next owner prompts the clients.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::IpAddr;
 
 use failover::{BootTime, VipId};
-use ipvs::{Endpoint, Protocol};
+use ipvs::{Endpoint, Family, Protocol};
 use tokio::task::spawn_blocking;
 
 use super::{Context, Inputs, Update};
@@ -15,13 +16,15 @@ use crate::kernel::is_path_check;
 use crate::kernel::mirror::Established;
 use crate::kernel::sock_diag;
 
-pub(super) async fn end(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<()> {
+/// Returns when the connections are queued for the peers. Closing many sockets takes longer, and must not delay the inventory.
+pub(super) async fn end(context: &Context, vips: &BTreeSet<VipId>) {
     let addresses = context.settings.addresses(vips);
-    let mut sockets = spawn_blocking(move || sock_diag::list(&addresses)).await??;
+    let listed = spawn_blocking(move || sock_diag::list(&addresses)).await;
+    let mut sockets = listed.unwrap_or_else(|error| Err(error.into())).inspect_err(warn).unwrap_or_default();
     let returned = context.settings.addresses(&context.owned());
     sockets.retain(|socket| !returned.contains(&socket.local.address()));
     if sockets.is_empty() {
-        return Ok(());
+        return;
     }
     let local_node = LocalNode::new(&context.inputs.borrow());
     sockets.retain(|socket| !local_node.continues(socket.local, socket.remote));
@@ -33,32 +36,47 @@ pub(super) async fn end(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Re
     drop(context.updates.send(Update::Ended(connections.as_slice().into())));
     // The VIP can be back before its clients are prompted.
     context.feed.ended.remember(BootTime::now(), connections);
-    Ok(spawn_blocking(move || sock_diag::abort(&sockets)).await??)
+    spawn_blocking(move || sock_diag::abort(&sockets).inspect_err(warn));
+}
+
+fn warn(error: &io::Error) {
+    tracing::warn!(%error, "cannot end the connections of this machine's programs at a vip that has moved");
 }
 
 /// What this machine still receives as a realserver.
 struct LocalNode {
     on_loopback: BTreeSet<IpAddr>,
     own: BTreeSet<IpAddr>,
-    /// The ports of its services. `None` stands for a firewall mark of the operator, which can mean any port.
-    services: Vec<Option<PortGroup>>,
+    /// The ports of the services at the addresses on `lo`.
+    ports: Vec<PortGroup>,
+    /// The families of this realserver's services with a firewall mark of the operator, which can mean any port.
+    marked: Vec<Family>,
 }
 
 impl LocalNode {
     fn new(inputs: &Inputs) -> Self {
         let own = inputs.kernel.own_addresses();
         let on_loopback: BTreeSet<_> = inputs.kernel.on_loopback().collect();
-        let ids = inputs.kernel.table.keys().filter(|id| !is_path_check(**id));
-        let mut services: Vec<_> = ids.map(|id| PortGroup::of(*id, &inputs.marks)).collect();
-        services.retain(|ports| ports.as_ref().is_none_or(|group| on_loopback.contains(&group.address)));
-        Self { on_loopback, own, services }
+        let mut ports = Vec::new();
+        let mut marked = Vec::new();
+        for (id, service) in inputs.kernel.table.iter().filter(|(id, _)| !is_path_check(**id)) {
+            let is_realserver = || service.destinations.keys().any(|server| own.contains(&server.address()));
+            match PortGroup::of(*id, &inputs.marks) {
+                // A realserver whose checks fail is not in the table, but can keep its connections.
+                Some(group) if on_loopback.contains(&group.address) => ports.push(group),
+                None if is_realserver() => marked.push(id.family()),
+                _ => {}
+            }
+        }
+        Self { on_loopback, own, ports, marked }
     }
 
     fn continues(&self, local: Endpoint, remote: Endpoint) -> bool {
-        let has_port = |ports: &Option<PortGroup>| {
-            ports.as_ref().is_none_or(|group| group.contains(Protocol::Tcp, local))
-        };
-        self.on_loopback.contains(&local.address())
-            && (self.own.contains(&remote.address()) || self.services.iter().any(has_port))
+        if !self.on_loopback.contains(&local.address()) {
+            return false;
+        }
+        self.own.contains(&remote.address())
+            || self.marked.contains(&local.address().into())
+            || self.ports.iter().any(|group| group.contains(Protocol::Tcp, local))
     }
 }
