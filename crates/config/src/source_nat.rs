@@ -19,10 +19,13 @@ impl DirectServers {
         if !config.services.iter().any(|service| service.source_nat) {
             return Self(holders);
         }
-        for (service, server) in config.realservers() {
-            if matches!(server.destination.forward, Forward::Route | Forward::Tunnel(_)) {
+        for service in &config.services {
+            let direct = service.servers().filter(|(_, destination)| {
+                matches!(destination.forward, Forward::Route | Forward::Tunnel(_))
+            });
+            for (server, _) in direct {
                 for vip in service.endpoints() {
-                    holders.entry(vip.address()).or_default().insert(server.endpoint.address());
+                    holders.entry(vip.address()).or_default().insert(server.address());
                 }
             }
         }

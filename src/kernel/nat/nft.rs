@@ -24,7 +24,7 @@ use strum::VariantArray as _;
 
 use super::chain::{Branch, Chain};
 use super::conntrack::{self, StaleFlows};
-use super::rules::InstalledRule;
+use super::rules::{Action, InstalledRule};
 use super::timeouts::{self, Timeouts};
 use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
@@ -246,7 +246,18 @@ pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
 }
 
 fn load(script: &str) -> Result<(), Error> {
-    run(&["-f", "-"], script).map(drop)
+    let log = Action::LogTransfer.text();
+    match run(&["-f", "-"], script) {
+        // A kernel that loads no more modules refuses this statement, and with it all rules.
+        Err(Error::Failed(message)) if script.contains(&log) => {
+            run(&["-f", "-"], &script.replace(&log, "accept"))?;
+            tracing::warn!(
+                "new FTP transfers are not logged; load the modules nft_log and nfnetlink_log at boot: nft: {message}"
+            );
+            Ok(())
+        }
+        result => result.map(drop),
+    }
 }
 
 fn listing() -> Result<String, Error> {

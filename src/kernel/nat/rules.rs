@@ -343,7 +343,7 @@ fn traffic_text(family: Family, traffic: &Traffic) -> String {
 }
 
 impl Action {
-    fn text(self) -> String {
+    pub(super) fn text(self) -> String {
         match self {
             Self::Snat(address) => format!("snat {} to {address}", ip_keyword(Family::from(address))),
             Self::Masquerade => "masquerade".to_owned(),

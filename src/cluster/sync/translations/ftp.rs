@@ -105,7 +105,10 @@ pub(in crate::cluster::sync) async fn audit(context: Arc<Context>) -> anyhow::Re
             continue;
         }
         let is_listing_due = start - listed >= LISTING_INTERVAL && !ftp.sessions().is_empty();
-        if (is_listing_due || ftp.may_lack_transfers()) && !context.owned().is_empty() {
+        // A standby closes the gap before its log was opened, so that a takeover needs no listing.
+        let is_owner = !context.owned().is_empty();
+        let has_gap = ftp.may_lack_transfers() && (is_owner || ftp.log().socket.is_some());
+        if has_gap || is_listing_due && is_owner {
             list(&context).await;
             listed = start;
         }
@@ -186,6 +189,7 @@ fn read_log(context: &Context) {
 async fn list(context: &Context) {
     let ftp = &context.translations.ftp;
     let gaps = ftp.log().gaps;
+    let has_gap = ftp.may_lack_transfers();
     let addresses = context.addresses.clone();
     let listed = spawn_blocking(move || transfer::list_ftp(&addresses)).await;
     let listed = listed.unwrap_or_else(|error| Err(error.into()));
@@ -193,7 +197,7 @@ async fn list(context: &Context) {
     for flow in &flows {
         ftp.notice(flow);
         // A whole transfer can have passed unnoticed, and has changed the offsets.
-        if flow.is_ftp_control() && !flow.is_closed {
+        if has_gap && flow.is_ftp_control() && !flow.is_closed {
             ftp.sessions().set_due(flow.key());
         }
     }

@@ -45,7 +45,9 @@ pub enum Existing {
 
 /// Lists the [valid](ServiceFlow::is_valid) flows of `vips`. The transfers of FTP come last.
 pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
-    Ok(in_order_of_creation(dump(vips, &[])?))
+    let mut flows = dump(vips, &[])?;
+    add_expectations(flows.iter_mut())?;
+    Ok(in_order_of_creation(flows))
 }
 
 /// Like [`list`], but only the flows of FTP. Since Linux 5.15, the kernel skips the other entries itself.
@@ -91,16 +93,23 @@ pub fn in_order_of_creation(mut flows: Vec<ServiceFlow>) -> Vec<ServiceFlow> {
 /// The entry of each key. A SYN without an answer counts as no entry.
 pub fn look_up(keys: &[FlowKey]) -> io::Result<Vec<Option<ServiceFlow>>> {
     let mut entries = look_up_without_expectations(keys)?;
-    if entries.iter().flatten().any(ServiceFlow::is_ftp_control) {
-        let expectations = expectations::list()?;
-        for flow in entries.iter_mut().flatten() {
-            let key = flow.key();
-            if let Some(FtpFlow::Control { expectation, .. }) = &mut flow.ftp {
-                *expectation = expectations.get(&key).copied();
-            }
+    add_expectations(entries.iter_mut().flatten())?;
+    Ok(entries)
+}
+
+fn add_expectations<'a>(flows: impl Iterator<Item = &'a mut ServiceFlow>) -> io::Result<()> {
+    let controls: Vec<_> = flows.filter(|flow| flow.is_ftp_control()).collect();
+    if controls.is_empty() {
+        return Ok(());
+    }
+    let expectations = expectations::list()?;
+    for flow in controls {
+        let key = flow.key();
+        if let Some(FtpFlow::Control { expectation, .. }) = &mut flow.ftp {
+            *expectation = expectations.get(&key).copied();
         }
     }
-    Ok(entries)
+    Ok(())
 }
 
 fn look_up_without_expectations(keys: &[FlowKey]) -> io::Result<Vec<Option<ServiceFlow>>> {
