@@ -44,11 +44,18 @@ impl DoctorRun {
         let what = format!(
             "the answers of {server} have no route to remote clients: the kernel routes them before they get the source {vip}"
         );
+        let object = Object::Service(service.name.to_string());
+        if self.config.cluster.is_some() {
+            let what = format!(
+                "{what}; add an entry with from = \"{server}\" to `rules` of the vip, or a default route to its `routes`"
+            );
+            return Some(Code::NatAnswersUnrouted.finding(object, what, edit(&self.config)));
+        }
         let family = if vip.is_ipv4() { "" } else { " -6" };
         let gateway = of_vip.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
         let interface = shell_word(self.kernel.interface(of_vip.interface)?.as_str());
         let command = format!("ip{family} route add default{gateway} dev {interface}");
-        Some(Code::NatAnswersUnrouted.finding(Object::Service(service.name.to_string()), what, command))
+        Some(Code::NatAnswersUnrouted.finding(object, what, command))
     }
 
     /// Finds VIP interfaces whose strict `rp_filter` drops the packets of remote clients. Reports nothing until the kernel has counted a
