@@ -12,6 +12,7 @@ mod events;
 mod owner;
 mod packets;
 mod sustained;
+mod tcx;
 mod wire;
 
 use std::fs::File;
@@ -25,9 +26,10 @@ use wire::Forward;
 
 type Row = fn() -> Outcome<Vec<Line>>;
 
-const ROWS: [(&str, Row); 12] = [
+const ROWS: [(&str, Row); 13] = [
     ("dr", || packets::in_cluster("packet in a cluster, direct routing", Forward::Direct)),
     ("nat", || packets::in_cluster("packet in a cluster, NAT", Forward::Nat)),
+    ("tcx", packets::with_tcx),
     ("beside-snat", packets::beside_source_nat),
     ("flow", packets::synchronised_flow),
     ("snat-flow", packets::source_nat_flow),
@@ -80,7 +82,11 @@ fn main() -> Outcome<()> {
     {
         return print_rates();
     }
-    let rows = rows::selected(&ROWS)?;
+    let mut rows = rows::selected(&ROWS)?;
+    if rows::arguments().is_empty() {
+        // The script starts a guest with a newer kernel for this row.
+        rows.retain(|(name, _)| *name != "tcx");
+    }
     if !rows::counts_instructions() {
         return Err("this benchmark needs the guest: ./scripts/bench instructions".into());
     }

@@ -9,7 +9,7 @@ use common::process::total_processor_time;
 
 use crate::directors::{Directors, is_accepted, kernel_threads, service};
 use crate::wire::{DIRECTOR, Forward, Frames, OTHER_HOST, PORT, Segment};
-use crate::{Line, median};
+use crate::{Line, median, tcx};
 
 pub(crate) const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
 /// The flows that are established before a measurement.
@@ -26,6 +26,19 @@ const SYNC_DELAY: Duration = Duration::from_millis(60);
 pub(crate) fn in_cluster(work: &'static str, forward: Forward) -> Outcome<Vec<Line>> {
     let (load, theirs) = Load::packets(forward).on_bare_ipvs(1)?;
     Ok(vec![Line::new(work, load.on_lvsd(3, &service(PORT, forward))?, theirs).goal(1.15)])
+}
+
+/// Unlike in [`in_cluster`], both programs synchronise connections.
+pub(crate) fn with_tcx() -> Outcome<Vec<Line>> {
+    let tables = service(PORT, Forward::Direct) + "[host]\ntcx = true\n";
+    if !is_accepted(&tables)? {
+        return Err("this lvsd does not accept the key tcx".into());
+    }
+    let (load, theirs) = Load::packets(Forward::Direct).on_bare_ipvs(3)?;
+    let directors = Directors::lvsd(3, &tables)?;
+    let ours = load.cost(&directors)?;
+    tcx::verify(directors.owner())?;
+    Ok(vec![Line::new("packet by direct routing, tcx, synchronised", ours, theirs).goal(1.12)])
 }
 
 pub(crate) fn beside_source_nat() -> Outcome<Vec<Line>> {

@@ -21,10 +21,10 @@ use super::daemon::{NAMES, Program, Timing};
 use super::realserver::{REALSERVER, SERVICES, VIP, WebServer};
 use super::udp_probe::{EchoServer, UdpProbe};
 
-const STATION: &str = "192.168.71.99";
+pub const STATION: &str = "192.168.71.99";
 /// The source address of ARP requests. With the station's own one, the directors would learn a wrong MAC address for
 /// it.
-const ARP_SOURCE: &str = "192.168.71.98";
+pub const ARP_SOURCE: &str = "192.168.71.98";
 
 /// The interval between two datagrams to the VIP.
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);

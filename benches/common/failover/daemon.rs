@@ -103,7 +103,8 @@ pub fn write_keys(node: &Node) {
     write(node, "authkeys", "auth 1\n1 sha256 the laboratory's own secret\n");
 }
 
-fn write(node: &Node, name: &str, text: &str) {
+/// Writes a file that only its owner can read into the node's directory.
+pub fn write(node: &Node, name: &str, text: &str) {
     let path = node.directory().join(name);
     fs::write(&path, text).expect("the lab's directory is writable");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("a mode");

@@ -30,9 +30,17 @@ pub fn sent_bytes(node: &Node) -> u64 {
 
 /// Drops a director's heartbeats in both directions.
 pub fn drop_heartbeats(node: &Node) {
-    let rules = HEARTBEATS.map(|heartbeat| format!("{heartbeat} drop\n")).concat();
-    let chain = |hook: &str| format!(" chain {hook} {{\n type filter hook {hook} priority 0\n {rules} }}\n");
-    load(node, &format!("table inet lossy {{\n{}{}}}\n", chain("input"), chain("output")));
+    drop_heartbeats_on(node, "eth*");
+}
+
+/// Drops them on the interfaces whose names match a pattern of nftables.
+pub fn drop_heartbeats_on(node: &Node, interfaces: &str) {
+    let chain = |hook: &str, key: &str| {
+        let rules = HEARTBEATS.map(|heartbeat| format!("{key} \"{interfaces}\" {heartbeat} drop\n")).concat();
+        format!(" chain {hook} {{\n type filter hook {hook} priority 0\n {rules} }}\n")
+    };
+    let chains = [chain("input", "iifname"), chain("output", "oifname")].concat();
+    load(node, &format!("table inet lossy {{\n{chains}}}\n"));
 }
 
 pub fn accept_heartbeats(node: &Node) {

@@ -1,0 +1,80 @@
+//! The faults, which are the rows of the table.
+
+use common::failover::packet_filter;
+use common::failover::realserver::VIP;
+use nix::sys::signal::Signal;
+
+use crate::network::{Uplink, ip};
+use crate::site::Site;
+
+/// A fault that nobody repairs, except the measured program.
+#[derive(Clone, Copy)]
+pub(crate) struct Fault {
+    pub(crate) description: &'static str,
+    pub(crate) uplink: Uplink,
+    pub(crate) cause: fn(&mut Site),
+}
+
+impl Fault {
+    const fn new(description: &'static str, cause: fn(&mut Site)) -> Self {
+        Self { description, uplink: Uplink::Single, cause }
+    }
+
+    const fn with_bond(self) -> Self {
+        Self { uplink: Uplink::Bond, ..self }
+    }
+}
+
+pub(crate) const FAULTS: [(&str, Fault); 15] = [
+    ("power", Fault::new("the owner loses power", |site| site.owner.power_off())),
+    ("carrier", Fault::new("the VIP's interface loses its carrier", cut_cable)),
+    ("vlan", Fault::new("the owner's switch port loses its VLAN", |site| site.owner.node.eth(0).loss(100))),
+    ("bond", Fault::new("the active member of a bond loses its carrier", cut_cable).with_bond()),
+    ("route", Fault::new("another program deletes the VIP's route", delete_route)),
+    ("address", Fault::new("another program deletes the address", delete_address)),
+    ("one-link", Fault::new("the owner's heartbeats are lost in the VIP's network", filter_one_link)),
+    ("heartbeats", Fault::new("all heartbeats of the owner are lost", filter_all_links)),
+    ("stop", Fault::new("the daemon gets SIGTERM", |site| site.owner.stop_daemon())),
+    ("freeze", Fault::new("the daemon gets SIGSTOP", |site| site.owner.signal(Signal::SIGSTOP))),
+    ("kill", Fault::new("the daemon gets SIGKILL", |site| site.owner.signal(Signal::SIGKILL))),
+    ("program", Fault::new("the owner's server ends", |site| site.owner.stop_server())),
+    ("deaf-router", Fault::new("power, and the router ignores gratuitous ARP", power_off_with_deaf_router)),
+    ("no-ping", Fault::new("power, and the router ignores pings", power_off_without_pings)),
+    ("alone", Fault::new("all nodes except the owner lose power", power_off_peers)),
+];
+
+fn cut_cable(site: &mut Site) {
+    site.owner.node.eth(0).cut();
+}
+
+fn delete_route(site: &mut Site) {
+    ip(&site.owner.node, "route delete default");
+}
+
+fn delete_address(site: &mut Site) {
+    ip(&site.owner.node, &format!("address delete {VIP}/24 dev eth0"));
+}
+
+fn filter_one_link(site: &mut Site) {
+    packet_filter::drop_heartbeats_on(&site.owner.node, "eth0");
+}
+
+fn filter_all_links(site: &mut Site) {
+    packet_filter::drop_heartbeats(&site.owner.node);
+}
+
+fn power_off_with_deaf_router(site: &mut Site) {
+    site.network.router.set_sysctl("ipv4/conf/eth0/drop_gratuitous_arp", "1");
+    site.owner.power_off();
+}
+
+fn power_off_without_pings(site: &mut Site) {
+    site.network.router.set_sysctl("ipv4/icmp_echo_ignore_all", "1");
+    site.owner.power_off();
+}
+
+fn power_off_peers(site: &mut Site) {
+    for peer in &site.peers {
+        peer.power_off();
+    }
+}
