@@ -104,7 +104,7 @@ fn directives_that_lose_nothing_are_no_notes() {
 fn further_tracked_interfaces_become_monitors() {
     pair("track_interface {\neth0\neth1\n}", "")
         .has(&[r#"monitor = { type = "link", interface = "eth1", "#, "required = true"])
-        .notes(&[]);
+        .notes(&["is a required monitor"]);
     pair("track_interface { eth1 weight -60 }", "").has(&[r#"type = "link""#]).lacks("required = true");
 }
 

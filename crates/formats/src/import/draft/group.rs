@@ -141,8 +141,8 @@ impl Group {
         let spread = scores.map_or(0, |(low, high)| high - low);
         if self.has_required_monitor() {
             if !self.keys.has("stickiness") && spread > 0 {
-                let advice = "a tracked script or process without a weight is a required monitor, and an owner on which it passes keeps \
-                              the VIP: for a return to the preferred director, take `required` out, unless the VIP must never be where \
+                let advice = "a tracked script, process or interface without a weight is a required monitor, and an owner on which it passes keeps \
+                              the VIP: for a return to the preferred director, or a failover after a lost VLAN, take `required` out, unless the VIP must never be where \
                               the monitor fails";
                 notes.add(&self.at, self.title(), advice);
             }
