@@ -551,6 +551,15 @@ impl Context {
     /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns
     /// `false` if that takes too long.
     async fn flush(&self) -> io::Result<bool> {
+        // Without a service, IPVS sees no packets, and a move would wait for the timeout. Either reading can lack a new service.
+        if self.counters.latest().listing.services.is_empty() && self.inputs.borrow().kernel.table.is_empty()
+        {
+            return Ok(true);
+        }
+        self.flush_daemons().await
+    }
+
+    async fn flush_daemons(&self) -> io::Result<bool> {
         let counters = self.counters.latest();
         let mut flushed = self.flushed.subscribe();
         self.backup.lock().await.flush(&counters.listing, &mut flushed).await.map_err(io::Error::other)
@@ -641,7 +650,7 @@ impl Context {
 
 async fn watch_daemons(context: Arc<Context>, daemons: Daemons) -> anyhow::Result<()> {
     // Test the sync daemons with a flush, which fails if the backup daemon does not process its messages.
-    context.flush().await?;
+    context.flush_daemons().await?;
     context.reporter.recover();
     let mut daemons = Some(daemons);
     while let Some(mut current) = daemons.take() {
