@@ -15,10 +15,12 @@ mod network;
 mod operator;
 mod oracle;
 mod plan;
+mod provider;
 mod run;
 mod scenario;
 mod schedule;
 mod testbed;
+mod vlan;
 
 use std::env;
 use std::fmt::Write as _;
@@ -74,7 +76,8 @@ fn seed_of(test: &str) -> u64 {
 }
 
 fn run_seed(seed: u64) {
-    let Plan { mut model, mut steps, uses_apply, replacement } = Plan::choose(seed);
+    let Plan { mut model, mut steps, uses_apply, replacement } =
+        if runs_release() { Plan::for_release(seed) } else { Plan::choose(seed) };
     model.scenario.has_filler = filler::SEEDS.contains(&seed);
     let release = variable("RELEASE");
     if let Some(selection) = variable("STEPS") {

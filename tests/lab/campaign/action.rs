@@ -63,6 +63,8 @@ pub(super) enum Outage {
     Disconnected,
     /// The link to clients and realservers has no carrier.
     WithoutUplink,
+    /// That link loses all packets, but keeps its carrier.
+    WithoutVlan,
     /// Only the packets at the port of the cluster are lost.
     Partitioned,
 }
@@ -99,11 +101,11 @@ pub(super) enum Edit {
 
 impl Outage {
     pub(super) const fn has_uplink(self) -> bool {
-        !matches!(self, Self::PoweredOff | Self::Disconnected | Self::WithoutUplink)
+        !matches!(self, Self::PoweredOff | Self::Disconnected | Self::WithoutUplink | Self::WithoutVlan)
     }
 
     pub(super) const fn has_daemon(self) -> bool {
-        matches!(self, Self::Disconnected | Self::WithoutUplink | Self::Partitioned)
+        matches!(self, Self::Disconnected | Self::WithoutUplink | Self::WithoutVlan | Self::Partitioned)
     }
 }
 

@@ -7,9 +7,9 @@ use harness::three_directors::NAMES;
 use harness::tokens;
 use lvsd::config::edit;
 
-use super::filler;
 use super::model::Model;
-use super::scenario::{Form, Monitor, NODES, Scenario};
+use super::scenario::{Form, Monitor, NODES, Scenario, Vip};
+use super::{filler, provider};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,6 +69,7 @@ fn host(scenario: &Scenario) -> Vec<String> {
     let Scenario { has_firewall, has_masquerade, .. } = *scenario;
     // Idle clients must outlast a run.
     let mut lines = vec!["[host]\ntcp_timeout = '1h'\nudp_timeout = '1h'".to_owned()];
+    lines.extend(scenario.has_tcx.then(|| "tcx = true".to_owned()));
     if has_firewall || has_masquerade {
         lines.push(format!("# stateful firewall: {has_firewall}; masquerade rule: {has_masquerade}"));
         // docs/firewalls.md asks for these keys.
@@ -87,7 +88,9 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
     }
     let prefixes: Vec<_> =
         addresses.iter().map(|it| format!("{it}/{}", if it.contains(':') { 64 } else { 24 })).collect();
-    lines.push(format!("addresses = {prefixes:?}\ninterface = 'eth0'"));
+    let interface = if vip.has_auto_interface { "auto" } else { "eth0" };
+    lines.push(format!("addresses = {prefixes:?}\ninterface = '{interface}'"));
+    lines.extend(vip.skips_arp_probe.then(|| "arp_probe = false".to_owned()));
     // All VIPs share the route. The latest release does not know these keys.
     if std::env::var_os("LVSD_CAMPAIGN_RELEASE").is_none() {
         lines.push("routes = [{ to = '10.99.0.0/16', via = '192.168.71.1', table = 99 }]".to_owned());
@@ -97,13 +100,25 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
         lines.extend(vip.preferred.map(|node| format!("prefer = {{ {} = 200 }}", NAMES[node])));
         lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));
         lines.extend(vip.with.map(|leader| format!("with = 'vip{leader}'")));
-        lines.extend(model.scenario.monitor.filter(|_| vip.with.is_none()).map(|monitor| {
-let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
-let required = monitor == Monitor::Required;
-format!("monitor = {{ type = 'tcp', address = '127.0.0.1', port = {PROGRAM_PORT}, {times}, required = {required} }}")
-}));
+        lines.extend(vip.has_provider.then(|| provider::KEYS.to_owned()));
+        lines.extend(vip_monitors(&model.scenario, vip));
     }
     lines
+}
+
+fn vip_monitors(scenario: &Scenario, vip: &Vip) -> Option<String> {
+    let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
+    let mut monitors = Vec::new();
+    if scenario.monitor.is_some() && vip.with.is_none() {
+        let required = scenario.monitor == Some(Monitor::Required);
+        monitors.push(format!(
+            "{{ type = 'tcp', address = '127.0.0.1', port = {PROGRAM_PORT}, {times}, required = {required} }}"
+        ));
+    }
+    if vip.has_link_monitor {
+        monitors.push(format!("{{ type = 'link', interface = 'lo', {times} }}"));
+    }
+    (!monitors.is_empty()).then(|| format!("monitor = [{}]", monitors.join(", ")))
 }
 
 fn service(scenario: &Scenario, index: usize) -> Vec<String> {

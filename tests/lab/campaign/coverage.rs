@@ -16,7 +16,8 @@ use super::{config, extended, filler, long};
 const SAMPLE: RangeInclusive<u64> = 1..=200;
 
 /// Each value of these keys is a feature of its own.
-const CHOICES: [&str; 7] = ["drain_timeout", "forward", "protocol", "required", "role", "scheduler", "type"];
+const CHOICES: [&str; 8] =
+    ["drain_timeout", "forward", "interface", "protocol", "required", "role", "scheduler", "type"];
 
 type Features = BTreeSet<String>;
 
@@ -47,6 +48,9 @@ fn features(seed: u64) -> Features {
                 if *node < scenario.directors && !time.is_zero() =>
             {
                 format!("a reboot within deadtime: {}", *time < config::DEADTIME)
+            }
+            Action::Begin(Fault::Node(_, Outage::WithoutVlan), _) => {
+                format!("a lost VLAN, with two links: {}", scenario.has_two_links)
             }
             Action::Begin(fault, _) => without_numbers(&fault.to_string()),
             _ => without_numbers(&action.to_string()),
@@ -127,7 +131,19 @@ fn propose(sample: &BTreeMap<u64, Features>, all: &Features) -> Vec<u64> {
 fn the_fixed_seeds_have_each_key_and_each_step() {
     let sample: BTreeMap<u64, Features> = SAMPLE.map(|seed| (seed, features(seed))).collect();
     let all: Features = sample.values().flatten().cloned().collect();
-    for rare in [".vip.with", ".vip.monitor.required = true", "TCP by Tunnel", "litsha is WithoutUplink"] {
+    for rare in [
+        ".host.tcx",
+        ".vip.arp_probe",
+        ".vip.interface = \"auto\"",
+        ".vip.monitor.type = \"link\"",
+        ".vip.on_acquire.retry",
+        ".vip.verify.run",
+        ".vip.with",
+        ".vip.monitor.required = true",
+        "TCP by Tunnel",
+        "litsha is WithoutUplink",
+        "a lost VLAN, with two links: true",
+    ] {
         assert!(all.contains(rare), "{rare} is not among {all:#?}");
     }
     let covered: Features = extended::seeds().flat_map(features).collect();

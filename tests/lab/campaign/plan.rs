@@ -5,7 +5,7 @@ use fixtures::random::Random;
 use super::action::Step;
 use super::model::Model;
 use super::scenario::Scenario;
-use super::{members, schedule};
+use super::{members, schedule, vlan};
 
 pub(super) struct Plan {
     pub(super) model: Model,
@@ -18,6 +18,14 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn choose(seed: u64) -> Self {
+        let mut plan = Self::for_release(seed);
+        plan.model.scenario.choose_new_keys(&mut Random::new(Random::new(seed + (1 << 26)).number()));
+        vlan::add_steps(seed, &plan.model, &mut plan.steps);
+        plan
+    }
+
+    /// The part of the plan that the latest release supports.
+    pub(super) fn for_release(seed: u64) -> Self {
         // Consecutive seeds would otherwise get the same numbers, shifted by one.
         let mut random = Random::new(Random::new(seed).number());
         let mut scenario = Scenario::choose(&mut random);

@@ -26,7 +26,7 @@ use super::oracle::reports::{self, Alerts};
 use super::oracle::{History, Phase, Rule, Violation, placement, requests};
 use super::scenario::address;
 use super::testbed::Testbed;
-use super::{runs_release, schedule};
+use super::{provider, runs_release, schedule};
 use crate::alert::webhooks::Webhook;
 
 /// The watcher asks much more often after a new owner has announced the address.
@@ -228,6 +228,7 @@ impl Run {
             |it: &Tracked| it.is_due(history, is_last).then(|| it.session.send_request()).map(|()| began);
         let mut asked = self.sessions.iter().map(ask).collect::<Vec<_>>().into_iter();
         let mut found = placement::owners(history);
+        found.extend(placement::assignments(history, |vip| provider::assignee(&self.testbed.cluster, vip)));
         let requests = clients::burst(&self.clients, BURST);
         sleep(ROUND_TRIP);
         found.extend(requests.iter().filter_map(|it| requests::after_step(history, it)));
@@ -252,6 +253,7 @@ impl Run {
         for director in self.model.connected() {
             let status = self.testbed.status(director);
             found.extend(reports::status(history, director, &status));
+            found.extend(reports::lost_vlan(history, director, &status));
             counts.note_status(director, &status);
             self.testbed.end_distrust(director, &status);
             is_changing |= self.has_unready_director(&status);

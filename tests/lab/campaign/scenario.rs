@@ -22,17 +22,25 @@ pub(super) struct Scenario {
     pub(super) has_filler: bool,
     /// The monitor that all VIPs have. It checks one program of the director.
     pub(super) monitor: Option<Monitor>,
+    pub(super) has_tcx: bool,
     pub(super) vips: Vec<Vip>,
     pub(super) services: Vec<Service>,
     pub(super) realservers: Vec<Realserver>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the choices are independent")]
 pub(super) struct Vip {
     pub(super) is_routed: bool,
     pub(super) preferred: Option<usize>,
     pub(super) is_sticky: bool,
     pub(super) with: Option<usize>,
+    /// Whether the owner needs an assignment at the [`provider`](super::provider).
+    pub(super) has_provider: bool,
+    pub(super) skips_arp_probe: bool,
+    pub(super) has_auto_interface: bool,
+    /// This monitor watches `lo`, and so always passes.
+    pub(super) has_link_monitor: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,6 +100,7 @@ impl Scenario {
             has_masquerade: random.once_in(3),
             has_filler: false,
             monitor: None,
+            has_tcx: false,
             vips: Vec::new(),
             services: Vec::new(),
             realservers: Vec::new(),
@@ -102,7 +111,7 @@ impl Scenario {
                 is_routed: vip > 0 && random.once_in(3),
                 preferred: (!random.once_in(4)).then(|| random.below(scenario.directors)),
                 is_sticky: random.once_in(4),
-                with: None,
+                ..Vip::default()
             });
             scenario.add_service(vip, random);
         }
@@ -119,7 +128,18 @@ impl Scenario {
         }
         self.monitor = random.once_in(4).then(|| random.pick(&[Monitor::Preferred, Monitor::Required]));
         if self.vips.len() > 1 && random.once_in(if self.monitor.is_some() { 2 } else { 6 }) {
-            self.vips[1] = Vip { is_routed: false, preferred: None, is_sticky: false, with: Some(0) };
+            self.vips[1] = Vip { with: Some(0), ..Vip::default() };
+        }
+    }
+
+    /// Chooses keys that the latest release does not know.
+    pub(super) fn choose_new_keys(&mut self, random: &mut Random) {
+        self.has_tcx = random.once_in(2);
+        for vip in self.vips.iter_mut().filter(|vip| !vip.is_routed) {
+            vip.has_provider = random.once_in(3);
+            vip.skips_arp_probe = random.once_in(3);
+            vip.has_auto_interface = random.once_in(3);
+            vip.has_link_monitor = random.once_in(3) && vip.with.is_none();
         }
     }
 

@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::action::{Action, Command, Fault, Outage};
 use super::model::Model;
 use super::scenario::NODES;
-use super::{config, network, runs_release};
+use super::{config, network, provider, runs_release};
 use crate::forwarding::saved_rules;
 
 pub(super) struct Testbed {
@@ -38,6 +38,7 @@ pub(super) struct Testbed {
 impl Testbed {
     pub(super) fn start(model: &Model, program: PathBuf) -> Self {
         let cluster = network::build(&model.scenario);
+        provider::install(&cluster);
         let (disks, runtime_disks) =
             (cluster.nodes.each_ref().map(Disk::new), cluster.nodes.each_ref().map(Disk::runtime));
         let mut testbed = Self {
@@ -121,6 +122,7 @@ impl Testbed {
             }
             Outage::Disconnected => cluster.cut_off(node),
             Outage::WithoutUplink => cluster.nodes[node].eth(0).cut(),
+            Outage::WithoutVlan => cluster.nodes[node].eth(0).loss(100),
             Outage::Partitioned => {
                 for hook in BOTH_WAYS {
                     drop_packets(&cluster.nodes[node], hook, "meta l4proto { tcp, udp } th dport 694");
@@ -145,7 +147,9 @@ impl Testbed {
                 self.update_servers(model);
                 self.cluster.start_again(node);
             }
-            Outage::Disconnected | Outage::WithoutUplink => self.cluster.reconnect(node),
+            Outage::Disconnected | Outage::WithoutUplink | Outage::WithoutVlan => {
+                self.cluster.reconnect(node)
+            }
             Outage::Partitioned => accept_all(&self.cluster.nodes[node]),
         }
     }

@@ -12,6 +12,8 @@ use crate::campaign::config::DEADTIME;
 
 /// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
 const SCHEDULING: Duration = Duration::from_millis(500);
+/// docs/directors.md, "Failure scenarios": the time in which an owner notices that it reaches no host.
+const SILENCE: Duration = Duration::from_secs(3);
 
 /// What a step means for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +22,8 @@ enum Impact {
     PlannedMove,
     /// The director that forwarded the client's packets has become silent.
     Failover,
+    /// That director has lost its VLAN, and keeps its lease through another link.
+    LostVlan,
     /// Checks must first notice that a realserver, a program or an uplink has failed or returned.
     Checks,
     /// The cluster starts, or its last director restarts alone.
@@ -47,6 +51,11 @@ impl Impact {
             {
                 Self::Checks
             }
+            Some(Action::Begin(Fault::Node(_, Outage::WithoutVlan), _))
+                if has_lost_forwarder && history.before.scenario.has_two_links =>
+            {
+                Self::LostVlan
+            }
             _ if has_lost_forwarder => Self::Failover,
             _ if history.has_moved(vip) => Self::PlannedMove,
             _ => Self::None,
@@ -61,6 +70,8 @@ impl Impact {
             Self::PlannedMove => DEADTIME / 2,
             // The lease ends after the first `deadtime`. The second is for an election.
             Self::Failover => 2 * DEADTIME,
+            // The move begins after `dampen`.
+            Self::LostVlan => SILENCE + DEADTIME + Self::PlannedMove.outage(history, vip),
             Self::Checks if history.before.scenario.vips[vip].is_routed => REACTION + WITHDRAWAL,
             Self::Checks | Self::Start => REACTION,
         }

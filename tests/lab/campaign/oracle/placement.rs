@@ -12,6 +12,8 @@ use crate::campaign::scenario::{Monitor, Vip};
 
 /// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
 pub(super) const WITHDRAWAL: Duration = Duration::from_secs(5);
+/// The first pause after a failure of `on_acquire`.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// Each VIP is at an eligible director, and no other one serves the same services and more. Moves and standby take effect, and a
 /// director that lacks no service advertises a routed VIP.
@@ -61,6 +63,22 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
                     ));
                 }
             }
+        }
+    }
+    violations
+}
+
+/// The owner of a VIP has its assignment (docs/reference/configuration.md, "An assignment at a provider").
+pub(crate) fn assignments(history: &History, assignee: impl Fn(usize) -> Option<usize>) -> Vec<Violation> {
+    let now = history.now();
+    let mut violations = Vec::new();
+    for (vip, settings) in now.model.scenario.vips.iter().enumerate() {
+        if !settings.has_provider || now.model.is_standalone {
+            continue;
+        }
+        for &owner in now.forwarders[vip].last.iter().filter(|owner| assignee(vip) != Some(**owner)) {
+            let what = format!("{} has vip{vip}, but not its assignment", NAMES[owner]);
+            violations.push(Rule::Placement.violated_after(history.grace() + RETRY, what));
         }
     }
     violations

@@ -7,7 +7,7 @@ use harness::three_directors::NAMES;
 use serde_json::Value;
 
 use super::{History, Phase, Rule, Violation};
-use crate::campaign::action::{Action, Fault};
+use crate::campaign::action::{Action, Fault, Outage};
 use crate::campaign::config::DEADTIME;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
@@ -76,6 +76,25 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
         wrong.push(format!("all is well, but the status of {node} is {health} because of {objects:?}"));
     }
     wrong.into_iter().map(|what| Rule::Reports.violated_after(grace, what)).collect()
+}
+
+/// The status names a director that has lost its VLAN and is heard on another link, and no director that works.
+pub(crate) fn lost_vlan(history: &History, director: usize, status: &Value) -> Vec<Violation> {
+    let model = &history.now().model;
+    let vips = status["vips"].as_array().unwrap();
+    let isolated: Vec<_> = vips.iter().filter_map(|vip| vip["isolated"].as_array()).flatten().collect();
+    let mut violations = Vec::new();
+    for (node, name) in NAMES.iter().enumerate() {
+        let is_named = isolated.iter().any(|entry| *entry == name);
+        let error = match model.outage(node) {
+            Some(Outage::WithoutVlan) if model.scenario.has_two_links && !is_named => "does not call",
+            None if is_named => "wrongly calls",
+            _ => continue,
+        };
+        let what = format!("the status of {} {error} {name} cut off", NAMES[director]);
+        violations.push(Rule::Reports.violated_after(history.grace(), what));
+    }
+    violations
 }
 
 /// docs/reference/webhooks.md, "A service without a realserver". During a fault, directors can disagree, or be unable to resolve an incident.
