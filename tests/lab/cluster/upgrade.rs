@@ -211,8 +211,8 @@ fn change_release_within_lease(release: &Release) {
 fn source_nat_with_changed_ports_survives_moves_between_releases() {
     let mut cluster = network();
     cluster.route_distinct_clients();
-    cluster
-        .prepare(NAMES.len(), &format!("{CLUSTER}{VIPS}{}", service("http", "port = 80\nsource_nat = true")));
+    let file = format!("{CLUSTER}{VIPS}{}", service("http", "port = 80\nsource_nat = true"));
+    cluster.prepare(NAMES.len(), &file);
     cluster.directors[1].install(&RELEASES[0].program());
     cluster.launch();
     cluster.until_settled();
@@ -228,6 +228,25 @@ fn source_nat_with_changed_ports_survives_moves_between_releases() {
         for load in &loads {
             load.assert_alive(what);
         }
+    }
+    assert_new_keys_are_refused(&cluster, &file);
+}
+
+/// The first director has the current program, and another member the latest release.
+fn assert_new_keys_are_refused(cluster: &ThreeDirectors, file: &str) {
+    cluster.allow_apply();
+    let with_vip_key = |line: &str| file.replace(VIPS, &format!("{VIPS}{line}\n"));
+    for (key, changed) in [
+        ("routes", with_vip_key("routes = [{ to = '10.99.0.0/16', via = '192.168.71.1' }]")),
+        ("arp_probe", with_vip_key("arp_probe = false")),
+        ("interface", file.replace("interface = \"eth0\"", "interface = \"auto\"")),
+        ("tcx", format!("{file}\n[host]\ntcx = true\n")),
+        ("link", with_vip_key("monitor = { type = 'link', interface = 'lo' }")),
+    ] {
+        cluster.directors[0].fail_to_apply(&changed, &["a node has an earlier release", key]);
+    }
+    for director in &cluster.directors {
+        assert_eq!(director.file(), file);
     }
 }
 
