@@ -62,6 +62,9 @@ required = true
 [[vip.monitor]]
 type = 'process'
 name = 'haproxy'
+[[vip.monitor]]
+type = 'link'
+interface = 'eth1'
 
 [[vip]]
 name = 'inner'
