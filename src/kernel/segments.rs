@@ -67,8 +67,9 @@ pub(super) fn socket(vip: IpAddr) -> io::Result<Socket> {
 /// A segment that an established client answers with an ACK.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tickle {
+    /// Conntrack creates an entry for this segment. That harms a connection that IPVS still forwards, and a masquerade rule applies.
     Ack,
-    /// For a connection that IPVS still forwards (RFC 5961, section 4.2). For a plain ACK, conntrack would create an entry without NAT.
+    /// RFC 5961, section 4.2. Conntrack finds this segment invalid, and so no NAT rule applies, but a firewall can drop it.
     SynAck,
 }
 

@@ -9,7 +9,7 @@ use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use nix::libc::{EAGAIN, ENOBUFS};
+use nix::libc::{EAGAIN, ENOBUFS, EPERM};
 use socket2::Socket;
 
 use crate::kernel::mirror::Established;
@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_millis(2);
 const MAX_STALL: Duration = Duration::from_secs(5);
 
 /// Blocks until the segments are sent. Returns whether all clients of this director's VIPs, and of its `former` addresses, were sent one.
-pub(crate) fn send_all(kind: Tickle, connections: &[Established], former: &BTreeSet<IpAddr>) -> bool {
+/// A client gets the first of `kinds` that this machine's firewall lets pass.
+pub(crate) fn send_all(kinds: &[Tickle], connections: &[Established], former: &BTreeSet<IpAddr>) -> bool {
     let mut sockets = HashMap::new();
     let mut is_complete = true;
     let mut attempts = 0_usize;
@@ -35,9 +36,12 @@ pub(crate) fn send_all(kind: Tickle, connections: &[Established], former: &BTree
                     thread::sleep(reserve_batch());
                 }
                 attempts += 1;
-                match send(kind, socket, connection) {
-                    Err(error) if is_buffer_full(&error) => return false,
-                    result => is_complete &= result.is_ok(),
+                let mut results = kinds.iter().map(|kind| send(*kind, socket, connection));
+                match results
+                    .find(|result| !result.as_ref().is_err_and(|error| error.raw_os_error() == Some(EPERM)))
+                {
+                    Some(Err(error)) if is_buffer_full(&error) => return false,
+                    result => is_complete &= matches!(result, Some(Ok(_))),
                 }
             }
             Err(error) => is_complete &= is_standby(error, vip, former),

@@ -160,7 +160,7 @@ const fn endpoints(entry: &ConnectionEntry<'_>) -> Established {
 /// Returns whether the clients of all these ended connections were told.
 fn tell(connections: &[Established], state: &KernelState, addresses: &BTreeSet<IpAddr>) -> bool {
     let are_sockets_reset = reset_local_node(connections, state);
-    tickle::send_all(Tickle::Ack, connections, addresses) && are_sockets_reset
+    tickle::send_all(&[Tickle::SynAck, Tickle::Ack], connections, addresses) && are_sockets_reset
 }
 
 /// Without an entry in IPVS, packets for a VIP go to this machine's own server. So the clients of that server would stay connected.
