@@ -45,12 +45,11 @@ mod takeover;
 
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use anyhow::{Context as _, anyhow};
-use tokio::sync::{mpsc as async_mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::kernel::nat::Rules;
 use crate::support::events::Events;
@@ -77,6 +76,9 @@ use os::Waker;
 use sync::SyncThread;
 
 /// The capacity of the command queue. The cluster thread empties it whenever it wakes, so a full queue means that it hangs or has ended.
+///
+/// The queues from threads without real-time priority are tokio's. With those of `std`, `try_recv` spins while a sender is interrupted in
+/// the middle of a message, and keeps that sender from running until the kernel throttles real-time threads after 0.95 s.
 const COMMAND_QUEUE: usize = 64;
 /// The capacity of the cluster thread's event queue. Further events are dropped and counted.
 const EVENT_QUEUE: usize = 1024;
@@ -84,10 +86,10 @@ const EVENT_QUEUE: usize = 1024;
 /// Controls the cluster thread. Dropping it ends the thread, which first removes the addresses of all VIPs.
 pub struct Handle {
     /// The cluster thread's command queue. `None` only while the handle is dropped, and in tests.
-    commands: Option<Arc<SyncSender<Command>>>,
+    commands: Option<Arc<mpsc::Sender<Command>>>,
     waker: Waker,
     /// The cluster thread's events for the log. Closed when the thread ends.
-    pub events: async_mpsc::Receiver<ClusterEvent>,
+    pub events: mpsc::Receiver<ClusterEvent>,
     /// The cluster thread's latest report. Receivers are not woken if only heartbeat timestamps and counters have changed.
     pub report: watch::Receiver<Arc<Report>>,
     /// The names of nodes and VIPs.
@@ -118,8 +120,8 @@ impl Handle {
         events_log: Events,
         watchdog: Watchdog,
     ) -> anyhow::Result<Self> {
-        let (commands, command_queue) = mpsc::sync_channel(COMMAND_QUEUE);
-        let (event_queue, events) = async_mpsc::channel(EVENT_QUEUE);
+        let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE);
+        let (event_queue, events) = mpsc::channel(EVENT_QUEUE);
         let witness = settings.is_witness();
         let calls = peers::Calls::load(directory, &settings.sync);
         let sync =

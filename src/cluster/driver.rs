@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -18,6 +17,7 @@ use failover::core::{
 use failover::{
     BootId, BootTime, LinkId, NodeId, NodeSet, NotReady, Reachabilities, Reachability, Role, VipId,
 };
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handovers::Handovers;
@@ -86,7 +86,7 @@ pub(super) struct Driver {
     /// Results of CIB proposals, held back until the next cluster report so that the proposer finds its change in that report.
     proposal_results: Vec<(ProposalReply, Result<Version, ProposalError>)>,
 
-    commands: Receiver<Command>,
+    commands: mpsc::Receiver<Command>,
     pub(super) waker: Waker,
     timer: Timer,
     /// Which sockets of [`Links::fds`] were readable when the thread woke; `None` if they were not polled.
@@ -107,7 +107,7 @@ impl Driver {
     pub(super) fn prepare(
         settings: ClusterSettings,
         directory: &Path,
-        commands: Receiver<Command>,
+        commands: mpsc::Receiver<Command>,
         events: mpsc::Sender<ClusterEvent>,
         rules: Rules,
         vips: Vips,

@@ -8,10 +8,10 @@
 //! 5. While the next owner serves the VIP, `sync::inventory` adds any connections that it still lacks, and drops resets until then.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use failover::{BootTime, NodeId, VipId};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::os::Waker;
 use super::sync::Vips;
@@ -26,13 +26,13 @@ pub(super) struct Handovers {
     /// The VIP handovers in progress, each with its sequence number and deadline.
     pending: BTreeMap<VipId, (u64, BootTime)>,
     count: u64,
-    sender: Sender<(VipId, u64)>,
-    transferred: Receiver<(VipId, u64)>,
+    sender: UnboundedSender<(VipId, u64)>,
+    transferred: UnboundedReceiver<(VipId, u64)>,
 }
 
 impl Handovers {
     pub(super) fn new(vips: Vips, waker: Waker) -> Self {
-        let (sender, transferred) = channel();
+        let (sender, transferred) = unbounded_channel();
         Self { vips, waker, pending: BTreeMap::new(), count: 0, sender, transferred }
     }
 
@@ -70,7 +70,7 @@ impl Handovers {
 
     /// Returns the VIPs whose connections were transferred or whose handover has timed out, and whether they were transferred.
     pub(super) fn finish(&mut self, now: BootTime) -> Vec<(VipId, bool)> {
-        let transferred: Vec<_> = self.transferred.try_iter().collect();
+        let transferred: Vec<_> = std::iter::from_fn(|| self.transferred.try_recv().ok()).collect();
         let mut finished = Vec::new();
         self.pending.retain(|vip, (number, limit)| {
             let is_transferred = transferred.contains(&(*vip, *number));

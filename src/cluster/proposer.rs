@@ -1,12 +1,11 @@
 //! Proposes changes to the CIB, the cluster's replicated document.
 
-use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use failover::cib::{Cib, Document, Problems, Version};
 use failover::core::ProposalError;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::os::Waker;
 use super::report::{Command, Report};
@@ -30,7 +29,7 @@ pub enum EditError {
 /// Proposes new versions of the CIB to the cluster. It does not keep the cluster thread running.
 #[derive(Clone, Debug)]
 pub struct Proposer {
-    pub(super) commands: Weak<SyncSender<Command>>,
+    pub(super) commands: Weak<mpsc::Sender<Command>>,
     pub(super) waker: Waker,
     pub(super) report: watch::Receiver<Arc<Report>>,
 }

@@ -17,13 +17,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::mpsc::{self, Receiver};
 use std::{fs, io};
 
 use failover::Term;
 use failover::cib::{Cib, Document, DocumentId, MAX_BYTES};
 use failover::core::{HardState, StoredDocuments};
 use sha2::{Digest, Sha256};
+use tokio::sync::mpsc;
 
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
@@ -181,7 +181,7 @@ impl Storage {
 pub(super) struct Writer<T> {
     thread: background::LatestWriter<T>,
     /// Receives each value once the writer thread has it on disk. When writing begins to fail, it receives the error once.
-    written: Receiver<io::Result<T>>,
+    written: mpsc::UnboundedReceiver<io::Result<T>>,
 }
 
 impl<T: Clone + Send + 'static> Writer<T> {
@@ -191,7 +191,7 @@ impl<T: Clone + Send + 'static> Writer<T> {
         waker: &Waker,
         open: impl FnOnce() -> W + Send + 'static,
     ) -> io::Result<Self> {
-        let (results, written) = mpsc::channel();
+        let (results, written) = mpsc::unbounded_channel();
         let waker = waker.clone();
         let thread = background::LatestWriter::start(name, move || {
             // Use real-time priority, since the cluster waits for these writes. The cluster thread already reports a lack of permission.

@@ -1,7 +1,6 @@
 //! Reads and replaces the document over the control socket.
 
 use std::path::Path;
-use std::sync::mpsc::SyncSender;
 
 use failover::cib::Version;
 use failover::core::{ProposalError, View as ClusterView};
@@ -42,7 +41,7 @@ interface = "eth0"
 struct Daemon {
     socket: ControlSocket,
     /// The cluster runs until this is dropped.
-    _commands: Arc<SyncSender<Command>>,
+    _commands: Arc<mpsc::Sender<Command>>,
 }
 
 impl Daemon {

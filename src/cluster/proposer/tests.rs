@@ -1,4 +1,3 @@
-use std::sync::mpsc::sync_channel;
 use std::thread;
 
 use failover::Term;
@@ -12,11 +11,11 @@ use crate::cluster::cib::sample::{TEXT, cluster_state};
 pub(crate) fn proposer(
     report: watch::Receiver<Arc<Report>>,
     propose: impl Fn(Version, &Document) -> Result<Version, ProposalError> + Send + 'static,
-) -> (Proposer, Arc<SyncSender<Command>>) {
-    let (commands, queue) = sync_channel(1);
+) -> (Proposer, Arc<mpsc::Sender<Command>>) {
+    let (commands, mut queue) = mpsc::channel(1);
     let commands = Arc::new(commands);
     thread::spawn(move || {
-        while let Ok(command) = queue.recv() {
+        while let Some(command) = queue.blocking_recv() {
             if let Command::Propose { base, document, reply } = command {
                 let _ = reply.send(propose(base, &document));
             }

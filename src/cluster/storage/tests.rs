@@ -8,7 +8,6 @@ use failover::cib::Cib;
 
 use super::*;
 use crate::compatibility::state_directories;
-use crate::support::background::RETRY;
 
 fn node(name: &str) -> Identity {
     Identity { cluster: "web".into(), node: name.into() }
@@ -37,19 +36,19 @@ fn writer(path: PathBuf) -> Writer<u32> {
 fn a_write_error_is_reported_once_and_the_write_retried() {
     let directory = tempfile::tempdir().unwrap();
     let missing = directory.path().join("missing");
-    let writer = writer(missing.join("file"));
+    let mut writer = writer(missing.join("file"));
     writer.write(7);
-    writer.written.recv().unwrap().unwrap_err();
+    writer.written.blocking_recv().unwrap().unwrap_err();
     fs::create_dir(&missing).unwrap();
-    assert_eq!(writer.written.recv_timeout(60 * RETRY).unwrap().unwrap(), 7);
+    assert_eq!(writer.written.blocking_recv().unwrap().unwrap(), 7);
 }
 
 #[test]
 fn the_latest_value_is_written_and_reported() {
     let directory = tempfile::tempdir().unwrap();
-    let writer = writer(directory.path().join("file"));
+    let mut writer = writer(directory.path().join("file"));
     (1..=20).for_each(|number| writer.write(number));
-    let written = std::iter::repeat_with(|| writer.written.recv().unwrap().unwrap());
+    let written = std::iter::repeat_with(|| writer.written.blocking_recv().unwrap().unwrap());
     assert!(written.take(20).any(|number| number == 20));
     assert_eq!(fs::read_to_string(directory.path().join("file")).unwrap(), "20");
 }

@@ -1,5 +1,4 @@
 use std::path::Path;
-use std::sync::mpsc::SyncSender;
 
 use failover::cib::Document;
 use failover::core::{Missing, NodeView, VipView};
@@ -26,7 +25,7 @@ addresses = ["203.0.113.5/24"]
 interface = "eth0"
 "#;
 
-type ClusterChannels = (watch::Sender<Arc<Report>>, Arc<SyncSender<Command>>);
+type ClusterChannels = (watch::Sender<Arc<Report>>, Arc<tokio::sync::mpsc::Sender<Command>>);
 
 fn id(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
