@@ -18,7 +18,7 @@ const RECOVERY: Duration = Duration::from_secs(10);
 /// The connectivity of a director. Greater is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reach {
-    /// Whether the interfaces of all VIPs have a carrier.
+    /// Whether the interfaces of all VIPs have a carrier, and reach their networks.
     pub has_interfaces: bool,
     pub connectivity: Connectivity,
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use failover::cib::{Document, Version};
 use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, Shutdown, View};
-use failover::{BootTime, NodeId, NodeSet, VipId};
+use failover::{BootTime, Network, NodeId, NodeSet, VipId};
 use tokio::sync::oneshot;
 
 use super::settings::ClusterSettings;
@@ -111,6 +111,13 @@ pub struct Report {
 }
 
 impl Report {
+    /// Whether hosts answer any heard director on the interface of a VIP.
+    #[must_use]
+    pub fn is_network_reached(&self, vip: VipId) -> bool {
+        let mut heard = self.view.nodes.iter().filter(|node| node.state.is_heard());
+        heard.any(|node| node.status.reachability.of(vip).network == Network::Reached)
+    }
+
     /// Clears the timestamps and counters that change in an idle cluster, or that any host on the link can raise. The receivers of reports
     /// are notified only if the rest has changed.
     pub(super) fn steady(mut self) -> Self {

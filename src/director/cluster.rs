@@ -263,14 +263,15 @@ impl ClusterMember {
         });
         let state = |(id, node): (NodeId, &NodeView)| {
             let restarts = self.restarts.get(&id).copied().unwrap_or_default();
-            let reach = Reach {
-                has_interfaces: node
-                    .status
-                    .faults
-                    .iter()
-                    .all(|(_, fault)| !matches!(fault, VipFault::LinkDown | VipFault::NoInterface)),
-                connectivity: node.status.connectivity,
-            };
+            let mut faults = node.status.faults.iter();
+            let lacks_link =
+                faults.any(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
+            let mut vips = config.vips.iter().map(|vip| VipId::of(vip.name.as_str()));
+            let is_cut_off = vips.any(|vip| {
+                node.status.reachability.of(vip).network.is_isolated(report.is_network_reached(vip))
+            });
+            let reach =
+                Reach { has_interfaces: !lacks_link && !is_cut_off, connectivity: node.status.connectivity };
             // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
             let reach = if report.view.format_level < CUT_OFF_LEVEL { Reach::default() } else { reach };
             let has_settled = self.peer_reports.borrow().get(&id).is_some_and(|it| it.sends_alerts);

@@ -8,9 +8,7 @@ use std::time::Duration;
 use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
-use failover::{
-    Assignment, BootTime, LinkId, Network, NodeId, NodeState, Reachability, Role, Verdicts, VipId,
-};
+use failover::{Assignment, BootTime, LinkId, NodeId, NodeState, Reachability, Role, Verdicts, VipId};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -96,7 +94,7 @@ impl ClusterSnapshot<'_> {
         let owner = if mine { Some(self.me) } else { seen.and_then(|it| it.owner).filter(|_| view.quorate) };
         let announced = self.report.announced.iter().find(|(announced, _)| *announced == id && mine);
         let reserved_for = seen.and_then(|seen| seen.reserved_for).map(|node| self.names.node(node));
-        let is_reached = !self.directors_with(id, |it| it.network == Network::Reached).is_empty();
+        let is_reached = self.report.is_network_reached(id);
         Vip {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
