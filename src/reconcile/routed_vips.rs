@@ -71,7 +71,8 @@ pub struct RouteInputs {
     pub realservers: Realservers,
     /// Whether the checks of any realserver of the VIP fail here.
     pub has_failures: bool,
-    /// Whether this director gets no heartbeats from a majority of its cluster, and reaches none of the realservers that it checks.
+    /// Whether this director reaches none of the realservers that it checks, and hears no majority of its cluster. One silent heartbeat
+    /// link suffices while another director serves more.
     pub cut_off: bool,
     /// Whether an operator has put this director into standby.
     pub standby: bool,
@@ -131,6 +132,9 @@ impl fmt::Display for RouteInputs {
         match (self.serving, self.elsewhere) {
             _ if self.standby => f.write_str("this director is in standby"),
             (None, _) => f.write_str("the first checks have not finished"),
+            (_, Some(_)) if self.cut_off => {
+                f.write_str("this director has lost heartbeats of its cluster, and reaches no realserver")
+            }
             _ if self.cut_off => {
                 f.write_str("this director hears no majority of its cluster, and reaches no realserver")
             }

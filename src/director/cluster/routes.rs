@@ -10,6 +10,7 @@ use crate::cluster::Report;
 
 /// What this director knows from its cluster about VIPs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(in crate::director) struct ClusterRoutes {
     /// The failover VIPs that this director owns.
     pub(in crate::director) owned: Vec<VipId>,
@@ -21,6 +22,8 @@ pub(in crate::director) struct ClusterRoutes {
     pub(in crate::director) standby: bool,
     /// Whether this director is cut off from the majority of the cluster's voters.
     pub(in crate::director) isolated: bool,
+    /// Whether no other node is heard on one of the heartbeat links.
+    pub(in crate::director) has_silent_link: bool,
     /// For each routed VIP, the other directors that advertise it, and how many of its services each can serve.
     pub(in crate::director) elsewhere: BTreeMap<VipId, BTreeMap<NodeId, u8>>,
     /// The digest of the committed CIB, which has the overrides of realservers.
@@ -45,6 +48,7 @@ impl ClusterRoutes {
             leased: leased.map(|vip| vip.id).collect(),
             cleaned: cleaned.map(|((vip, _), _)| VipId::of(vip)).collect(),
             isolated: !report.view.quorate,
+            has_silent_link: has_silent_link(report, me),
             document: document.digest(),
             is_latest,
             ..Self::default()
@@ -63,4 +67,10 @@ impl ClusterRoutes {
         }
         routes
     }
+}
+
+fn has_silent_link(report: &Report, me: Option<NodeId>) -> bool {
+    let peers = || report.view.nodes().filter(|(id, _)| Some(*id) != me).map(|(_, peer)| peer);
+    let count = peers().map(|peer| peer.links.len()).max().unwrap_or_default();
+    (0..count).any(|index| peers().filter_map(|peer| peer.links.get(index)).all(|link| !link.up))
 }

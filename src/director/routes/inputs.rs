@@ -49,16 +49,19 @@ impl Routing<'_> {
         } else {
             Realservers::Missing
         };
+        let elsewhere = others.map(|(_, serving)| *serving).max();
+        let has_lost_network = routes
+            .is_some_and(|routes| routes.isolated || routes.has_silent_link && elsewhere > Some(serving));
         RouteInputs {
             serving: is_known.then_some(serving),
             services: number(services.len()),
-            elsewhere: others.map(|(_, serving)| *serving).max(),
+            elsewhere,
             realservers,
             has_failures: services
                 .iter()
                 .filter_map(|it| self.health.service(&it.name))
                 .any(|it| it.state != ServiceState::Up),
-            cut_off: routes.is_some_and(|routes| routes.isolated) && self.reaches_no_realserver(vip),
+            cut_off: has_lost_network && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }
     }

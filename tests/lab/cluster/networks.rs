@@ -7,6 +7,7 @@ use harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, drop_packets, with_witness,
 };
 use harness::wait::{throughout, until};
+use lvsd::status::{RouteState, ServiceState};
 
 const SERVICE: &str = "192.168.71.205:80";
 /// Longer than the detection of a silent network and `dampen` together.
@@ -140,6 +141,26 @@ fn directors_find_interfaces_with_other_names_also_after_their_start() {
     until("the VIP follows its network", || second.has_address("eth1", "10.7.0.50"));
     until("the route follows again", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("eth1"));
     assert!(!second.has_address("ens192", "10.7.0.50"));
+}
+
+/// With its route, the director would refuse clients between the return of the VLAN and its next checks.
+#[test]
+fn a_director_without_its_vlan_withdraws_a_routed_vip_at_once() {
+    const ROUTED: &str = "[[vip]]\nname = 'web'\naddresses = ['192.0.2.1']\nrouted = true\n\
+                          [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'dr'\nscheduler = 'mh'\n\
+                          realservers = ['192.168.71.220']\nmonitor = { type = 'tcp', interval = '1s', timeout = '1s', fall = 2 }\n";
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    cluster.start_with(&(with_witness() + ROUTED));
+    cluster.until_dc(&[0, 1, 2]);
+    let advertises = |index| cluster.status(index).routed_vips[0].state == RouteState::Advertised;
+    until("both directors advertise the VIP", || advertises(0) && advertises(1));
+
+    cluster.nodes[0].eth(0).loss(100);
+    until("the checks fail", || cluster.status(0).services[0].state == ServiceState::Down);
+    throughout(Duration::from_secs(1), "the other director serves", || advertises(1));
+    assert!(!advertises(0));
+    cluster.nodes[0].eth(0).restore();
+    until("the route returns", || advertises(0));
 }
 
 const TRACKING: &str =
