@@ -105,7 +105,7 @@ pub enum Action {
     ChangePort(Family),
     /// Lets conntrack follow the commands of FTP.
     FtpHelper,
-    /// Passes the conntrack entry to [`FTP_LOG_GROUP`].
+    /// Passes the conntrack entry to `FTP_LOG_GROUP`.
     LogTransfer,
     /// Exempts the packet from the later rules for marks.
     KeepMark,
