@@ -6,12 +6,13 @@
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
 //! - `threads` starts named threads and their runtimes.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
-//! - `paths` names temporary files and backups.
+//! - `files` replaces files atomically, and `paths` names temporary files and backups.
 //! - `heap` returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
 
 pub(crate) mod background;
 pub mod events;
+pub(crate) mod files;
 pub mod format;
 pub mod heap;
 pub mod log;

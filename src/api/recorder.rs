@@ -14,10 +14,10 @@ use tokio::task::spawn_blocking;
 
 use super::status::StatusApi;
 use crate::director::Request;
-use crate::reconcile::state::write_atomically;
 use crate::status::history::{History, INTERVAL, Sample};
 use crate::support::background::LatestWriter;
 use crate::support::events::{Event, Kind};
+use crate::support::files::write_atomically;
 
 /// How often the chart history is saved, which bounds how much of it a crash loses.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);

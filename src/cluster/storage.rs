@@ -28,8 +28,9 @@ use tokio::sync::mpsc;
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
 use super::settings::ClusterSettings;
-use crate::reconcile::state::{is_disk_failure, write_atomically};
+use crate::reconcile::state::is_disk_failure;
 use crate::support::background;
+use crate::support::files::write_atomically;
 use crate::support::format::hex;
 use crate::support::paths::with_suffix;
 

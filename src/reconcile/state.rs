@@ -27,7 +27,6 @@ use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
 use crate::realservers::overrides::bindings::Binding;
 use crate::realservers::overrides::{self, Overrides};
 
-pub(crate) use file::{write_atomically, write_privately};
 pub(crate) use lock::is_disk_failure;
 pub(crate) use store::boot_id;
 pub use store::{Found, MAX_HEALTH_AGE, Store, StoreError, peek, read_discovered, read_health};

@@ -1,14 +1,23 @@
 //! Replaces `lvsd.toml`. At each moment, also after a crash, the file is either the old one or the new one.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::fs::{self, File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 
 use crate::cluster::received_file;
 use crate::config::{MAX_BYTES, read_limited};
+use crate::support::files::{Replacement, sync_directory_of};
+
+/// What becomes of the file that is replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FormerFile {
+    /// The file stays under a second name, so that returning to it needs no free space.
+    Keep,
+    Discard,
+}
 
 pub(super) struct ConfigFile {
     path: PathBuf,
@@ -41,70 +50,77 @@ impl ConfigFile {
     /// Tests that the directory is writable, and has room for `text`.
     pub(super) fn test(&self, text: &[u8]) -> anyhow::Result<()> {
         // A file that is mounted by itself, as in containers, can be neither linked nor replaced.
-        if fs::hard_link(&self.path, self.beside("new"))
-            .is_err_and(|it| it.kind() == io::ErrorKind::CrossesDevices)
-        {
+        let linked = fs::hard_link(&self.path, self.beside("new"));
+        if linked.is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices) {
             bail!(
                 "cannot replace {}, which is a mount point; mount its directory instead",
                 self.path.display()
             );
         }
-        let result = self.write_new(text);
-        self.finish(result)
+        let trial = self.write_new(text).map_err(|error| self.explain(&error))?;
+        drop(trial);
+        Ok(())
     }
 
-    /// With `keeps_former`, the old file stays under a second name, so that returning to it needs no free space.
-    pub(super) fn replace(&self, text: &[u8], keeps_former: bool) -> anyhow::Result<()> {
-        let former = self.beside("former");
-        let replace = || {
-            if !keeps_former && read_limited(&former, MAX_BYTES).is_ok_and(|it| it == text) {
-                fs::rename(&former, &self.path)?;
-            } else {
-                self.write_new(text)?;
-                self.forget_former();
-                if keeps_former {
-                    drop(fs::hard_link(&self.path, &former));
-                }
-                fs::rename(self.beside("new"), &self.path)?;
-            }
-            self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
-        };
-        self.finish(replace())
+    pub(super) fn replace(&self, text: &[u8], former: FormerFile) -> anyhow::Result<()> {
+        self.try_replace(text, former).map_err(|error| self.explain(&error))
+    }
+
+    fn try_replace(&self, text: &[u8], former: FormerFile) -> io::Result<()> {
+        let former_path = self.beside("former");
+        let is_return = former == FormerFile::Discard
+            && read_limited(&former_path, MAX_BYTES).is_ok_and(|kept| kept == text);
+        if is_return {
+            // A crash can have left a temporary file.
+            let _ = fs::remove_file(self.beside("new"));
+            fs::rename(&former_path, &self.path)?;
+            return sync_directory_of(&self.path);
+        }
+
+        let replacement = self.write_new(text)?;
+        self.forget_former();
+        if former == FormerFile::Keep {
+            // Without this link, a return writes the former text again.
+            let _ = fs::hard_link(&self.path, &former_path);
+        }
+        replacement.commit(&self.path)
     }
 
     pub(super) fn forget_former(&self) {
-        drop(fs::remove_file(self.beside("former")));
+        let _ = fs::remove_file(self.beside("former"));
     }
 
-    /// Writes the successor of the file, which nobody can read who cannot read the file.
-    fn write_new(&self, text: &[u8]) -> io::Result<()> {
-        drop(fs::remove_file(self.beside("new")));
-        let mut new = File::options().write(true).create_new(true).mode(0o600).open(self.beside("new"))?;
+    fn write_new(&self, text: &[u8]) -> io::Result<Replacement> {
+        let mut replacement = Replacement::private(self.beside("new"))?;
         if let Ok(old) = fs::metadata(&self.path) {
-            // The units lack CAP_CHOWN. Another group gets no more than all other users.
-            let has_group = fchown(&new, None, Some(old.gid())).is_ok();
-            let mode =
-                if has_group { old.mode() & 0o666 } else { old.mode() & 0o606 | (old.mode() & 0o006) << 3 };
-            new.set_permissions(Permissions::from_mode(mode))?;
-            drop(fchown(&new, Some(old.uid()), None));
+            copy_permissions(&old, replacement.file())?;
         }
-        new.write_all(text)?;
-        new.sync_all()
+        replacement.write(text)?;
+        Ok(replacement)
     }
 
-    fn finish(&self, result: io::Result<()>) -> anyhow::Result<()> {
-        drop(fs::remove_file(self.beside("new")));
-        result.map_err(|error| {
-            let is_denied =
-                matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied);
-            let remedy = if is_denied { "; run `lvsd allow-apply` on that machine" } else { "" };
-            anyhow!("cannot write {}: {error}{remedy}", self.path.display())
-        })
+    fn explain(&self, error: &io::Error) -> anyhow::Error {
+        let is_denied =
+            matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied);
+        let remedy = if is_denied { "; run `lvsd allow-apply` on that machine" } else { "" };
+        anyhow!("cannot write {}: {error}{remedy}", self.path.display())
     }
 
     fn beside(&self, suffix: &str) -> PathBuf {
         self.path.with_file_name(format!(".{}.{suffix}", self.path.file_name().unwrap_or_default().display()))
     }
+}
+
+/// Nobody may read the new file who cannot read the old file. Changes of the owner and group can fail, since the units lack `CAP_CHOWN`.
+fn copy_permissions(old: &Metadata, new: &File) -> io::Result<()> {
+    let has_same_group = fchown(new, None, Some(old.gid())).is_ok();
+    let owner_bits = old.mode() & 0o600;
+    let other_bits = old.mode() & 0o006;
+    // Another group gets no more than all other users.
+    let group_bits = if has_same_group { old.mode() & 0o060 } else { other_bits << 3 };
+    new.set_permissions(Permissions::from_mode(owner_bits | group_bits | other_bits))?;
+    let _ = fchown(new, Some(old.uid()), None);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -118,13 +134,14 @@ mod tests {
         fs::write(&target, "old").unwrap();
         fs::set_permissions(&target, Permissions::from_mode(0o640)).unwrap();
         std::os::unix::fs::symlink(&target, &link).unwrap();
-        let (file, before) = (ConfigFile::at(&link), fs::metadata(&target).unwrap());
+        let file = ConfigFile::at(&link);
+        let before = fs::metadata(&target).unwrap();
 
-        file.replace(b"new", true).unwrap();
+        file.replace(b"new", FormerFile::Keep).unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"new");
         assert_eq!(fs::metadata(&link).unwrap().mode(), before.mode());
 
-        file.replace(b"old", false).unwrap();
+        file.replace(b"old", FormerFile::Discard).unwrap();
         assert_eq!(fs::metadata(&link).unwrap().ino(), before.ino());
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use failover::cib::Cib;
 
-use super::config_file::ConfigFile;
+use super::config_file::{ConfigFile, FormerFile};
 use super::{Rollout, document, storage};
 
 impl Rollout {
@@ -19,7 +19,7 @@ impl Rollout {
             let file = ConfigFile::at(&file);
             file.test(&text)?;
             prepare()?;
-            file.replace(&text, false)
+            file.replace(&text, FormerFile::Discard)
         });
         written.await
     }

@@ -8,6 +8,7 @@ use failover::keys::{Key, KeyRing, Rotation, RotationStep};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use super::config_file::FormerFile;
 use super::message::{Message, UNFINISHED_LEVEL, Unfinished};
 use super::node::Node;
 use crate::cluster::{now, sync};
@@ -134,7 +135,7 @@ pub(super) async fn take_step(
         );
         let Some((rotation, step)) = step else { return file.test(keys.to_text().as_bytes()).map(|()| keys) };
         let keys = rotation.apply(step, &keys).context("another rotation has changed its keys")?;
-        file.replace(keys.to_text().as_bytes(), false).map(|()| keys)
+        file.replace(keys.to_text().as_bytes(), FormerFile::Discard).map(|()| keys)
     });
     let keys: KeyRing = stored.await?;
     if step.is_some() {

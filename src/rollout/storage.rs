@@ -27,9 +27,9 @@ use super::config_file::ConfigFile;
 use super::history::{History, Version};
 use crate::cluster::received_file;
 use crate::config::{self, MAX_BYTES, Role, read_limited};
-use crate::reconcile::state::write_privately;
 use crate::status::config_history::PublicVersion;
 use crate::support::background::Pending;
+use crate::support::files::write_privately;
 
 /// How long an operation waits for its turn, and then for the disk.
 const TIMEOUT: Duration = Duration::from_secs(10);

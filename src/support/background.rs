@@ -37,7 +37,12 @@ impl<T: Send + 'static> Pending<T> {
         let (sender, result) = mpsc::channel();
         let (finish, finished) = oneshot::channel();
         // If the thread cannot start, both channels close, and there is no result.
-        drop(threads::spawn(name, move || drop((sender.send(work()), finish))));
+        let _ = threads::spawn(name, move || {
+            // The caller may have timed out.
+            let _ = sender.send(work());
+            // This wakes `result`, which must find the value.
+            drop(finish);
+        });
         Self {
             result: Mutex::new(result),
             progress: Progress::Running(finished),

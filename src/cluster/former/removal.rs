@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, Reason};
 use crate::config::{Config, Node};
-use crate::reconcile::state::write_atomically;
+use crate::support::files::write_atomically;
 use crate::support::format::printable;
 
 /// Why this node is no longer a member.

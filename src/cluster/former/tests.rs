@@ -8,7 +8,7 @@ use super::*;
 use crate::cluster::ClusterSettings;
 use crate::cluster::peers::{Calls, node_key, pin_keys_of};
 use crate::config::Config;
-use crate::reconcile::state::write_privately;
+use crate::support::files::write_privately;
 
 fn entry(id: u16) -> Entry {
     let (id, links) = (MemberId::new(id).unwrap(), vec![[192, 0, 2, 2].into()]);

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::Settings;
 use super::trust::{NodeKey, Pin, Pins, PublicKey, Trust};
 use crate::config::Cluster;
-use crate::reconcile::state::{write_atomically, write_privately};
 use crate::support::background::Pending;
+use crate::support::files::{write_atomically, write_privately};
 
 pub(super) const KEY_FILE: &str = "node.key";
 pub(super) const PINS_FILE: &str = "node-pins.json";

@@ -15,7 +15,8 @@ use crate::kernel::address::Addresses;
 use crate::kernel::lease_filter::{self, LeaseFilter};
 use crate::kernel::nat::{ServiceSource, Source};
 use crate::kernel::{InterfaceAddress, error_text, random};
-use crate::reconcile::state::{self, Found, State, write_privately};
+use crate::reconcile::state::{self, Found, State};
+use crate::support::files::write_privately;
 use crate::support::paths::backup_of;
 
 pub(super) fn draft(

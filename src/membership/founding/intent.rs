@@ -12,8 +12,8 @@ use crate::cluster::former::{Entry, Reason};
 use crate::cluster::peers::{node_key, pin_keys_of};
 use crate::cluster::{self, ClusterSettings};
 use crate::config::Config;
-use crate::reconcile::state::write_atomically;
 use crate::rollout::forget_revision;
+use crate::support::files::write_atomically;
 
 const FILE: &str = "founding.json";
 

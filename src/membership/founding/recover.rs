@@ -7,7 +7,7 @@ use failover::core::{NodeView, View};
 use super::{Draft, Founder};
 use crate::cluster::ClusterSettings;
 use crate::config::{Config, Node, Role, edit};
-use crate::reconcile::state::write_privately;
+use crate::support::files::write_privately;
 use crate::support::paths::backup_of;
 
 pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -> anyhow::Result<Draft> {

@@ -5,9 +5,8 @@
 //! reboot.
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -18,8 +17,8 @@ use sha2::{Digest, Sha256};
 
 use super::StoreError;
 use crate::support::background::LatestWriter;
+use crate::support::files::write_unsynchronised;
 use crate::support::format::hex;
-use crate::support::paths::with_suffix;
 use crate::support::threads;
 
 /// A disk that has not finished a write for so long counts as hung.
@@ -57,8 +56,12 @@ struct Progress {
 
 impl StateFile {
     pub(super) fn start(name: &str, path: PathBuf, replace: Replace) -> io::Result<Self> {
-        let (progress, attempted) = Default::default();
-        let shared = Arc::new(Shared { copy: in_memory(&path), path, progress, attempted });
+        let shared = Arc::new(Shared {
+            copy: in_memory(&path),
+            path,
+            progress: Mutex::default(),
+            attempted: Condvar::new(),
+        });
         let target = Arc::clone(&shared);
         let write = move |(number, content): &(u64, Vec<u8>)| {
             let result = replace(&target.path, content);
@@ -90,7 +93,8 @@ impl StateFile {
     pub(super) fn flush(&self, limit: Duration) -> Result<(), StoreError> {
         let progress = self.shared.progress();
         let latest = progress.requested;
-        let waited = self.shared.attempted.wait_timeout_while(progress, limit, |it| it.attempted < latest);
+        let waited =
+            self.shared.attempted.wait_timeout_while(progress, limit, |progress| progress.attempted < latest);
         let (progress, wait) = waited.unwrap_or_else(PoisonError::into_inner);
         self.error(&progress, wait.timed_out()).map_or(Ok(()), Err)
     }
@@ -99,7 +103,8 @@ impl StateFile {
     pub(super) fn failure(&self) -> Option<(Timestamp, StoreError)> {
         let progress = self.shared.progress();
         let (since, timestamp) = progress.behind_since?;
-        Some((timestamp, self.error(&progress, progress.error.is_none() && since.elapsed() >= HANG)?))
+        let is_hung = progress.error.is_none() && since.elapsed() >= HANG;
+        Some((timestamp, self.error(&progress, is_hung)?))
     }
 
     fn error(&self, progress: &Progress, is_hung: bool) -> Option<StoreError> {
@@ -120,11 +125,14 @@ impl Shared {
     /// Records the result of writing the file to disk, and returns whether the write succeeded.
     fn record(&self, number: u64, result: io::Result<()>) -> bool {
         let mut progress = self.progress();
-        (progress.attempted, progress.error) = (number, result.err());
+        progress.attempted = number;
+        progress.error = result.err();
         if progress.error.is_none() {
             progress.behind_since = (number < progress.requested).then(now);
         }
-        if let (None, Some(copy)) = (progress.behind_since, &self.copy) {
+        if progress.behind_since.is_none()
+            && let Some(copy) = &self.copy
+        {
             drop(fs::remove_file(copy));
         }
         self.attempted.notify_all();
@@ -144,39 +152,8 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
 /// The path of a file's copy in the runtime directory. `None` if that directory is missing or not on tmpfs.
 pub(super) fn in_memory(path: &Path) -> Option<PathBuf> {
     let directory = std::env::var_os("RUNTIME_DIRECTORY").map_or_else(|| "/run/lvsd".into(), PathBuf::from);
-    statfs(&directory).ok().filter(|it| it.filesystem_type() == TMPFS_MAGIC)?;
+    statfs(&directory).ok().filter(|mount| mount.filesystem_type() == TMPFS_MAGIC)?;
     // Daemons with different state directories can have the same runtime directory.
     let digest = hex(&Sha256::digest(std::path::absolute(path).ok()?.as_os_str().as_bytes()));
     Some(directory.join(format!("{digest:.16}-{}", path.file_name()?.display())))
-}
-
-/// Replaces a file. After a crash of the machine, it has either the old content or the new one.
-pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    write_with_mode(path, content, 0o666)
-}
-
-/// Replaces a file atomically with one that only its owner can read.
-pub(crate) fn write_privately(path: &Path, content: &[u8]) -> io::Result<()> {
-    write_with_mode(path, content, 0o600)
-}
-
-fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut file =
-        fs::File::options().write(true).create(true).truncate(true).mode(mode).open(fresh(path))?;
-    // A partial file would keep a disk full.
-    file.write_all(content)
-        .and_then(|()| file.sync_all())
-        .inspect_err(|_| drop(fs::remove_file(fresh(path))))?;
-    fs::rename(fresh(path), path)?;
-    path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
-}
-
-/// Replaces a file without `fsync`, for content that is useless after a crash of the machine anyway.
-pub(super) fn write_unsynchronised(path: &Path, content: &[u8]) -> io::Result<()> {
-    fs::write(fresh(path), content)?;
-    fs::rename(fresh(path), path)
-}
-
-fn fresh(path: &Path) -> PathBuf {
-    with_suffix(path, ".new")
 }

@@ -14,11 +14,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use super::file::{self, StateFile, write_atomically, write_privately, write_unsynchronised};
+use super::file::{self, StateFile};
 use super::lock::{is_disk_failure, lock};
 use crate::config::Discovered;
 use crate::realservers::health::SavedHealth;
 use crate::support::background::Pending;
+use crate::support::files::{write_atomically, write_privately, write_unsynchronised};
 
 const STATE: &str = "state";
 const HEALTH: &str = "verdicts";

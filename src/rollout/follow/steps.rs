@@ -7,6 +7,7 @@ use failover::rollout::{Checksum, Files, Origin, Stage, Step};
 
 use super::Task;
 use crate::director::{FirstChecks, Request};
+use crate::rollout::config_file::FormerFile;
 use crate::rollout::history::Version;
 use crate::rollout::message::Text;
 use crate::rollout::storage::checksum;
@@ -120,7 +121,8 @@ impl Task {
         let (author, expected) = (node.author(Origin::Edit), self.on_disk);
         let is_version = node.revision().is_some_and(|it| it.file == expected)
             || node.state().follower.may_replace(expected);
-        let keeps_former = node.state().follower.fallback().is_some();
+        let former =
+            if node.state().follower.fallback().is_some() { FormerFile::Keep } else { FormerFile::Discard };
         let written = node.disk.run(move |storage| {
             let config = storage.config_file()?;
             match config.read()?.map(|old| (checksum(&old), old)) {
@@ -131,7 +133,7 @@ impl Task {
                 }
                 _ => {}
             }
-            config.replace(&text, keeps_former).map(|()| file)
+            config.replace(&text, former).map(|()| file)
         });
         match written.await {
             Ok(on_disk) => self.on_disk = on_disk,

@@ -1,13 +1,14 @@
 //! Writes `lvsd.toml` and the keys. A file that is replaced stays under another name.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::os::unix::fs::{PermissionsExt as _, fchown};
+use std::path::Path;
 
 use anyhow::Context as _;
 use nix::unistd::{Gid, Uid};
 
+use crate::support::files::Replacement;
 use crate::support::paths::{backup_of, with_suffix};
 
 /// The user of a witness.
@@ -28,36 +29,28 @@ pub(super) fn write_keys(path: &Path, text: &[u8], owner: Option<Owner>) -> anyh
 
 /// Tests that a file of this size can be written.
 pub(super) fn test(path: &Path, bytes: usize) -> anyhow::Result<()> {
-    finish(path, write_new(path, &vec![0; bytes]).map(drop))
+    let written = begin(path).and_then(|mut replacement| replacement.write(&vec![0; bytes]));
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// `share` gives another user access to the new file.
 fn replace(path: &Path, text: &[u8], share: impl FnOnce(&File) -> io::Result<()>) -> anyhow::Result<()> {
-    let result = write_new(path, text).and_then(|file| {
-        share(&file)?;
-        file.sync_all()?;
+    let replaced = begin(path).and_then(|mut replacement| {
+        share(replacement.file())?;
+        replacement.write(text)?;
         if fs::read(path).is_ok_and(|old| old != text) {
             fs::hard_link(path, backup_of(path))?;
         }
-        fs::rename(temporary(path), path)?;
-        path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+        replacement.commit(path)
     });
-    finish(path, result)
+    replaced.with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn write_new(path: &Path, text: &[u8]) -> io::Result<File> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    drop(fs::remove_file(temporary(path)));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(temporary(path))?;
-    file.write_all(text).map(|()| file)
-}
-
-fn finish(path: &Path, result: io::Result<()>) -> anyhow::Result<()> {
-    drop(fs::remove_file(temporary(path)));
-    result.with_context(|| format!("cannot write {}", path.display()))
-}
-
-fn temporary(path: &Path) -> PathBuf {
-    with_suffix(path, ".joining")
+fn begin(path: &Path) -> io::Result<Replacement> {
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
+    }
+    Replacement::private(with_suffix(path, ".joining"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_with::{Seq, serde_as};
 
 use super::commands::{Change, Commands, WAIT_FOR_UDEV};
 use super::needs::{Need, Needs};
-use crate::reconcile::state::write_atomically;
+use crate::support::files::write_atomically;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
