@@ -63,7 +63,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::cluster::cib::Xml;
 use crate::director::{Request, RequestError};
 use crate::membership::founding::Founder;
-use crate::rollout::Rollout;
+use crate::rollout::{Rollout, ShuttingDown};
 use tls::Certificate;
 
 use actions::Guard;
@@ -215,7 +215,6 @@ impl Socket {
 fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi, xml: Xml) -> ApiRouter {
     let actions = actions::router(director.clone(), Guard::SocketPermissions);
     let commands = ApiRouter::new()
-        .merge(reload::router())
         .command(
             "/v1/release",
             "Removes everything that lvsd created, and ends the daemon",
@@ -251,8 +250,9 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .merge(log::router())
         .with_state(Control { director, xml });
     let changes = rollout::router().merge(allow_apply::router()).with_state(rollout.clone());
-    let changes = changes.merge(membership::router(rollout)).merge(founding::router());
-    commands.merge(actions).merge(changes).merge(read_only(status, LOCAL))
+    let changes = changes.merge(membership::router(rollout.clone())).merge(founding::router());
+    let reloads = reload::router().with_state(rollout);
+    reloads.merge(commands).merge(actions).merge(changes).merge(read_only(status, LOCAL))
 }
 
 /// Who can read the status over TCP, and act.
@@ -375,7 +375,12 @@ async fn ask<T>(
     let (reply, result) = oneshot::channel();
     // If the director has stopped, `reply` is dropped, which is detected below.
     drop(director.send(request(reply)).await);
-    let Ok(result) = result.await else {
+    answer_of(result.await.map_err(|_| ShuttingDown))
+}
+
+/// Gives the director's refusal, or its end, an HTTP status.
+fn answer_of<T>(answer: Result<Result<T, RequestError>, ShuttingDown>) -> Result<T, Failure> {
+    let Ok(result) = answer else {
         return Err(failure(StatusCode::SERVICE_UNAVAILABLE, "the daemon is shutting down"));
     };
     result.map_err(|refusal| refused(refusal.for_caller()))

@@ -26,17 +26,18 @@ use tokio::time::timeout;
 use crate::api::{Socket, StatusApi};
 use crate::cluster::cib::Xml;
 use crate::cluster::former::Removal;
-use crate::cluster::{self, ClusterSettings, Names, received_file, sync};
-use crate::config::{Config, Role};
-use crate::director::{Director, DirectorParts, PageSettings, Request};
+use crate::cluster::{self, ClusterSettings, Names, sync};
+use crate::config::Config;
+use crate::director::{ActiveFile, Candidate, Director, DirectorParts, PageSettings, Request};
 use crate::kernel::nat::RulesThread;
 use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, NullKernel};
 use crate::membership::founding::{Founder, Intent};
+use crate::membership::members::tie_break;
 use crate::realservers::checks::Checks;
-use crate::realservers::discovery;
 use crate::reconcile::state::{self, Found, Store};
-use crate::rollout::{self, Peers, Rollout};
+use crate::rollout::admit::{Admitted, Site};
+use crate::rollout::{Peers, Rollout};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
@@ -75,16 +76,12 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
-    let config = received_file::prefer(config, store.directory(), &node);
-    let version = stored_version(&config, &store, &node)?;
-    let is_file_outdated = version.is_some();
-    let config = discover(version.unwrap_or(config), &store, &node);
-    let config = kernel::interface_names::resolve(config, &[]);
-    let settings =
-        ClusterSettings::new(&config, &node)?.map(|it| received_file::prefer_keys(it, store.directory()));
+    let Admitted { candidate, is_stand_in } = admit(config, &store, &node)?;
+    let Candidate { config, cluster: settings } = candidate;
     if let Some(removal) = Removal::check(store.directory(), &config, &node) {
         return Ok(End::Removed(removal));
     }
+
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let (kernel, nat) = open_kernel(settings.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
@@ -100,6 +97,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         // IPVS sync daemons may be left from an earlier configuration, and could make the kernel refuse realservers of the new one.
         sync::remove()?;
     }
+
     let history = store.directory().join("history");
     let runtime = new_runtime()?;
     let (director, ending) = runtime.block_on(async {
@@ -111,17 +109,21 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             events.record(Kind::Warned, "keys", warning, "start");
         }
         let (requests, inbox) = mpsc::channel(16);
-        let (file, peers) = (config.path.clone(), cluster.as_ref().map(Peers::of));
+        let path = config.path.clone();
+        let peers = cluster.as_ref().map(Peers::of);
         let rollout =
-            Rollout::new(node.clone(), file, store.directory(), peers, requests.clone(), events.clone());
-        let report = cluster.as_ref().map(|it| it.report.clone());
+            Rollout::new(node.clone(), path, store.directory(), peers, requests.clone(), events.clone());
+        let report = cluster.as_ref().map(|handle| handle.report.clone());
         let founder = Founder::new(&node, store.directory(), rollout.clone(), report);
         let socket = socket.with_founder(Arc::clone(&founder));
         let removal =
             end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), store.directory().to_owned());
-        if let Some(cluster) = cluster.as_ref().filter(|it| !it.witness) {
+        if let Some(cluster) = &cluster
+            && !cluster.witness
+        {
             tokio::spawn(cluster.inquiry().serve());
         }
+
         let parts = DirectorParts {
             checks: Checks::start(store.directory(), watchdog.clone()).context("start the checks")?,
             store,
@@ -133,14 +135,16 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             nat,
             watchdog: watchdog.clone(),
         };
+        let active_file = ActiveFile::of(&config);
         let StartedDirector { status, page_settings, thread: director } =
             start_director(config, parts, inbox).await?;
-        rollout.start().await;
-        if is_file_outdated {
+        rollout.start(active_file);
+        tokio::spawn(tie_break::run(rollout.clone()));
+        if is_stand_in {
             // The refusal of this reload gives the file its event and its problem.
-            let reload = Request::Reload { cut: false, user: None, reply: oneshot::channel().0 };
-            drop(requests.send(reload).await);
+            rollout.begin_reload();
         }
+
         let view = StatusApi::new(status, events.clone(), watchdog.clone())
             .with_updates(requests.clone())
             .with_config_history(rollout.public_history());
@@ -156,21 +160,23 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         tasks.spawn(page.run());
         let recorder = tokio::spawn(view.clone().record_history(history, until_closed(ended.clone())));
         tokio::spawn(trim_heap(events));
-        tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_closed(ended)));
+        tasks.spawn(socket.serve(requests.clone(), rollout.clone(), view, *xml, until_closed(ended)));
         notify_manager(&[sd_notify::NotifyState::Ready]);
         on_ready();
 
         let ending = tokio::select! {
-            shutdown = signals.until_stop(&requests, &mut tasks) => End::Stop(shutdown),
+            shutdown = signals.until_stop(&requests, &rollout) => End::Stop(shutdown),
             () = founder.until_restart() => End::Restart,
             Some(removal) = removal => End::Removed(removal),
         };
         stop_director(&ending, &requests, || watchdog.hung() == Some(Component::Director)).await;
-        drop((end, requests));
-        drop(tokio::join!(
+        // This tells the API and the recorder to finish.
+        drop(end);
+        drop(requests);
+        let _ = tokio::join!(
             timeout(api_timeout(&ending), tasks.join_all()),
             timeout(SHUTDOWN_TIMEOUT, recorder)
-        ));
+        );
         Ok::<_, anyhow::Error>((director, ending))
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
@@ -199,14 +205,10 @@ async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>, is_hung: 
     }
 }
 
-/// Returns the configuration that stands in for a file with outdated members.
-fn stored_version(config: &Config, store: &Store, node: &str) -> anyhow::Result<Option<Config>> {
-    let directory = store.directory();
-    // `lvsd cluster recover` changes the members by a restart, and a former member can begin anew with any file.
-    if config.cluster.is_none() || Intent::read(directory)?.is_some() || Removal::read(directory).is_some() {
-        return Ok(None);
-    }
-    rollout::replace_outdated(config, directory, node)
+fn admit(file: Config, store: &Store, node: &str) -> anyhow::Result<Admitted> {
+    let site = Site { node: node.to_owned(), state_directory: store.directory().to_owned() };
+    let is_founding = file.cluster.is_some() && Intent::read(store.directory())?.is_some();
+    Ok(site.admit_at_start(file, is_founding)?)
 }
 
 /// Prepares the cluster thread, after completing `lvsd cluster init` or `lvsd cluster recover`.
@@ -245,7 +247,8 @@ fn prepare_cluster(
 
 /// Returns unused memory to the kernel after each applied configuration, and periodically.
 async fn trim_heap(events: Events) {
-    let (mut trimmer, mut last_event) = (heap::Trimmer::default(), 0);
+    let mut trimmer = heap::Trimmer::default();
+    let mut last_event = 0;
     loop {
         if timeout(TRIM_INTERVAL, until_applied(&events, &mut last_event)).await.is_err() {
             trimmer.trim();
@@ -269,15 +272,6 @@ async fn until_applied(events: &Events, last: &mut u64) {
             return;
         }
     }
-}
-
-/// Adds the realservers discovered in DNS and files. No lookup result can prevent the daemon from starting.
-fn discover(config: Config, store: &Store, node: &str) -> Config {
-    let role = config.cluster.as_ref().and_then(|cluster| cluster.node(node)).map(|node| node.role);
-    if config.discovered.is_empty() || role == Some(Role::Witness) {
-        return config;
-    }
-    discovery::add_usable(config, state::read_discovered(store.directory()))
 }
 
 /// Opens IPVS, nftables and the interfaces. A witness needs them only to remove what it has left there as a director.

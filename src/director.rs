@@ -6,7 +6,7 @@
 //!
 //! | component | owns |
 //! |---|---|
-//! | `ConfigLoader` | reloads in progress, and the lookups of realservers |
+//! | `ConfigLoader` | the queue of loads, and the lookups of realservers |
 //! | `Realservers` | checks, health and overrides |
 //! | [`Reconciler`] | the desired and the observed state of the kernel |
 //! | `ClusterMember` | the queues to the cluster thread and to the peers |
@@ -14,6 +14,7 @@
 //! | `StatusPublisher` | the latest status, which no decision about traffic reads |
 
 mod alerts;
+mod candidate;
 mod cluster;
 mod connections;
 mod discovery;
@@ -60,19 +61,21 @@ use crate::status::{Diagnosis, Status};
 use crate::support::events::{Cause, Events};
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL, Watchdog};
 
+pub use candidate::{ActiveFile, Admit, Candidate, Running};
 pub use cluster::cib::CibSession;
 pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use failed_checks::FailedCheck;
 pub use first_checks::FirstChecks;
-pub use loading::{ActiveFile, RolloutStatus};
+pub use loading::{Activated, LoadKind, RolloutProblem, RolloutStatus};
 pub use overrides::{Overridden, OverrideCommand};
 pub use page::PageSettings;
-pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
+pub use plan::{Applied, Current, Preview, ReloadPlan, Removal, plan};
 pub use prediction::{OperatorCommand, Prediction};
-pub use request::{MoveTarget, Request};
+pub use request::{ConfigRequest, MoveTarget, Request};
 pub use usage::RealserverQuery;
 
+use candidate::Loaded;
 use cluster::{ClusterMember, NextEvent};
 use first_checks::ChangedServices;
 use loading::{ConfigLoader, Job, Step};
@@ -168,8 +171,8 @@ impl Director {
             member.read_overrides();
             director.reconciler.set_mirror(member.handle.sync.mirror.clone());
         }
-        let warnings = config.warnings();
-        Box::pin(director.replace_config(config, warnings, Vec::new(), false, Cause::Start)).await?;
+
+        Box::pin(director.replace_config(Loaded::at_start(config), Removal::Drain, Cause::Start)).await?;
         director.reconciler.watch(director.watchdog.clone())?;
         if let Some(member) = &mut director.cluster {
             member.start(&director.config);
@@ -268,8 +271,8 @@ impl Director {
 
     async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wakeup {
         // Wake more often in a cluster: each iteration of the event loop compares this director's realservers with those of its peers.
-        let latest =
-            Instant::now() + if self.cluster.is_some() { REPORT_INTERVAL } else { IDLE_REPORT_INTERVAL };
+        let interval = if self.cluster.is_some() { REPORT_INTERVAL } else { IDLE_REPORT_INTERVAL };
+        let latest = Instant::now() + interval;
         let timeout = self.next_timeout().map_or(latest, |timeout| timeout.min(latest));
         let recovery_change = cluster::recovery_change(self.cluster.as_ref());
         let routes_change = cluster::routes_change(self.cluster.as_ref());
@@ -331,10 +334,10 @@ impl Director {
         let Some(member) = &mut self.cluster else { return };
         let health = self.realservers.health();
         let (connectivity, unchecked) = health.connectivity(self.config.cluster.as_ref());
-        let outdated = self.loader.rollout.1.is_behind.then_some(NotReady::Config);
+        let outdated = self.loader.rollout.is_behind.then_some(NotReady::Config);
         let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked).or(outdated);
         let mut coverage = self.realservers.peers().coverage(&self.config, health);
-        coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
+        coverage.retain(|of_vip| *of_vip != Coverage::without_deficits(of_vip.vip, connectivity.realservers));
         let reachability = self.vip_programs.assignments(Instant::now());
         let status = LocalStatus {
             not_ready,
@@ -344,6 +347,7 @@ impl Director {
             reachability,
             ..LocalStatus::default()
         };
+
         member.report_monitors(self.realservers.checks().vip_results(&self.config, health));
         member.report_readiness(status, self.realservers.checks());
         member.report_to_peers(

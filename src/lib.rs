@@ -7,8 +7,8 @@
 //!
 //! - `cli` is the command line. `lvsd run` calls `daemon`, which starts the threads and handles signals.
 //! - `api` serves operator commands, the status and metrics over HTTP, on the main thread.
-//! - `membership` founds a cluster, and admits new nodes.
-//! - `rollout` keeps the versions of the configuration, and applies a version to all nodes.
+//! - `membership` founds a cluster, and adds and removes nodes.
+//! - `rollout` owns the configuration file and its versions: it admits each file, reloads, and applies a version to all nodes.
 //! - `director` is the event loop that connects the other components, on its own thread. Start reading there.
 //! - `realservers` covers health checks, discovery and operator overrides.
 //! - `reconcile` derives the desired kernel state and applies it through `kernel` (netlink, sysctls, nftables and eBPF).

@@ -1,83 +1,100 @@
-//! Versions of the configuration: `lvsd apply`, `confirm`, `rollback` and `history`. [`failover::rollout`] explains the protocol.
+//! Owns `lvsd.toml` and its versions: start, reload, `lvsd apply`, `confirm`, `rollback` and `history`. [`failover::rollout`] explains the
+//! protocol, and makes its decisions.
 //!
-//! All tasks run on the main thread, and share one `Node`. They reach the director by its requests, and leave the disk to the thread
-//! `versions`.
+//! Configurations flow in one direction. This component chooses and admits a file, and asks the director to plan or load that file. The
+//! director only answers. All tasks run on the main thread, and leave the disk to the threads `config` and `versions`.
 //!
 //! | module | job |
 //! |---|---|
+//! | `admit` | the function that each file passes, and the rules for each occasion |
+//! | `reload` | `lvsd reload` and `lvsd plan` |
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
-//! | `commands` | `confirm`, `rollback` and `history` |
-//! | `members`, `rotation` | versions with other nodes or the tie-break of a pair, and a new key for the heartbeats |
-//! | `restart`, `outdated` | files that only a restart can load, and files that a restart must not load |
+//! | `confirm`, `rollback` | `lvsd confirm`; `lvsd rollback` and `lvsd history` |
+//! | `rotation`, `restart` | a new key for the heartbeats; files that only a restart can load |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
+//! | `context`, `state` | what the tasks share: their surroundings, and what this node knows about versions |
 //! | `peers`, `document` | the calls to other nodes, and the signed revision in the CIB |
-//! | `storage`, `history`, `config_file` | the stored versions, their list, and the replacement of `lvsd.toml` |
+//! | `storage`, `history`, `config_file`, `text` | the stored versions, their list, the replacement of `lvsd.toml`, and questions about a text |
 //!
 //! A node without a cluster, or without `lvsd allow-apply`, is its own majority: its reloads become versions that only this node knows.
 
-mod apply;
+pub(crate) mod admit;
+pub(crate) mod apply;
 mod callee;
-mod commands;
 mod config_file;
+mod confirm;
+mod context;
 mod document;
 mod follow;
 mod history;
-mod members;
 mod message;
-mod node;
 mod outcome;
-mod outdated;
 mod peers;
+mod reload;
 mod restart;
-mod rotation;
+mod rollback;
+pub(crate) mod rotation;
+mod state;
 mod storage;
+#[cfg(test)]
+mod tests;
+pub(crate) mod text;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use failover::rollout::Origin;
 use tokio::sync::{mpsc, watch};
 
 use crate::cluster::peers::{Calls, Topic};
-use crate::director::Request;
+use crate::director::{ActiveFile, Request};
 use crate::status::config_history::PublicVersion;
 use crate::support::events::Events;
 
 pub use apply::{MemberChange, Options};
+pub(crate) use context::RolloutContext;
+pub use context::ShuttingDown;
 pub use history::{History, Version};
-pub use members::NewMember;
 pub use message::NodePlan;
-pub use outcome::{Outcome, Report};
-pub(crate) use outdated::replace_outdated;
+pub use outcome::{ApplyReport, Outcome};
 pub use peers::Peers;
 pub(crate) use restart::forget_revision;
 pub use storage::{record_joined_file, standalone_name};
 
-use node::Node;
-use storage::Disk;
+use context::OperatorFile;
 
 /// Runs the commands of operators. Clones share their state.
 #[derive(Clone)]
-pub struct Rollout(Arc<Node>);
+pub struct Rollout(Arc<RolloutContext>);
 
 impl Rollout {
-    /// `file` is the daemon's configuration file.
+    /// `path` names the daemon's configuration file.
     #[must_use]
     pub fn new(
         name: String,
-        file: PathBuf,
+        path: PathBuf,
         state_directory: &Path,
         peers: Option<Peers>,
         director: mpsc::Sender<Request>,
         events: Events,
     ) -> Self {
-        let disk = Disk::new(state_directory, file.clone(), peers.as_ref().is_some_and(|it| it.is_witness));
-        Self(Arc::new(Node::new(name, file, disk, peers, director, events)))
+        Self(Arc::new(RolloutContext::new(name, path, state_directory, peers, director, events)))
+    }
+
+    /// For `membership`, whose commands make versions.
+    pub(crate) fn context(&self) -> &RolloutContext {
+        &self.0
+    }
+
+    pub async fn active_text(&self) -> anyhow::Result<Arc<[u8]>> {
+        self.0.catch_up().await?;
+        self.0.text(self.0.state.active()).await
     }
 
     #[must_use]
     pub fn file(&self) -> &Path {
-        &self.0.file
+        &self.0.path
     }
 
     #[must_use]
@@ -94,22 +111,22 @@ impl Rollout {
     /// Whether this node may still return to the former file by itself.
     #[must_use]
     pub fn is_provisional(&self) -> bool {
-        self.0.state().follower.fallback().is_some()
+        self.0.state.follower().fallback().is_some()
     }
 
     /// The calls between the nodes, if there is a cluster.
     #[must_use]
     pub fn calls(&self) -> Option<&Calls> {
-        self.0.peers.as_ref().map(|it| &it.calls)
+        self.0.peers.as_ref().map(|peers| &peers.calls)
     }
 
     /// Starts the tasks that follow revisions and answer other nodes. Call this before the first reload can arrive.
-    pub async fn start(&self) {
-        let Ok((active, later)) = self.0.ask(|reply| Request::WatchFiles { reply }).await else { return };
-        tokio::spawn(follow::run(Arc::clone(&self.0), active, later));
+    pub fn start(&self, active: ActiveFile) {
+        self.0.state.set_keys_path(active.keys_path);
+        let first = OperatorFile { text: active.text, author: self.0.author(Origin::Start) };
+        tokio::spawn(follow::run(Arc::clone(&self.0), first, self.0.reloads.subscribe()));
         if let Some(peers) = &self.0.peers {
             tokio::spawn(callee::serve(Arc::clone(&self.0), peers.calls.incoming(Topic::Rollout)));
-            tokio::spawn(members::tie_break::run(Arc::clone(&self.0)));
         }
     }
 }

@@ -4,7 +4,7 @@
 //! revision has at most one committed successor: either the confirmation of a change, or its revert.
 //!
 //! 1. The applying director lets each node try the file, and then store it.
-//! 2. That director commits [`Revision::change`].
+//! 2. That director commits [`Change::revision`].
 //! 3. Each node's [`Follower`] learns the revision. The node stores the follower with its deadline, loads the file, and then replaces
 //!    `lvsd.toml`. In this order, no daemon restarts with a file that its kernel has refused.
 //! 4. Any director commits what [`Follower::proposal`] returns: the end of the first checks, or a revert. No step waits for the applying
@@ -13,13 +13,17 @@
 //! A node whose deadline passes returns to the former file at once, since the change may have cost it the majority. The node switches
 //! forward again if it then learns of a confirmation.
 
+mod change;
 mod follower;
 mod revision;
+mod step;
 #[cfg(test)]
 mod tests;
 
-pub use follower::{Files, Follower, GUARD_TIMEOUT, Progress, Stage, Step};
-pub use revision::{Author, Checksum, Origin, Revision};
+pub use change::{Change, Obstacle};
+pub use follower::{Confirmation, Follower, GUARD_TIMEOUT, Progress, Stage};
+pub use revision::{Author, Checksum, Origin, Revision, Target};
+pub use step::{Files, Next, Preparation, Step, StepEnd};
 
 /// The lowest [format level](crate::wire) at which nodes follow revisions.
 pub const LEVEL: u8 = 4;

@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use super::caller::{Caller, user};
 use super::openapi::ApiRouter;
-use super::{Control, Failure};
+use super::{Failure, answer_of};
 use crate::config::{Difference, MAX_BYTES};
-use crate::director::{Applied, Preview, Request};
+use crate::director::{Applied, Preview, Removal};
 use crate::realservers::checks::trial::Tried;
+use crate::rollout::Rollout;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -71,7 +72,7 @@ impl From<Preview> for Planned {
     }
 }
 
-pub(super) fn router() -> ApiRouter<Control> {
+pub(super) fn router() -> ApiRouter<Rollout> {
     ApiRouter::new()
         .post_text::<PlanQuery, Planned>(
             "/v1/plan",
@@ -83,7 +84,7 @@ pub(super) fn router() -> ApiRouter<Control> {
 }
 
 async fn plan(
-    State(control): State<Control>,
+    State(rollout): State<Rollout>,
     Extension(caller): Extension<Caller>,
     Query(PlanQuery { file, try_checks }): Query<PlanQuery>,
     text: Bytes,
@@ -91,27 +92,19 @@ async fn plan(
     if try_checks {
         caller.require_root("try a file, since its checks can run programs as root")?;
     }
-    let mut preview = control
-        .request(|reply| Request::Plan {
-            path: file,
-            text: text.into(),
-            try_checks,
-            is_version: false,
-            reply,
-        })
-        .await?;
+    let mut preview = answer_of(rollout.plan(file, &text, try_checks).await)?;
     preview.differences = visible(preview.differences, caller);
     Ok(Json(preview.into()))
 }
 
 async fn reload(
-    State(control): State<Control>,
+    State(rollout): State<Rollout>,
     Extension(caller): Extension<Caller>,
     Query(ReloadQuery { now }): Query<ReloadQuery>,
     headers: HeaderMap,
 ) -> Result<Json<Reloaded>, Failure> {
-    let Applied { differences, message } =
-        control.request(|reply| Request::Reload { cut: now, user: user(&headers), reply }).await?;
+    let removal = if now { Removal::Cut } else { Removal::Drain };
+    let Applied { differences, message } = answer_of(rollout.reload(removal, user(&headers)).await)?;
     Ok(Json(Reloaded { done: true, message, differences: visible(differences, caller) }))
 }
 

@@ -13,7 +13,8 @@ use super::openapi::ApiRouter;
 use super::realserver::parse_duration;
 use super::{Empty, Failure, Reply, refused};
 use crate::config::MAX_BYTES;
-use crate::rollout::{History, Options, Report, Rollout};
+use crate::membership::members;
+use crate::rollout::{ApplyReport, History, Options, Rollout};
 
 const CHANGE: &str = "change the configuration, since a file can run programs as root";
 
@@ -51,7 +52,7 @@ impl ApplyQuery {
         let Self { file, force, overwrite, dry_run, confirm, base, comment, .. } = self;
         let confirm = confirm.as_deref().map(parse_duration).transpose().map_err(refused)?;
         Ok(Options {
-            file,
+            file_name: file,
             force,
             overwrite,
             dry_run,
@@ -66,13 +67,13 @@ impl ApplyQuery {
 
 pub(super) fn router() -> ApiRouter<Rollout> {
     ApiRouter::new()
-        .post_text::<ApplyQuery, Report>(
+        .post_text::<ApplyQuery, ApplyReport>(
             "/v1/apply",
             "Tries a file on all nodes, and switches them to it. The header `From` names the user",
             "The configuration file.",
             post(apply).layer(DefaultBodyLimit::max(MAX_BYTES)),
         )
-        .post::<ApplyQuery, Report>("/v1/rollback", "Applies an earlier version again", post(rollback))
+        .post::<ApplyQuery, ApplyReport>("/v1/rollback", "Applies an earlier version again", post(rollback))
         .post::<Empty, Reply>("/v1/confirm", "Keeps the change that awaits its confirmation", post(confirm))
         .get::<(), History>("/v1/history", "Returns the last 100 versions of the configuration", get(history))
         .post::<RemoveQuery, Reply>("/v1/cluster/remove", "Retires a node, alive or dead", post(remove))
@@ -89,7 +90,7 @@ async fn apply(
     Query(query): Query<ApplyQuery>,
     headers: HeaderMap,
     text: Bytes,
-) -> Result<(StatusCode, Json<Report>), Failure> {
+) -> Result<(StatusCode, Json<ApplyReport>), Failure> {
     caller.require_root(CHANGE)?;
     if query.version.is_some() {
         return Err(refused(
@@ -104,13 +105,13 @@ async fn rollback(
     Extension(caller): Extension<Caller>,
     Query(mut query): Query<ApplyQuery>,
     headers: HeaderMap,
-) -> Result<(StatusCode, Json<Report>), Failure> {
+) -> Result<(StatusCode, Json<ApplyReport>), Failure> {
     caller.require_root(CHANGE)?;
     let version = query.version.take();
     Ok(response(rollout.rollback(version.as_deref(), query.options(&headers)?).await))
 }
 
-const fn response(report: Report) -> (StatusCode, Json<Report>) {
+const fn response(report: ApplyReport) -> (StatusCode, Json<ApplyReport>) {
     (if report.done { StatusCode::OK } else { StatusCode::CONFLICT }, Json(report))
 }
 
@@ -130,7 +131,7 @@ async fn remove(
     headers: HeaderMap,
 ) -> Result<Json<Reply>, Failure> {
     caller.require_root("remove a node")?;
-    to_its_end(async move { rollout.remove_member(&node, force, user(&headers)).await }).await
+    to_its_end(async move { members::remove(&rollout, &node, force, user(&headers)).await }).await
 }
 
 async fn rotate_key(
@@ -138,7 +139,7 @@ async fn rotate_key(
     Extension(caller): Extension<Caller>,
 ) -> Result<Json<Reply>, Failure> {
     caller.require_root("replace the key of the heartbeats")?;
-    to_its_end(async move { rollout.rotate_key().await }).await
+    to_its_end(async move { members::rotate_key(&rollout).await }).await
 }
 
 /// Runs a command with several steps, which continues if the operator's connection ends.

@@ -12,7 +12,7 @@ use super::client::{converse, is_interrupted};
 use super::output::{Format, exit_status, print_json};
 use crate::api::{ApplyQuery, Reply};
 use crate::config::{MAX_BYTES, read_limited};
-use crate::rollout::{History, NodePlan, Report, Version};
+use crate::rollout::{ApplyReport, History, NodePlan, Version};
 use crate::support::format::{instant, printable};
 
 #[derive(Args)]
@@ -58,7 +58,7 @@ fn change(
 ) -> anyhow::Result<ExitCode> {
     let Options { comment, confirm, dry_run, force, overwrite, base, format } = options;
     let query = ApplyQuery { force, overwrite, dry_run, confirm, base, comment, ..subject };
-    let report: Report = converse(socket, async |daemon| {
+    let report: ApplyReport = converse(socket, async |daemon| {
         daemon.post_as_user(route, &query, text).await.map_err(|error| {
             if is_interrupted(&error) {
                 error.context("the result is unknown; see `lvsd history`")

@@ -138,7 +138,7 @@ pub(super) async fn without_daemon(
         routed_vips: &routed_vips,
         adopt: false,
     };
-    let plan = director::plan(&config, current, observed, false)?;
+    let plan = director::plan(&config, current, observed, director::Removal::Drain)?;
     let mut preview = plan.preview(&nat_changes(&plan.kernel.rules)?);
     if try_checks {
         preview.tried = Some(Trial::new(&config, &Config::default()).run(&directory).await);

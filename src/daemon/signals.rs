@@ -1,14 +1,14 @@
-//! Translates signals into requests for the director.
+//! Translates signals into reloads and stops.
 
 use std::env;
 
 use anyhow::bail;
 use failover::core::Shutdown;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::sync::mpsc;
 
 use crate::director::Request;
+use crate::rollout::Rollout;
 
 /// Names the signal that the service manager sends only for a restart. Earlier releases, which get this signal during an upgrade, stop
 /// properly only at SIGINT and SIGTERM.
@@ -25,10 +25,8 @@ pub(super) struct Signals {
 
 impl Signals {
     pub(super) fn register() -> anyhow::Result<Self> {
-        let (at_terminate, at_interrupt) = match &*env::var_os(RESTART_SIGNAL)
-            .unwrap_or_default()
-            .to_string_lossy()
-        {
+        let restart_signal = env::var_os(RESTART_SIGNAL).unwrap_or_default();
+        let (at_terminate, at_interrupt) = match &*restart_signal.to_string_lossy() {
             "" => (Shutdown::Unknown, Shutdown::Unknown),
             "SIGINT" => (Shutdown::Stop, Shutdown::Restart),
             other => bail!("the variable {RESTART_SIGNAL} is {other:?}; set it to SIGINT, or leave it empty"),
@@ -46,21 +44,14 @@ impl Signals {
     pub(super) async fn until_stop(
         &mut self,
         requests: &mpsc::Sender<Request>,
-        tasks: &mut JoinSet<()>,
+        rollout: &Rollout,
     ) -> Shutdown {
         loop {
             tokio::select! {
                 () = requests.closed() => return Shutdown::Unknown,
                 _ = self.terminate.recv() => return self.at_terminate,
                 _ = self.interrupt.recv() => return self.at_interrupt,
-                _ = self.hangup.recv() => {
-                    let requests = requests.clone();
-                    tasks.spawn(async move {
-                        // The result of the reload is logged, so the reply is not needed.
-                        let (reply, _) = oneshot::channel();
-                        drop(requests.send(Request::Reload { cut: false, user: None, reply }).await);
-                    });
-                }
+                _ = self.hangup.recv() => rollout.begin_reload(),
             }
         }
     }

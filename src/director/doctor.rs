@@ -99,7 +99,7 @@ impl Director {
 
     /// Gives the kernel the IPVS services for probing all realservers of these services. The regular checks stay as they are.
     async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), RequestError> {
-        let plan = self.plan(&self.config, services, false)?;
+        let plan = self.plan(&self.config, services, super::Removal::Drain)?;
         self.reconciler.apply(plan.kernel, Cause::Operator).await?;
         Ok(())
     }

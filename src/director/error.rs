@@ -29,6 +29,9 @@ pub enum RequestError {
     /// The change of the cluster's configuration needs a restart.
     #[error(transparent)]
     Cluster(#[from] SettingsError),
+    /// The file of a start has outdated members, and the stored version cannot stand in for that file.
+    #[error(transparent)]
+    Outdated(anyhow::Error),
     /// The edit of the cluster's CIB failed.
     #[error(transparent)]
     Unchanged(#[from] EditError),
@@ -119,11 +122,15 @@ impl RequestError {
         if let Some(name) = service.filter(|name| names().all(|known| known != *name)) {
             return Self::Unknown { what: "service", name: name.to_owned(), present: names().collect() };
         }
-        let members =
-            config.realservers().filter(|(it, _)| service.is_none_or(|name| name == it.name.as_str()));
         let mut seen = BTreeSet::new();
-        let present =
-            members.filter(|(_, it)| seen.insert(&it.name)).map(|(_, it)| it.name.to_string()).collect();
+        let mut present = Vec::new();
+        for (its_service, member) in config.realservers() {
+            let is_selected = service.is_none_or(|name| name == its_service.name.as_str());
+            if is_selected && !seen.contains(&member.name) {
+                seen.insert(&member.name);
+                present.push(member.name.to_string());
+            }
+        }
         Self::Unknown { what: "realserver", name: realserver, present }
     }
 

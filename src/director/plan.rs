@@ -21,6 +21,14 @@ use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::State;
 use crate::reconcile::{self, Observed};
 
+/// What happens to the connections of the services and realservers that a configuration removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    Drain,
+    /// `lvsd reload --now` ends the connections.
+    Cut,
+}
+
 /// The current state that a new configuration depends on.
 #[derive(Clone, Copy)]
 pub struct Current<'a> {
@@ -81,27 +89,27 @@ impl ReloadPlan {
     #[must_use]
     pub fn preview(&self, rules: &[nat::Change]) -> Preview {
         let reconcile::Plan { changes, later, .. } = &self.kernel;
-        let text = changes.iter().map(ToString::to_string).chain(rules.iter().map(ToString::to_string));
-        let text: Vec<String> = text
-            .chain(self.kernel.route_changes())
-            .chain(later.iter().cloned())
-            .chain(self.kernel.moved_clients())
-            .collect();
-        let summaries = match nat::summary(rules) {
-            Some(rules) if self.kernel.is_empty() => vec![rules],
-            rules => [self.kernel.summary()].into_iter().chain(rules).collect(),
+        let mut paragraphs: Vec<String> = changes.iter().map(ToString::to_string).collect();
+        paragraphs.extend(rules.iter().map(ToString::to_string));
+        paragraphs.extend(self.kernel.route_changes());
+        paragraphs.extend(later.iter().cloned());
+        paragraphs.extend(self.kernel.moved_clients());
+
+        let summary = match nat::summary(rules) {
+            Some(of_rules) if self.kernel.is_empty() => of_rules,
+            Some(of_rules) => format!("{}, {of_rules}", self.kernel.summary()),
+            None => self.kernel.summary(),
         };
+
+        let mut notes: Vec<String> = self.override_changes.iter().map(ToString::to_string).collect();
+        notes.extend(self.kernel.side_effects());
+        notes.extend(self.kernel.untranslated_flows());
+        notes.extend(explain_marks(changes));
+
         Preview {
-            changes: text.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
-            summary: summaries.join(", "),
-            notes: self
-                .override_changes
-                .iter()
-                .map(ToString::to_string)
-                .chain(self.kernel.side_effects())
-                .chain(self.kernel.untranslated_flows())
-                .chain(explain_marks(changes))
-                .collect(),
+            changes: paragraphs.iter().flat_map(|paragraph| paragraph.lines()).map(str::to_owned).collect(),
+            summary,
+            notes,
             ..Preview::default()
         }
     }
@@ -118,14 +126,18 @@ fn explain_marks(changes: &[KernelChange]) -> Option<String> {
              and has no clients", ProbeMark::MARKS.start(), ProbeMark::MARKS.end()))
 }
 
-/// Compares a configuration with the current state. `cut` ends connections instead of draining them.
+/// Compares a configuration with the current state.
 pub fn plan(
     config: &Config,
     current: Current<'_>,
     observed: Observed,
-    cut: bool,
+    removal: Removal,
 ) -> Result<ReloadPlan, RequestError> {
-    let (mut health, mut state) = (current.health.clone(), current.state.clone());
+    let cut = removal == Removal::Cut;
+    let mut health = current.health.clone();
+    let mut state = current.state.clone();
+
+    // Overrides and health decide which realservers serve, so they come before the desired state.
     let before = state.overrides.with(current.overrides, Timestamp::now());
     bindings::discard_outdated(&mut state.override_bindings, &before, config, state.cluster_format_level);
     let override_changes = bindings::carry_over(
@@ -138,6 +150,7 @@ pub fn plan(
     state.overrides.tidy(current.overrides, config, Timestamp::now());
     let overrides = state.overrides.with(current.overrides, Timestamp::now());
     state.override_bindings = bindings::bind(&overrides, config, &state.override_bindings);
+
     let now = Instant::now();
     let retiring = if cut {
         BTreeSet::new()
@@ -147,6 +160,7 @@ pub fn plan(
     health.observe(config, &observed.kernel.table, &retiring);
     health.own_addresses = observed.kernel.own_addresses();
     let service_changes = health.update(now, &config.services, &overrides);
+
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
     state.path_slots =
@@ -163,6 +177,7 @@ pub fn plan(
     if !rules.is_empty() && !nft::is_installed() {
         return Err(RequestError::NoNft);
     }
+
     let waiting = waiting_realservers(config, &health, &state);
     let mut kernel = reconcile::Plan::new(desired, observed, state, rules, cut);
     kernel.later.splice(0..0, waiting);
@@ -171,17 +186,21 @@ pub fn plan(
 
 /// The new realservers that are added after their first successful check.
 fn waiting_realservers(config: &Config, health: &HealthTracker, state: &State) -> Vec<String> {
-    let ids = config.services.iter().flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
-    let waiting = ids.flat_map(|(service, id)| {
-        service.realservers_of(id).filter_map(move |Realserver { name, endpoint, .. }| {
-            let reason = health.realserver(&service.name, name)?.reason;
-            let endpoint = service.destination(id, *endpoint);
-            let is_new = state.services.get(&id).is_none_or(|owned| !owned.has(endpoint));
-            (is_new && reason == Reason::AwaitingFirstChecks)
-                .then(|| format!("add destination {endpoint} to {id} after its first successful check"))
-        })
-    });
-    waiting.collect()
+    let mut lines = Vec::new();
+    for service in &config.services {
+        for &id in &service.ids {
+            for Realserver { name, endpoint, .. } in service.realservers_of(id) {
+                let Some(decision) = health.realserver(&service.name, name) else { continue };
+                let endpoint = service.destination(id, *endpoint);
+                let is_new = state.services.get(&id).is_none_or(|owned| !owned.has(endpoint));
+                if is_new && decision.reason == Reason::AwaitingFirstChecks {
+                    lines
+                        .push(format!("add destination {endpoint} to {id} after its first successful check"));
+                }
+            }
+        }
+    }
+    lines
 }
 
 /// Refuses a VIP on an interface that does not exist, unless it was there before: then the interface has failed, or comes later.

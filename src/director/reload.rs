@@ -1,6 +1,6 @@
 //! Applies a configuration completely, or not at all.
 //!
-//! 1. The [`ConfigLoader`](super::loading::ConfigLoader) reads the file in another thread, and reports all its errors at once.
+//! 1. The [`ConfigLoader`](super::loading::ConfigLoader) lets `rollout` read and admit the file, in another thread.
 //! 2. [`plan()`] computes the changes from copies of the current state. `lvsd plan` prints this result.
 //! 3. The state file gets what lvsd will own. The director handles other events until the disk has it, and then plans again.
 //! 4. The reconciler changes the kernel: sysctls, removed addresses, the IPVS table, NAT rules, added addresses. If a step fails, it undoes
@@ -10,45 +10,67 @@
 use std::collections::BTreeSet;
 
 use failover::core::Shutdown;
-use tokio::sync::oneshot;
 
+use super::candidate::{ActiveFile, Loaded};
+use super::error::Reply;
 use super::first_checks::ChangedServices;
-use super::loading::{Input, Job, Loaded, Step};
+use super::loading::{Activated, Job, LoadKind, Step};
 use super::overrides::shared_overrides;
 use super::plan::{
-    Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, missing_interfaces, plan,
+    Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, Removal, check_interfaces, missing_interfaces, plan,
 };
 use super::{Director, RequestError};
-use crate::config::{Config, Diagnostic, Difference, Name};
+use crate::config::{Config, Name};
+use crate::realservers::health::HealthTracker;
+use crate::realservers::overrides::Overrides;
 use crate::reconcile::ATTEMPTS;
 use crate::support::events::{Cause, Kind};
 
 impl Director {
     pub(super) async fn on_step(&mut self, job: Job, step: Step) {
         let loaded = match step {
-            Step::Read(Ok(loaded)) if !matches!(job, Job::Preview { .. }) => {
-                match self.dry_run(&loaded.config, matches!(job, Job::Reload { cut: true, .. })) {
-                    Ok(plan) if self.reconciler.save_plan(&plan.kernel) => {
-                        return self.loader.wait_for_disk(job, loaded, &self.storage.store);
+            Step::Read(Ok(loaded)) if matches!(job, Job::Preview { .. }) => Ok(*loaded),
+            Step::Read(Ok(loaded)) => match self.dry_run(&loaded.config, job.removal()) {
+                Ok(plan) => {
+                    // The state file must name an object before the kernel has it.
+                    let is_saving = self.reconciler.save_plan(&plan.kernel);
+                    if is_saving {
+                        self.loader.wait_for_disk(job, loaded, &self.storage.store);
+                        return;
                     }
-                    result => result.map(|_| *loaded),
+                    Ok(*loaded)
                 }
-            }
-            Step::Read(loaded) => loaded.map(|loaded| *loaded),
-            Step::Saved(loaded, saved) => saved.map(|()| *loaded).map_err(RequestError::Store),
+                Err(error) => Err(error),
+            },
+            Step::Read(Err(error)) => Err(error),
+            Step::Saved(loaded, Ok(())) => Ok(*loaded),
+            Step::Saved(_, Err(error)) => Err(RequestError::Store(error)),
         };
+        self.finish_job(job, loaded).await;
+        self.reconciler.discard_plan();
+        self.loader.start_next_job(&self.config);
+    }
+
+    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, RequestError>) {
+        let removal = job.removal();
         match job {
-            Job::Reload { cut, input, reply } => {
-                if let (Input::Version(_), Ok(new)) = (&input, &loaded) {
-                    self.begin_first_checks(&new.config);
+            Job::Load { kind, reply } => {
+                if kind == LoadKind::Version
+                    && let Ok(loaded) = &loaded
+                {
+                    self.begin_first_checks(&loaded.config);
                 }
-                let result = self.reload(loaded, cut, Cause::Reload).await;
-                self.loader.report_reload(&self.config, input, result.as_ref().err());
-                drop(reply.send(result));
+                let result = self.reload(loaded, removal, Cause::Reload).await;
+                match &result {
+                    Ok(_) => self.loader.on_loaded(kind),
+                    Err(error) => self.loader.on_refused(&self.config, kind, error),
+                }
+                let answer = result.map(|applied| Activated { applied, file: ActiveFile::of(&self.config) });
+                let _ = reply.send(answer);
             }
             Job::Preview { reply, .. } => self.answer_preview(loaded, reply),
             Job::Interfaces => {
-                if let Err(error) = self.reload(loaded, false, Cause::Drift).await {
+                if let Err(error) = self.reload(loaded, removal, Cause::Drift).await {
                     self.events.record(
                         Kind::Refused,
                         self.config.path.display().to_string(),
@@ -58,29 +80,30 @@ impl Director {
                 }
             }
             Job::Discovery { source, .. } => {
-                let error = self.reload(loaded, false, Cause::Discovery).await.err();
+                let error = self.reload(loaded, removal, Cause::Discovery).await.err();
                 self.loader.lookups.set_rejection(source, error.map(|error| (error.headline(), None)));
             }
         }
-        self.reconciler.discard_plan();
-        self.loader.start_next_job(&self.config);
     }
 
-    /// Applies a reloaded configuration. `cut` ends connections instead of draining them.
+    /// Applies a configuration after the start, and passes its settings to the cluster.
     async fn reload(
         &mut self,
         loaded: Result<Loaded, RequestError>,
-        cut: bool,
+        removal: Removal,
         cause: Cause,
     ) -> Result<Applied, RequestError> {
-        let Loaded { config, warnings, cluster, differences, .. } = loaded?;
+        let mut loaded = loaded?;
+        let cluster = loaded.cluster.take();
+        // The sync daemons of IPVS could make the kernel refuse realservers of the new configuration.
         if let Some(member) = &mut self.cluster
             && self.config.syncs_connections()
-            && !config.syncs_connections()
+            && !loaded.config.syncs_connections()
         {
             member.handle.sync.stop().await;
         }
-        let result = self.replace_config(config, warnings, differences, cut, cause).await;
+
+        let result = self.replace_config(loaded, removal, cause).await;
         if result.is_err() {
             self.reconciler.on_change(&self.config, self.realservers.health().decisions());
             if let Some(member) = &self.cluster {
@@ -93,17 +116,21 @@ impl Director {
     }
 
     /// Answers `lvsd plan`. A trial runs on the check thread, and ends if the operator does not wait for it.
-    fn answer_preview(
-        &mut self,
-        loaded: Result<Loaded, RequestError>,
-        mut reply: oneshot::Sender<Result<Preview, RequestError>>,
-    ) {
-        let (plan, Loaded { config, warnings, differences, trial, .. }) =
-            match loaded.and_then(|it| Ok((self.dry_run(&it.config, false)?, it))) {
-                Ok(planned) => planned,
-                Err(error) => return drop(reply.send(Err(error))),
-            };
-        let [keys, active_keys] = [&config, &self.config].map(|it| it.cluster.as_ref().map(|it| &it.keys));
+    fn answer_preview(&mut self, loaded: Result<Loaded, RequestError>, mut reply: Reply<Preview>) {
+        let planned = loaded.and_then(|loaded| {
+            let plan = self.dry_run(&loaded.config, Removal::Drain)?;
+            Ok((loaded, plan))
+        });
+        let (Loaded { config, warnings, differences, trial, .. }, plan) = match planned {
+            Ok(planned) => planned,
+            Err(error) => {
+                let _ = reply.send(Err(error));
+                return;
+            }
+        };
+
+        let keys = config.cluster.as_ref().map(|cluster| &cluster.keys);
+        let active_keys = self.config.cluster.as_ref().map(|cluster| &cluster.keys);
         let mut preview = Preview {
             differences,
             warnings: warnings.iter().map(ToString::to_string).collect(),
@@ -116,10 +143,14 @@ impl Director {
         if preview.changes.is_empty() && !preview.differences.is_empty() {
             ONLY_SETTINGS.clone_into(&mut preview.summary);
         }
-        let Some(trial) = trial else { return drop(reply.send(Ok(preview))) };
+
+        let Some(trial) = trial else {
+            let _ = reply.send(Ok(preview));
+            return;
+        };
         let directory = self.storage.store.directory().to_owned();
-        let (changed, health) =
-            (ChangedServices::new(&config, &self.config, self.realservers.health()), plan.health);
+        let changed = ChangedServices::new(&config, &self.config, self.realservers.health());
+        let health = plan.health;
         self.realservers.checks().runtime.spawn(async move {
             let tried = tokio::select! {
                 tried = trial.run(&directory) => tried,
@@ -140,7 +171,7 @@ impl Director {
     /// What a reload with this configuration would change in the kernel now.
     #[cfg(test)]
     pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, RequestError> {
-        self.dry_run(config, false).map(|plan| self.describe(&plan))
+        self.dry_run(config, Removal::Drain).map(|plan| self.describe(&plan))
     }
 
     fn describe(&self, plan: &ReloadPlan) -> Preview {
@@ -148,8 +179,8 @@ impl Director {
     }
 
     /// Plans the changes for a configuration without applying them.
-    fn dry_run(&mut self, config: &Config, cut: bool) -> Result<ReloadPlan, RequestError> {
-        let plan = self.plan(config, BTreeSet::new(), cut);
+    fn dry_run(&mut self, config: &Config, removal: Removal) -> Result<ReloadPlan, RequestError> {
+        let plan = self.plan(config, BTreeSet::new(), removal);
         // Planning makes the kernel thread watch the sysctls of the planned configuration. Return to those of the active one.
         self.reconciler.on_change(&self.config, self.realservers.health().decisions());
         plan
@@ -158,50 +189,63 @@ impl Director {
     /// Applies a configuration to the kernel first, and to everything else only after that has succeeded.
     pub(super) async fn replace_config(
         &mut self,
-        config: Config,
-        warnings: Vec<Diagnostic>,
-        differences: Vec<Difference>,
-        cut: bool,
+        Loaded { config, warnings, differences, .. }: Loaded,
+        removal: Removal,
         cause: Cause,
     ) -> Result<Applied, RequestError> {
-        let (mut attempt, is_reload) = (1, self.reconciler.is_configured());
-        let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
-            let ReloadPlan { overrides, override_changes, health, service_changes, routed_vips, kernel } =
-                self.plan(&config, BTreeSet::new(), cut)?;
-            let mut message = kernel.moved_clients();
-            message.extend(kernel.untranslated_flows());
-            let has_only_settings = !differences.is_empty() && kernel.is_empty();
-            match self.reconciler.apply(kernel, cause).await {
-                Ok(summary) => {
-                    let summary = if has_only_settings { ONLY_SETTINGS.to_owned() } else { summary };
-                    message.extend(override_changes.iter().map(ToString::to_string));
-                    self.report_override_changes(&override_changes, cause);
-                    break (summary, message, overrides, health, service_changes, routed_vips);
+        let is_reload = self.reconciler.is_configured();
+        let mut attempt = 1;
+        loop {
+            let plan = self.plan(&config, BTreeSet::new(), removal)?;
+            let mut lines = plan.kernel.moved_clients();
+            lines.extend(plan.kernel.untranslated_flows());
+            let has_only_settings = !differences.is_empty() && plan.kernel.is_empty();
+            let summary = match self.reconciler.apply(plan.kernel, cause).await {
+                Ok(_) if has_only_settings => ONLY_SETTINGS.to_owned(),
+                Ok(summary) => summary,
+                // Another program has changed the kernel since the plan.
+                Err(error) if error.is_raced() && attempt < ATTEMPTS => {
+                    attempt += 1;
+                    continue;
                 }
-                Err(error) if error.is_raced() && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(error.into()),
-            }
-        };
-        let path = config.path.display().to_string();
-        for warning in warnings {
-            self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
-        }
-        if is_reload {
-            message.extend(self.unusable_settings(&config));
-        }
-        message.push(summary.clone());
-        self.events.record(Kind::Applied, path, summary, cause);
-        self.realservers.report_service_changes(&service_changes, cause);
+            };
 
+            lines.extend(plan.override_changes.iter().map(ToString::to_string));
+            if is_reload {
+                lines.extend(self.unusable_settings(&config));
+            }
+            lines.push(summary.clone());
+
+            self.report_override_changes(&plan.override_changes, cause);
+            let path = config.path.display().to_string();
+            for warning in warnings {
+                self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
+            }
+            self.events.record(Kind::Applied, path, summary, cause);
+            self.realservers.report_service_changes(&plan.service_changes, cause);
+
+            self.routed_vips = plan.routed_vips;
+            self.configure_components(config, plan.health, plan.overrides, cause).await;
+            return Ok(Applied { differences, message: lines.join("\n") });
+        }
+    }
+
+    async fn configure_components(
+        &mut self,
+        config: Config,
+        health: HealthTracker,
+        overrides: Overrides,
+        cause: Cause,
+    ) {
         if config.discovered != self.config.discovered {
             self.storage.store.save_discovered(&config.discovered);
         }
-        (self.config, self.routed_vips) = (config, routed_vips);
+        self.config = config;
         self.loader.on_applied(&self.config);
         self.realservers.configure(&self.config, &mut self.reconciler, health, overrides, cause).await;
         self.alerts.reload(&self.config);
         self.page.configure(&self.config);
-        Ok(Applied { differences, message: message.join("\n") })
     }
 
     /// Compares a configuration with the current state. `examined` are the services that `lvsd doctor` probes.
@@ -209,9 +253,10 @@ impl Director {
         &self,
         config: &Config,
         examined: BTreeSet<Name>,
-        cut: bool,
+        removal: Removal,
     ) -> Result<ReloadPlan, RequestError> {
         let observed = self.reconciler.observe(config, examined)?;
+        // At a boot, an interface can appear after the start of lvsd.
         if self.reconciler.is_configured() {
             check_interfaces(config, &self.config, &observed.kernel)?;
         }
@@ -222,7 +267,7 @@ impl Director {
             routed_vips: &self.routed_vips,
             adopt: self.loader.adopt,
         };
-        plan(config, current, observed, cut)
+        plan(config, current, observed, removal)
     }
 
     /// Removes everything that lvsd owns from the kernel, addresses first.

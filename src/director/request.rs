@@ -2,70 +2,54 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::anyhow;
 use failover::core::Shutdown;
-use jiff::Timestamp;
-use tokio::sync::{broadcast, oneshot};
+use tokio::sync::oneshot;
 
+use super::candidate::Admit;
 use super::cluster::ClusterMember;
 use super::error::Reply;
 use super::first_checks::FirstChecks;
-use super::loading::{ActiveFile, Input, Job, RolloutStatus};
+use super::loading::{Activated, Job, LoadKind, RolloutStatus};
 use super::{
-    Applied, CibSession, ConnectionNames, Director, FailedCheck, OperatorCommand, Overridden,
-    OverrideCommand, Prediction, Preview, RealserverQuery, RequestError,
+    CibSession, ConnectionNames, Director, FailedCheck, OperatorCommand, Overridden, OverrideCommand,
+    Prediction, Preview, RealserverQuery, RequestError,
 };
 use crate::status::Diagnosis;
 use crate::status::usage::Usage;
 use crate::support::object::Object;
 
-pub enum Request {
-    /// Reads the configuration file again. `cut` ends connections instead of draining them.
-    Reload {
-        cut: bool,
-        user: Option<String>,
-        reply: oneshot::Sender<Result<Applied, RequestError>>,
-    },
-    /// Reloads with this text in place of the content of the configuration file. Other reloads then wait for `ResumeReloads`, since they
-    /// would read the former file.
+/// What `rollout`, which owns `lvsd.toml` and its versions, requests. The director only answers.
+pub enum ConfigRequest {
+    /// Makes a configuration the active one.
     Load {
-        text: Arc<[u8]>,
-        reply: Reply<Applied>,
+        kind: LoadKind,
+        admit: Admit,
+        reply: Reply<Activated>,
     },
-    /// Returns the path of the file with the keys of the heartbeats.
-    LocateKeys {
-        reply: oneshot::Sender<Option<PathBuf>>,
+    /// Returns what a load would change.
+    Plan {
+        /// The file's name in errors.
+        path: PathBuf,
+        admit: Admit,
+        /// Also runs the new and changed checks, including their programs.
+        try_checks: bool,
+        reply: Reply<Preview>,
     },
-    /// Reads those keys again.
-    LoadKeys {
-        reply: Reply<Applied>,
-    },
-    /// Returns how the services fare that the last `Load` has changed.
+    /// Returns how the services fare that the last version has changed.
     ReadFirstChecks {
         reply: oneshot::Sender<FirstChecks>,
     },
-    /// Returns the active file, and a queue of the files that become active later.
-    WatchFiles {
-        reply: oneshot::Sender<(ActiveFile, broadcast::Receiver<ActiveFile>)>,
-    },
-    ResumeReloads,
-    /// Tells that the active version has replaced the configuration file, which a reload may have refused.
+    SetStatus(RolloutStatus),
+    /// Tells that the active version has replaced `lvsd.toml`, which a reload may have refused.
     ForgetRefusal,
-    SetRolloutStatus(RolloutStatus),
+}
+
+pub enum Request {
+    Config(ConfigRequest),
     /// Tells why the status page is not served, or that this fault has ended.
     SetPageError(Option<String>),
-    /// Returns what a reload with this configuration text would change.
-    Plan {
-        path: PathBuf,
-        text: Vec<u8>,
-        /// Also runs the new and changed checks, including their programs.
-        try_checks: bool,
-        /// Whether the text is a version of the cluster, in which other nodes may have joined or left.
-        is_version: bool,
-        reply: oneshot::Sender<Result<Preview, RequestError>>,
-    },
     /// Runs `lvsd doctor` on this director, for one service or for all.
     Examine {
         service: Option<String>,
@@ -166,44 +150,16 @@ impl Director {
     pub(super) async fn on_request(&mut self, request: Request) -> ControlFlow<anyhow::Result<()>> {
         let cluster = self.cluster.as_ref();
         match request {
-            Request::Reload { cut, user, reply } => {
-                self.loader.load(&self.config, Job::Reload { cut, input: Input::File(user), reply })
-            }
-            Request::Load { text, reply } => {
-                self.loader.load(&self.config, Job::Reload { cut: false, input: Input::Version(text), reply })
-            }
-            Request::LocateKeys { reply } => {
-                drop(reply.send(self.config.cluster.as_ref().map(|it| it.keys.clone())))
-            }
-            Request::LoadKeys { reply } => {
-                self.loader.load(&self.config, Job::Reload { cut: false, input: Input::Active, reply })
-            }
-            Request::ReadFirstChecks { reply } => {
-                let checks = self.first_checks();
-                tokio::spawn(async move { drop(reply.send(checks.await)) });
-            }
-            Request::WatchFiles { reply } => drop(reply.send(self.loader.watch_files(&self.config))),
-            Request::ResumeReloads => self.loader.resume_reloads(&self.config),
-            Request::ForgetRefusal => {
-                self.loader.forget_refusal();
-                self.status.invalidate();
-            }
-            Request::SetRolloutStatus(status) => {
-                self.loader.rollout = (Timestamp::now(), status);
-                self.status.invalidate();
-            }
+            Request::Config(request) => self.on_config_request(request),
             Request::SetPageError(error) => {
                 self.page.set_error(error);
                 self.status.invalidate();
             }
-            Request::Plan { path, text, try_checks, is_version, reply } => {
-                self.loader.load(&self.config, Job::Preview { path, text, try_checks, is_version, reply })
-            }
             Request::Examine { service, reply } => self.examine(service, reply).await,
-            Request::Predict { command, reply } => drop(reply.send(self.predict(command))),
+            Request::Predict { command, reply } => answer(reply, self.predict(command)),
             Request::SetOverride { command, token, reply } => self.set_override(command, token, reply),
-            Request::NameConnections { reply } => drop(reply.send(self.connection_names())),
-            Request::ListFailedChecks { reply } => drop(reply.send(Ok(self.failed_checks().await))),
+            Request::NameConnections { reply } => answer(reply, self.connection_names()),
+            Request::ListFailedChecks { reply } => answer(reply, Ok(self.failed_checks().await)),
             Request::ReadUsage { query, reply } => self.read_usage(&query, reply),
             Request::SetStandby { node, standby, token, reply } => {
                 self.on_standby(node.as_deref(), standby, token.as_deref(), reply)
@@ -220,33 +176,31 @@ impl Director {
             }
             Request::UnmanageVip { vip, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    member.maintain(&vip, "is unmanaged", async |it| it.unmanage().await)
+                    member.maintain(&vip, "is unmanaged", async |maintenance| maintenance.unmanage().await)
                 });
             }
             Request::ManageVip { vip, force, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    member.maintain(&vip, "is managed again", move |it| it.manage(force))
+                    member.maintain(&vip, "is managed again", move |maintenance| maintenance.manage(force))
                 });
             }
             Request::TestAlerts { reply } => {
                 let test = self.alerts.test();
-                tokio::spawn(async move { drop(reply.send(test.await.map_err(RequestError::AlertTest))) });
+                tokio::spawn(async move { answer(reply, test.await.map_err(RequestError::AlertTest)) });
             }
             Request::OpenCib { reply } => {
-                drop(
-                    reply.send(
-                        cluster.ok_or(RequestError::Alone).map(|member| member.cib_session(&self.config)),
-                    ),
-                );
+                let session = cluster.map(|member| member.cib_session(&self.config));
+                answer(reply, session.ok_or(RequestError::Alone));
             }
             Request::PublishStatus { reply } => {
                 self.publish_status().await;
-                let _ = reply.send(());
+                answer(reply, ());
             }
             Request::IsIdle { since, reply } => {
                 let is_passive = cluster.is_none() && !self.realservers.health().has_checks();
-                let _ = reply
-                    .send(is_passive && self.status.is_current(since, self.loader.file(), &self.reconciler));
+                let is_idle =
+                    is_passive && self.status.is_current(since, self.loader.file(), &self.reconciler);
+                answer(reply, is_idle);
             }
             Request::Stop(shutdown) => {
                 self.hand_over(shutdown).await;
@@ -258,9 +212,35 @@ impl Director {
                 self.leave(Shutdown::Stop, true).await;
                 return ControlFlow::Break(Ok(()));
             }
-            Request::Retire => return self.on_release(oneshot::channel().0).await,
+            Request::Retire => {
+                let (unread_reply, _) = oneshot::channel();
+                return self.on_release(unread_reply).await;
+            }
         }
         ControlFlow::Continue(())
+    }
+
+    fn on_config_request(&mut self, request: ConfigRequest) {
+        match request {
+            ConfigRequest::Load { kind, admit, reply } => {
+                self.loader.load(&self.config, Job::Load { kind, reply }, admit);
+            }
+            ConfigRequest::Plan { path, admit, try_checks, reply } => {
+                self.loader.load(&self.config, Job::Preview { path, try_checks, reply }, admit);
+            }
+            ConfigRequest::ReadFirstChecks { reply } => {
+                let checks = self.first_checks();
+                tokio::spawn(async move { answer(reply, checks.await) });
+            }
+            ConfigRequest::SetStatus(status) => {
+                self.loader.set_rollout_status(status);
+                self.status.invalidate();
+            }
+            ConfigRequest::ForgetRefusal => {
+                self.loader.forget_refusal();
+                self.status.invalidate();
+            }
+        }
     }
 
     fn on_standby(&mut self, node: Option<&str>, standby: bool, token: Option<&str>, reply: Reply) {
@@ -269,12 +249,14 @@ impl Director {
                 Ok(member.run_command(member.set_standby(node, standby)?, token))
             });
         }
-        if let (Some(_), Ok(what)) = (token, self.standby_effect(standby)) {
+        if token.is_some()
+            && let Ok(what) = self.standby_effect(standby)
+        {
             self.events.record_command(Object::Node(self.node.clone()), what, token);
         }
         match self.set_standby(standby) {
             Ok(message) => self.storage.reply_when_saved(reply, message),
-            refused => drop(reply.send(refused)),
+            refused => answer(reply, refused),
         }
     }
 
@@ -282,7 +264,7 @@ impl Director {
         let was_member = self.cluster.is_some();
         let result = self.release().await;
         let is_released = result.is_ok();
-        drop(reply.send(result));
+        answer(reply, result);
         if is_released {
             return ControlFlow::Break(Ok(()));
         }
@@ -295,6 +277,11 @@ impl Director {
     }
 }
 
+fn answer<T>(reply: oneshot::Sender<T>, value: T) {
+    // The client may have disconnected.
+    let _ = reply.send(value);
+}
+
 /// Runs a command of the cluster in a task of its own, so that the director does not wait for its effect.
 fn run_in_background<F>(
     cluster: Option<&ClusterMember>,
@@ -304,7 +291,9 @@ fn run_in_background<F>(
     F: Future<Output = Result<String, RequestError>> + Send + 'static,
 {
     match cluster.ok_or(RequestError::Alone).and_then(prepare) {
-        Ok(command) => drop(tokio::spawn(async move { drop(reply.send(command.await)) })),
-        Err(error) => drop(reply.send(Err(error))),
+        Ok(command) => {
+            tokio::spawn(async move { answer(reply, command.await) });
+        }
+        Err(error) => answer(reply, Err(error)),
     }
 }

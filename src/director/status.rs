@@ -127,7 +127,8 @@ impl Director {
     /// Schedules a new status for the other directors if the problems may have changed.
     pub(super) fn schedule_status(&mut self) {
         let Some(member) = self.cluster.as_mut().filter(|it| !it.handle.witness) else { return };
-        let causes = Causes { last_event: self.events.last_id(), rollout_changed_at: self.loader.rollout.0 };
+        let causes =
+            Causes { last_event: self.events.last_id(), rollout_changed_at: self.loader.rollout_changed_at };
         let has_cluster_changed = member.status_changes.borrow_and_update().has_changed();
         self.status.refresh.observe(causes, has_cluster_changed, Instant::now());
     }
@@ -221,10 +222,9 @@ impl Director {
             page_error: self.page.error(),
             rollout: loader
                 .rollout
-                .1
                 .problem
                 .as_ref()
-                .map(|(what, command)| (loader.rollout.0, &what[..], *command)),
+                .map(|problem| (loader.rollout_changed_at, problem.what.as_str(), problem.command)),
             lookup_problems: loader.lookups.problems(),
             path_limits: realservers.path_limits(),
             overrides: realservers.overrides(),

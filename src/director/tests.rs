@@ -32,6 +32,7 @@ use crate::realservers::overrides::Action;
 use crate::reconcile::desired::desired;
 use crate::reconcile::state::{Found, State, read_discovered};
 use crate::reconcile::{DRAIN_CHECK, RETRY};
+use crate::rollout::admit::{Input, Site};
 use crate::support::events::{Kind, Subkind};
 use crate::support::watchdog::Watchdog;
 
@@ -162,9 +163,12 @@ impl Director {
 
     pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
-        self.loader.load(&self.config, Job::Reload { cut, input: loading::Input::File(None), reply });
+        let kind = LoadKind::Reload(if cut { Removal::Cut } else { Removal::Drain });
+        let site =
+            Site { node: self.node.clone(), state_directory: self.storage.store.directory().to_owned() };
+        self.loader.load(&self.config, Job::Load { kind, reply }, site.admission_of(Input::Reload));
         self.finish_jobs().await;
-        result.await.unwrap().map(|applied| applied.message)
+        result.await.unwrap().map(|activated| activated.applied.message)
     }
 
     async fn use_lookup(&mut self, lookup: Lookup) {

@@ -1,7 +1,7 @@
 //! The director's side of `lvsd cluster join`: issues tokens, and answers the machines that present them.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -12,12 +12,14 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::joining::{Applicant, Request, Step, TIMEOUT, Welcome};
+use super::members::{self, NewMember};
 use super::ping_host;
 use super::token::{Bearer, Refusal, Token, Tokens};
 use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
 use crate::kernel::random;
-use crate::rollout::{NewMember, Rollout};
+use crate::rollout::Rollout;
 use crate::support::events::{Cause, Kind};
+use crate::support::threads::lock;
 
 const MAX_REQUEST_BYTES: usize = 4096;
 const MAX_CONNECTIONS: usize = 32;
@@ -69,12 +71,12 @@ impl Admission {
     async fn serve(self: Arc<Self>, mut strangers: Strangers) {
         let mut open = Vec::<(IpAddr, JoinHandle<Option<()>>)>::new();
         while let Some(stream) = strangers.recv().await {
-            let Ok(from) = stream.peer_addr().map(|it| it.ip()) else { continue };
+            let Ok(from) = stream.peer_addr().map(|address| address.ip()) else { continue };
             open.retain(|(_, task)| !task.is_finished());
-            if open.len() < MAX_CONNECTIONS
-                && open.iter().filter(|(it, _)| *it == from).count() < MAX_PER_ADDRESS
-            {
-                open.push((from, tokio::spawn(Arc::clone(&self).converse(stream, from))));
+            let from_same_address = open.iter().filter(|(address, _)| *address == from).count();
+            if open.len() < MAX_CONNECTIONS && from_same_address < MAX_PER_ADDRESS {
+                let task = tokio::spawn(Arc::clone(&self).converse(stream, from));
+                open.push((from, task));
                 sleep(PAUSE).await;
             }
         }
@@ -107,7 +109,11 @@ impl Admission {
             }
             checked
         };
-        checked.inspect_err(|refusal| self.report(*refusal, from)).map_err(|it| it.to_string())?;
+        if let Err(refusal) = checked {
+            self.report(refusal, from);
+            return Err(refusal.to_string());
+        }
+
         self.take_step(step, &bearer, from).await.map_err(|error| {
             let text = format!("{error:#}");
             match text.split_once(['\n', '"']) {
@@ -138,7 +144,7 @@ impl Admission {
             }
             Step::Try(Applicant { name, links, tie_break }) => {
                 let new = NewMember { name, role, links, key, tie_break };
-                let file = self.rollout.file_with(&new).await?;
+                let file = members::try_adding(&self.rollout, &new).await?;
                 if let Some(host) = tie_break {
                     ping_host::check(host, "the director").await?;
                 }
@@ -147,11 +153,13 @@ impl Admission {
             }
             Step::Add(Applicant { name, links, tie_break }) => {
                 let new = NewMember { name, role, links, key, tie_break };
-                let file = self.rollout.add_member(&new).await;
-                if !is_member && (file.is_ok() || self.member_with(key).is_some()) {
+                let added = members::add(&self.rollout, &new).await;
+                // A change that has not completed everywhere can still have made the machine a member, which spends the token.
+                if !is_member && (added.is_ok() || self.member_with(key).is_some()) {
                     lock(&self.tokens).bind(&Bearer { is_member: true, ..*bearer }, from);
                 }
-                let (file, keys) = (file?, calls.keys().context("the daemon stops; try again")?);
+                let file = added?;
+                let keys = calls.keys().context("the daemon stops; try again")?;
                 self.record(
                     Kind::OperatorCommand,
                     format!("{} at {from} has joined as a {}", new.name, role.name()),
@@ -164,7 +172,7 @@ impl Admission {
     async fn until_ready(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
-            match self.rollout.can_change_members().await {
+            match members::check_ready(&self.rollout).await {
                 Err(_) if self.cluster().is_ok() && Instant::now() < deadline => sleep(READY_INTERVAL).await,
                 result => return result,
             }
@@ -173,25 +181,20 @@ impl Admission {
 
     fn cluster(&self) -> anyhow::Result<(&Calls, Arc<Trust>)> {
         let calls = self.rollout.calls();
-        calls
-            .zip(calls.and_then(|it| it.trust().borrow().clone()))
-            .context("apply is turned off; run `lvsd allow-apply` on each node")
+        let trust = calls.and_then(|calls| calls.trust().borrow().clone());
+        calls.zip(trust).context("apply is turned off; run `lvsd allow-apply` on each node")
     }
 
     fn member_with(&self, key: [u8; 32]) -> Option<MemberId> {
         let (calls, trust) = self.cluster().ok()?;
-        calls
-            .settings()
-            .ok()?
-            .nodes
-            .iter()
-            .find(|(it, _)| trust.key_of(&it.name) == Some(key))
-            .map(|(it, _)| it.member)
+        let settings = calls.settings().ok()?;
+        let (node, _) = settings.nodes.iter().find(|(node, _)| trust.key_of(&node.name) == Some(key))?;
+        Some(node.member)
     }
 
     fn report(&self, refusal: Refusal, from: IpAddr) {
         let mut last = lock(&self.last_refusal);
-        if last.is_none_or(|it| it.elapsed() >= REFUSAL_INTERVAL) {
+        if last.is_none_or(|reported_at| reported_at.elapsed() >= REFUSAL_INTERVAL) {
             *last = Some(Instant::now());
             self.record(Kind::Warned, format!("{from} may not join: {refusal}"));
         }
@@ -201,8 +204,4 @@ impl Admission {
         let cause = if kind == Kind::Warned { "cluster" } else { Cause::Operator.into() };
         self.rollout.events().record(kind, "token", what, cause);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -19,9 +19,10 @@ use failover::core::View;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::members;
 use crate::cluster::Report;
 use crate::cluster::peers::node_key;
-use crate::config::{Config, MAX_BYTES, Purpose, read_limited};
+use crate::config::{Cluster, Config, MAX_BYTES, Purpose, read_limited};
 use crate::kernel::interface_names;
 use crate::reconcile::state::read_discovered;
 use crate::rollout::Rollout;
@@ -88,9 +89,15 @@ impl Founder {
         rollout: Rollout,
         report: Option<watch::Receiver<Arc<Report>>>,
     ) -> Arc<Self> {
-        let (node, directory) = (node.to_ascii_lowercase(), directory.to_owned());
-        let (is_written, restart) = Default::default();
-        Arc::new(Self { node, directory, rollout, report, started: Instant::now(), is_written, restart })
+        Arc::new(Self {
+            node: node.to_ascii_lowercase(),
+            directory: directory.to_owned(),
+            rollout,
+            report,
+            started: Instant::now(),
+            is_written: Mutex::new(false),
+            restart: Notify::new(),
+        })
     }
 
     #[must_use]
@@ -100,10 +107,10 @@ impl Founder {
 
     /// The members that this node does not hear. After a start, waits until their heartbeats could have arrived.
     pub async fn silent_nodes(&self) -> Vec<String> {
-        let nodes = || self.view().into_iter().flat_map(|it| it.nodes);
-        let deadtime = nodes().filter_map(|it| it.lease).max().unwrap_or_default();
+        let nodes = || self.view().into_iter().flat_map(|view| view.nodes);
+        let deadtime = nodes().filter_map(|node| node.lease).max().unwrap_or_default();
         sleep_until(self.started + deadtime).await;
-        nodes().filter(|it| !it.state.is_heard()).map(|it| it.name).collect()
+        nodes().filter(|node| !node.state.is_heard()).map(|node| node.name).collect()
     }
 
     /// Returns when the daemon has to execute itself again.
@@ -123,40 +130,31 @@ impl Founder {
             return Ok(Progress::Starting);
         }
         let text = self.rollout.active_text().await?;
-        let config = self.in_background(move |it| it.parse(&text)).await?;
+        let config = self.in_background(move |founder| founder.parse(&text)).await?;
         if let Some((cluster, view)) = config.cluster.as_ref().zip(self.view()) {
-            if view.voters == 1
-                && matches!(&view.nodes[..], [me] if me.is_voter)
-                && !self.has_lost_key(&config)
-            {
+            let is_founded = view.voters == 1 && matches!(&view.nodes[..], [me] if me.is_voter);
+            if is_founded && !self.has_lost_key(&config) {
                 init::check_repetition(&command, cluster)?;
-                let message = format!(
-                    "{} is the only member of the cluster {}; there is no failover yet",
-                    self.node, cluster.name
-                );
-                let has_version = self.started.elapsed() > VERSION_TIMEOUT
-                    || self.rollout.can_change_members().await.is_ok();
-                return Ok(if view.quorate && has_version {
-                    Progress::Complete(message)
-                } else {
-                    Progress::Starting
-                });
+                return Ok(self.progress_after_restart(cluster, &view).await);
             }
             // A daemon that has just started has not heard anybody yet.
             sleep_until(self.started + cluster.deadtime * 2).await;
         }
+
         let intent = Intent::new(&config, &self.node);
-        let draft = self.in_background(move |it| {
-            let key = is_confirmed.then(|| node_key(&it.directory)).transpose()?;
+        let draft = self.in_background(move |founder| {
+            // `node_key` can create a key, but only a confirmed command may change anything.
+            let key = if is_confirmed { Some(node_key(&founder.directory)?) } else { None };
             match command {
-                Founding::Init { name, links } => init::draft(it, &config, name, links, key),
-                Founding::Recover => recover::draft(it, &config, key),
+                Founding::Init { name, links } => init::draft(founder, &config, name, links, key),
+                Founding::Recover => recover::draft(founder, &config, key),
             }
         });
         let Draft { text, warnings, prepare } = draft.await?;
         if !is_confirmed {
             return Ok(Progress::Possible(warnings));
         }
+
         let directory = self.directory.clone();
         self.rollout
             .write_for_restart(text, move || prepare().and_then(|()| intent.write(&directory)))
@@ -164,6 +162,18 @@ impl Founder {
         *is_written = true;
         self.restart.notify_one();
         Ok(Progress::Starting)
+    }
+
+    async fn progress_after_restart(&self, cluster: &Cluster, view: &View) -> Progress {
+        let awaits_version =
+            self.started.elapsed() <= VERSION_TIMEOUT && members::check_ready(&self.rollout).await.is_err();
+        if awaits_version || !view.quorate {
+            return Progress::Starting;
+        }
+        Progress::Complete(format!(
+            "{} is the only member of the cluster {}; there is no failover yet",
+            self.node, cluster.name
+        ))
     }
 
     async fn in_background<T: Send + 'static>(
@@ -178,13 +188,14 @@ impl Founder {
     }
 
     fn view(&self) -> Option<View> {
-        self.report.as_ref().map(|it| Arc::clone(&it.borrow())).map(|it| it.view.clone())
+        let report = Arc::clone(&self.report.as_ref()?.borrow());
+        Some(report.view.clone())
     }
 
     /// Whether the file has a key for this node, but the state directory lacks that key or the pins.
     fn has_lost_key(&self, config: &Config) -> bool {
-        let listed = config.cluster.as_ref().and_then(|it| it.node(&self.node)?.key);
-        listed.is_some() && self.rollout.calls().is_some_and(|it| it.trust().borrow().is_none())
+        let listed = config.cluster.as_ref().and_then(|cluster| cluster.node(&self.node)?.key);
+        listed.is_some() && self.rollout.calls().is_some_and(|calls| calls.trust().borrow().is_none())
     }
 
     /// Reads a text as the next start would.

@@ -21,7 +21,7 @@ use crate::config::MAX_BYTES;
 /// The time for the handshake, and again for the request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a director may take to change the file on all nodes.
-const PATIENCE: Duration = Duration::from_secs(200);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(200);
 const RETRY: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
@@ -68,12 +68,14 @@ pub struct Joiner {
 impl Joiner {
     /// Checks the token and the identity of the director.
     pub async fn greet(&self) -> anyhow::Result<Welcome> {
-        Ok(self.ask(Step::Greet).await?.0)
+        let (welcome, _) = self.ask(Step::Greet).await?;
+        Ok(welcome)
     }
 
     /// Returns the file that this machine would get. From now on, no other machine can use the token.
     pub async fn fetch_file(&self, applicant: &Applicant) -> anyhow::Result<Vec<u8>> {
-        Ok(self.ask::<()>(Step::Try(applicant.clone())).await?.1)
+        let ((), file) = self.ask(Step::Try(applicant.clone())).await?;
+        Ok(file)
     }
 
     /// Makes this machine a member without a vote. Returns the keys of the heartbeats, and its file.
@@ -89,7 +91,9 @@ impl Joiner {
             sleep(RETRY).await;
             stream = self.connect().await;
         }
-        let (mut stream, director) = (stream?, self.director.ip());
+        let mut stream = stream?;
+        let director = self.director.ip();
+
         let request = serde_json::to_vec(&Request {
             secret: self.token.secret,
             is_witness: self.role == Role::Witness,
@@ -97,10 +101,13 @@ impl Joiner {
         })?;
         let exchange = async {
             stream.send(&request).await?;
-            Ok((stream.receive(MAX_BYTES, PATIENCE).await?, stream.receive(MAX_BYTES, TIMEOUT).await?))
+            let answer = stream.receive(MAX_BYTES, ANSWER_TIMEOUT).await?;
+            let file = stream.receive(MAX_BYTES, TIMEOUT).await?;
+            Ok((answer, file))
         };
         let (answer, file) =
             exchange.await.map_err(|error: CallError| anyhow!("{director}: {error}; repeat this command"))?;
+
         let answer: Result<T, String> = serde_json::from_slice(&answer).map_err(|_| {
             anyhow!("cannot read the answer of {director}; install the same release on both machines")
         })?;
@@ -108,7 +115,8 @@ impl Joiner {
     }
 
     async fn connect(&self) -> anyhow::Result<JoinStream> {
-        let (director, port) = (self.director.ip(), self.director.port());
+        let director = self.director.ip();
+        let port = self.director.port();
         let unreachable = |cause: String| anyhow!("{director}: {}", CallError::Unreachable { port, cause });
         let handshake = async {
             let stream =

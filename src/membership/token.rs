@@ -84,31 +84,41 @@ impl Tokens {
 
     /// Whether a machine at this address could have a valid token.
     pub(super) fn is_open_for(&self, from: IpAddr, now: BootTime) -> bool {
-        self.0.iter().any(|it| now.since(it.at) < LIFETIME && it.spent_from.is_none_or(|it| it == from))
+        self.0.iter().any(|issued| {
+            now.since(issued.at) < LIFETIME && issued.spent_from.is_none_or(|address| address == from)
+        })
     }
 
     /// The holder of a token can repeat its join, but cannot return with that token after its removal.
     pub(super) fn check(&mut self, bearer: &Bearer, now: BootTime) -> Result<(), Refusal> {
-        match self.find(bearer).ok_or(Refusal::Wrong)? {
-            it if now.since(it.at) >= LIFETIME => Err(Refusal::Expired),
-            it if it.holder.is_some_and(|key| key != bearer.key) => Err(Refusal::Used),
-            it if it.spent_from.is_some() && !bearer.is_member => Err(Refusal::Used),
-            it if it.role != bearer.role => Err(Refusal::OtherRole(it.role)),
-            _ => Ok(()),
+        let issued = self.find(bearer).ok_or(Refusal::Wrong)?;
+        if now.since(issued.at) >= LIFETIME {
+            return Err(Refusal::Expired);
         }
+        let has_other_holder = issued.holder.is_some_and(|key| key != bearer.key);
+        let was_removed = issued.spent_from.is_some() && !bearer.is_member;
+        if has_other_holder || was_removed {
+            return Err(Refusal::Used);
+        }
+        if issued.role != bearer.role {
+            return Err(Refusal::OtherRole(issued.role));
+        }
+        Ok(())
     }
 
     /// Keeps a checked token for this machine. A member spends it.
     pub(super) fn bind(&mut self, bearer: &Bearer, from: IpAddr) {
         if let Some(issued) = self.find(bearer) {
             issued.holder = Some(bearer.key);
-            issued.spent_from = bearer.is_member.then_some(from).or(issued.spent_from);
+            if bearer.is_member {
+                issued.spent_from = Some(from);
+            }
         }
     }
 
     fn find(&mut self, bearer: &Bearer) -> Option<&mut Issued> {
         let key = hmac_key(&bearer.secret);
-        self.0.iter_mut().find(|it| hmac::verify(&key, &[], it.tag.as_ref()).is_ok())
+        self.0.iter_mut().find(|issued| hmac::verify(&key, &[], issued.tag.as_ref()).is_ok())
     }
 }
 

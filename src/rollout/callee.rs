@@ -8,139 +8,125 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::message::{INTERFACES_LEVEL, Message, NodePlan, NodeState, Text, decode, encode};
-use super::node::Node;
-use super::storage::{Storage, checksum};
+use super::admit::Input;
+use super::context::RolloutContext;
+use super::message::{INTERFACES_LEVEL, Message, NodePlan, NodeState, decode, encode};
+use super::storage::Storage;
+use super::text::{Text, checksum_of, reduced};
 use crate::cluster::peers::Call;
-use crate::config::{self, reduce_for_witness};
-use crate::director::{Preview, Request, RequestError};
+use crate::director::{ConfigRequest, Preview, RequestError};
 
 /// How many calls are answered at the same time. Each can hold a file in memory.
 const MAX_RUNNING: usize = 16;
 /// The most changes of the kernel that a plan lists.
 const MAX_CHANGES: usize = 1000;
 
-pub(super) async fn serve(node: Arc<Node>, mut calls: mpsc::Receiver<Call>) {
+pub(super) async fn serve(context: Arc<RolloutContext>, mut calls: mpsc::Receiver<Call>) {
     let mut running = JoinSet::new();
     while let Some(Call { caller, request, reply, .. }) = calls.recv().await {
         if running.len() == MAX_RUNNING {
             running.join_next().await;
         }
-        let node = Arc::clone(&node);
+        let context = Arc::clone(&context);
         running.spawn(async move {
-            let answer = answer(&node, &caller, &request).await;
-            drop(reply.send(answer.unwrap_or_else(|error| encode(&Err::<(), _>(format!("{error:#}")), &[]))));
+            let encoded = match answer(&context, &caller, &request).await {
+                Ok(encoded) => encoded,
+                Err(error) => encode(&Err::<(), _>(format!("{error:#}")), &[]),
+            };
+            let _ = reply.send(encoded);
         });
     }
 }
 
-async fn answer(node: &Node, caller: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+async fn answer(context: &RolloutContext, caller: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     fn success(value: impl Serialize, text: &[u8]) -> Vec<u8> {
         encode(&Ok::<_, ()>(value), text)
     }
-    let (_, trust) = node.cluster().context("its daemon is not ready; try again")?;
+    let (_, trust) = context.cluster().context("its daemon is not ready; try again")?;
     let is_director = trust.is_director(caller);
     let (message, text) = decode(request)?;
     Ok(match message {
         Message::Exchange(revision) => {
-            if let Some(revision) = revision.filter(|_| is_director) {
-                node.learn(&revision);
+            if is_director && let Some(revision) = revision {
+                context.learn(&revision);
             }
-            let progress = node.progress();
-            success(NodeState { progress, highest: node.state().highest }, &[])
+            let progress = context.state.progress();
+            success(NodeState { progress, highest: context.state.highest_version() }, &[])
         }
-        Message::Fetch(file) => {
-            let text = node.own_text(file).await.context("it does not have that file")?;
-            success((), &if is_director { text } else { reduced(text).await? })
+        Message::Fetch(checksum) => {
+            let text = context.own_text(checksum).await.context("it does not have that file")?;
+            let attachment = if is_director { text } else { reduced(text).await? };
+            success((), &attachment)
         }
         _ if !is_director => bail!("it accepts files only from directors, and {caller} is none"),
-        Message::Try { base, name } => success(try_file(node, text, base, &name).await?, &[]),
+        Message::Try { base, name } => success(try_file(context, text, base, &name).await?, &[]),
         Message::Store => {
-            store(node, text).await?;
+            store(context, text).await?;
             success((), &[])
         }
-        Message::Rotate(step) => success(super::rotation::take_step(node, step).await?, &[]),
-        Message::AwaitCopies => success(super::rotation::await_copies(node).await?, &[]),
-        Message::History => success(node.disk.run(Storage::history).await?, &[]),
+        Message::Rotate(step) => success(super::rotation::take_step(context, step).await?, &[]),
+        Message::AwaitCopies => success(super::rotation::await_copies(context).await?, &[]),
+        Message::History => success(context.disk.run(Storage::history).await?, &[]),
     })
-}
-
-/// The file for a witness.
-pub(super) async fn reduced(text: Text) -> anyhow::Result<Text> {
-    let reduced = tokio::task::spawn_blocking(move || reduce_for_witness(&text)).await?;
-    Ok(reduced.context("the file is invalid")?.into())
-}
-
-pub(super) async fn nodes_of(text: &Text) -> Option<Vec<config::Node>> {
-    let text = Arc::clone(text);
-    tokio::task::spawn_blocking(move || config::edit::nodes(&text)).await.ok()?
 }
 
 /// Checks a file on this machine, runs its new checks once, and tests that it can be written.
 pub(super) async fn try_file(
-    node: &Node,
+    context: &RolloutContext,
     text: Text,
     base: Checksum,
     name: &str,
 ) -> anyhow::Result<NodePlan> {
-    let plan = |reply| Request::Plan {
-        path: node.file.clone(),
-        text: text.to_vec(),
-        try_checks: true,
-        is_version: true,
-        reply,
-    };
-    let Preview {
-        differences,
-        mut changes,
-        summary,
-        notes,
-        tried,
-        emptied,
-        warnings,
-        changes_keys,
-        mut without_interface,
-    } = node.ask(plan).await?.map_err(|error| match error {
-        RequestError::File(report) => {
-            anyhow!(RequestError::File(report.in_file(name.into())).for_caller())
-        }
-        error => anyhow!(error.for_caller()),
-    })?;
+    let preview = plan_version(context, Arc::clone(&text), name).await?;
     ensure!(
-        !changes_keys,
+        !preview.changes_keys,
         "`lvsd apply` cannot change [cluster] keys; `lvsd cluster rotate-key` makes a new key. For another path, edit the file and run `lvsd reload` on each node"
     );
-    if changes.len() > MAX_CHANGES {
-        let rest = changes.drain(MAX_CHANGES..).count();
-        changes.push(format!("and {rest} more changes"));
-    }
-    changes.push(summary);
-    let new = checksum(&text);
-    let on_disk = node.disk.run(move |storage| {
+
+    let new = checksum_of(&text);
+    let tested = context.disk.run(move |storage| {
         let file = storage.config_file()?;
         file.test(&text)?;
-        Ok(file.read()?.map(|it| checksum(&it)))
+        file.checksum()
     });
-    let edited =
-        on_disk.await?.is_some_and(|it| it != base && it != new && !node.state().follower.may_replace(it));
-    let (tried, notes) = (tried.unwrap_or_default(), [warnings, notes].concat());
-    if node.peers.as_ref().is_some_and(|peers| peers.report.borrow().view.format_level < INTERFACES_LEVEL) {
-        without_interface.clear();
+    let is_edit =
+        |on_disk| on_disk != base && on_disk != new && !context.state.follower().may_replace(on_disk);
+    let edited = tested.await?.is_some_and(is_edit);
+
+    let mut changes = preview.changes;
+    if changes.len() > MAX_CHANGES {
+        let rest = changes.len() - MAX_CHANGES;
+        changes.truncate(MAX_CHANGES);
+        changes.push(format!("and {rest} more changes"));
     }
+    changes.push(preview.summary);
+
+    let may_send_interfaces =
+        context.peers.as_ref().is_none_or(|peers| peers.format_level() >= INTERFACES_LEVEL);
     Ok(NodePlan {
         edited,
-        emptied,
-        without_interface,
+        emptied: preview.emptied,
+        without_interface: if may_send_interfaces { preview.without_interface } else { Vec::new() },
         changes,
-        tried,
-        notes,
-        differences,
+        tried: preview.tried.unwrap_or_default(),
+        notes: [preview.warnings, preview.notes].concat(),
+        differences: preview.differences,
         ..NodePlan::default()
     })
 }
 
-pub(super) async fn store(node: &Node, text: Text) -> anyhow::Result<()> {
-    node.state().follower.expect(checksum(&text));
-    node.disk.run(move |storage| storage.store(&text)).await?;
-    node.save().await
+/// Errors call the file `name`, although paths in the file are relative to `lvsd.toml`.
+async fn plan_version(context: &RolloutContext, text: Text, name: &str) -> anyhow::Result<Preview> {
+    let admit = context.site.admission_of(Input::Version(text));
+    let request = |reply| ConfigRequest::Plan { path: context.path.clone(), admit, try_checks: true, reply };
+    context.ask(request).await?.map_err(|error| match error {
+        RequestError::File(report) => anyhow!(RequestError::File(report.in_file(name.into())).for_caller()),
+        error => anyhow!(error.for_caller()),
+    })
+}
+
+pub(super) async fn store(context: &RolloutContext, text: Text) -> anyhow::Result<()> {
+    context.state.expect(checksum_of(&text));
+    context.disk.run(move |storage| storage.store(&text)).await?;
+    context.save().await
 }

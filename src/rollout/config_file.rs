@@ -6,7 +6,9 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
+use failover::rollout::Checksum;
 
+use super::text::checksum_of;
 use crate::cluster::received_file;
 use crate::config::{MAX_BYTES, read_limited};
 use crate::support::files::{Replacement, sync_directory_of};
@@ -45,6 +47,10 @@ impl ConfigFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(self.original.clone()),
             text => text.map(Some).with_context(|| format!("cannot read {}", self.path.display())),
         }
+    }
+
+    pub(super) fn checksum(&self) -> anyhow::Result<Option<Checksum>> {
+        Ok(self.read()?.map(|text| checksum_of(&text)))
     }
 
     /// Tests that the directory is writable, and has room for `text`.

@@ -26,9 +26,11 @@ struct Signed {
 
 pub(super) fn read(cib: &Cib, trust: &Trust) -> Option<Revision> {
     let Signed { revision, node, signature } = cib.extension(KEY)?.try_into().ok()?;
-    let is_signed =
-        trust.is_signed_by_director(&node, revision.as_bytes(), &BASE64_STANDARD.decode(signature).ok()?);
-    serde_json::from_str(is_signed.then_some(&revision)?).ok()
+    let signature = BASE64_STANDARD.decode(signature).ok()?;
+    if !trust.is_signed_by_director(&node, revision.as_bytes(), &signature) {
+        return None;
+    }
+    serde_json::from_str(&revision).ok()
 }
 
 pub(super) fn write(cib: &mut Cib, revision: &Revision, node: &str, trust: &Trust) {

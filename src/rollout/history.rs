@@ -73,57 +73,77 @@ impl Version {
     pub(super) fn compare(&mut self, old: &[u8], new: &[u8]) {
         let all = Difference::between(old, new);
         let lines = |max: usize, line: fn(&Difference) -> String| {
-            let more = (all.len() > max).then(|| format!("and {} more differences", all.len() - max));
-            all.iter().take(max).map(|it| truncated(&line(it), MAX_LINE)).chain(more).collect()
+            let mut lines: Vec<_> =
+                all.iter().take(max).map(|difference| truncated(&line(difference), MAX_LINE)).collect();
+            if all.len() > max {
+                lines.push(format!("and {} more differences", all.len() - max));
+            }
+            lines
         };
         self.differences = lines(MAX_DIFFERENCES, ToString::to_string);
-        self.keys = lines(MAX_KEYS, |it| Difference { old: None, new: None, ..it.clone() }.to_string());
+        self.keys = lines(MAX_KEYS, |difference| {
+            Difference { old: None, new: None, ..difference.clone() }.to_string()
+        });
     }
 
     /// The argument of `lvsd rollback` for this version.
     #[must_use]
     pub fn name(&self) -> String {
-        self.number
-            .map_or_else(|| format!("{:.SHORT_CHECKSUM$}", self.checksum.to_string()), |it| it.to_string())
+        match self.number {
+            Some(number) => number.to_string(),
+            None => format!("{:.SHORT_CHECKSUM$}", self.checksum.to_string()),
+        }
     }
 }
 
 impl History {
     /// Omits edits that were never loaded: they can be invalid, with a secret in the place of a key.
     pub(super) fn public(&self) -> Vec<PublicVersion> {
-        let loaded = self.versions.iter().filter(|it| it.origin != Origin::Edit);
-        loaded.map(|it| PublicVersion { name: it.name(), at: it.at, keys: it.keys.clone() }).collect()
+        let loaded = self.versions.iter().filter(|version| version.origin != Origin::Edit);
+        loaded
+            .map(|version| PublicVersion { name: version.name(), at: version.at, keys: version.keys.clone() })
+            .collect()
     }
 
     pub(super) fn highest(&self) -> u64 {
-        self.versions.iter().filter_map(|it| it.number).max().unwrap_or_default()
+        self.versions.iter().filter_map(|version| version.number).max().unwrap_or_default()
     }
 
     pub(super) fn find(&self, name: &str) -> Option<&Version> {
-        let is_checksum =
-            |it: &Version| name.len() >= SHORT_CHECKSUM && it.checksum.to_string().starts_with(name);
-        self.versions.iter().find(|it| it.name() == name || is_checksum(it))
+        let is_checksum = |version: &Version| {
+            name.len() >= SHORT_CHECKSUM && version.checksum.to_string().starts_with(name)
+        };
+        self.versions.iter().find(|version| version.name() == name || is_checksum(version))
     }
 
     /// Whether adding a version would only repeat an entry.
     pub(super) fn has(&self, new: &Version) -> bool {
         match new.number {
-            Some(_) => self
-                .versions
-                .iter()
-                .any(|it| (it.number, it.shared, it.checksum) == (new.number, new.shared, new.checksum)),
-            None if new.origin == Origin::Edit => self.versions.iter().any(|it| it.checksum == new.checksum),
-            None => self.versions.first().is_some_and(|it| it.checksum == new.checksum),
+            Some(_) => self.versions.iter().any(|version| {
+                version.number == new.number
+                    && version.shared == new.shared
+                    && version.checksum == new.checksum
+            }),
+            None if new.origin == Origin::Edit => {
+                self.versions.iter().any(|version| version.checksum == new.checksum)
+            }
+            None => self.versions.first().is_some_and(|version| version.checksum == new.checksum),
         }
     }
 
     pub(super) fn add(&mut self, new: Version) {
         if new.number.is_some() {
             // A node that joins the cluster's numbering may have used this number, and higher ones, for its own reloads.
-            for own in self.versions.iter_mut().filter(|it| it.number >= new.number) {
-                (own.number, own.shared) = (None, false);
+            for own in self.versions.iter_mut().filter(|version| version.number >= new.number) {
+                own.number = None;
+                own.shared = false;
             }
-            if self.versions.first().is_some_and(|it| it.number.is_none() && it.checksum == new.checksum) {
+            // A reload that has become a version needs only one entry.
+            if self
+                .versions
+                .first()
+                .is_some_and(|version| version.number.is_none() && version.checksum == new.checksum)
+            {
                 self.versions.remove(0);
             }
         }
@@ -133,20 +153,22 @@ impl History {
 
     /// Adds the cluster's versions that this node has missed.
     pub(super) fn merge(&mut self, other: Self) {
-        for new in other.versions.into_iter().filter(|it| it.shared) {
-            match self.versions.iter_mut().find(|it| it.number == new.number) {
+        for new in other.versions.into_iter().filter(|version| version.shared) {
+            match self.versions.iter_mut().find(|version| version.number == new.number) {
                 // A node that has missed the version before could not compare the files.
                 Some(own) if own.shared => {
                     if own.differences.is_empty() && own.checksum == new.checksum {
-                        (own.differences, own.keys) = (new.differences, new.keys);
+                        own.differences = new.differences;
+                        own.keys = new.keys;
                     }
                     continue;
                 }
+                // The cluster's number displaces a number of this node.
                 Some(own) => own.number = None,
                 None => {}
             }
-            let newer = self.versions.iter().rposition(|it| it.number > new.number);
-            self.versions.insert(newer.map_or(0, |it| it + 1), new);
+            let newer = self.versions.iter().rposition(|version| version.number > new.number);
+            self.versions.insert(newer.map_or(0, |index| index + 1), new);
         }
         self.versions.truncate(MAX_VERSIONS);
     }

@@ -1,7 +1,5 @@
 //! The encrypted calls between nodes. A request and its answer are each one line of JSON, followed by the bytes of a file, if any.
 
-use std::sync::Arc;
-
 use anyhow::Context as _;
 use failover::keys::{Rotation, RotationStep};
 use failover::rollout::{Checksum, Progress, Revision};
@@ -9,14 +7,12 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::text::Text;
 use crate::config::Difference;
 use crate::realservers::checks::trial::Tried;
 
 /// The lowest [format level](failover::wire) at which nodes send [`NodePlan::without_interface`].
 pub(super) const INTERFACES_LEVEL: u8 = 5;
-
-/// The content of a configuration file.
-pub(super) type Text = Arc<[u8]>;
 
 /// The answer to each request is a `Result` with a message as its error.
 #[derive(Clone, Serialize, Deserialize)]

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use failover::BootTime;
 use failover::rollout::{GUARD_TIMEOUT, Origin, Progress, Revision, Stage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::context::RolloutContext;
 use super::message::NodePlan;
-use super::node::Node;
 use crate::config::Difference;
 
 /// The pause between two questions to the nodes doubles from the shortest to the longest.
@@ -42,8 +41,7 @@ pub enum Outcome {
 /// The plan and the result of a change of the configuration.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(rename = "ApplyReport")]
-pub struct Report {
+pub struct ApplyReport {
     pub done: bool,
     pub outcome: Outcome,
     /// The current version after the command, unless the change was refused.
@@ -54,10 +52,12 @@ pub struct Report {
     pub nodes: Vec<NodePlan>,
 }
 
-impl Report {
+impl ApplyReport {
     pub(super) fn end(&mut self, outcome: Outcome, version: Option<u64>, message: String) {
         self.done = matches!(outcome, Outcome::Applied | Outcome::Unchanged | Outcome::Planned);
-        (self.outcome, self.version, self.message) = (outcome, version, message);
+        self.outcome = outcome;
+        self.version = version;
+        self.message = message;
     }
 
     pub(super) fn refused(self, error: &anyhow::Error) -> Self {
@@ -67,7 +67,8 @@ impl Report {
     /// The joint plan of the nodes, with `lines` of each node. Nodes with the same lines share a paragraph.
     #[must_use]
     pub fn joint(&self, lines: impl Fn(&NodePlan) -> String) -> Vec<(String, String)> {
-        grouped(self.nodes.iter().map(|it| (it.node.clone(), lines(it))).filter(|(_, text)| !text.is_empty()))
+        let texts = self.nodes.iter().map(|plan| (plan.node.clone(), lines(plan)));
+        grouped(texts.filter(|(_, text)| !text.is_empty()))
     }
 }
 
@@ -88,37 +89,45 @@ pub(super) fn by_nodes(errors: Vec<(String, String)>) -> String {
     grouped(errors).iter().map(|(nodes, error)| format!("{nodes}: {error}")).collect::<Vec<_>>().join("\n")
 }
 
-pub(super) async fn wait(node: &Node, proposed: &Revision, mut report: Report) -> Report {
-    let (start, mut pause) = (Instant::now(), MIN_PAUSE);
-    let (mut last_quorum, mut last_guard) = (start, start);
+/// How far one node has followed the current revision.
+struct NodeStage {
+    node: String,
+    stage: Stage,
+}
+
+/// Asks the nodes until all have switched, to the `proposed` revision or to a later one.
+pub(super) async fn wait(
+    context: &RolloutContext,
+    proposed: &Revision,
+    mut report: ApplyReport,
+) -> ApplyReport {
+    let start = Instant::now();
+    let mut quorum_deadline = start + QUORUM_TIMEOUT;
+    let mut switch_deadline = start + SWITCH_TIMEOUT;
+    let mut pause = MIN_PAUSE;
     loop {
         tokio::time::sleep(pause).await;
         pause = MAX_PAUSE.min(pause * 2);
-        let mut peers = node.others();
-        peers.retain(|peer| peer.is_heard && report.nodes.iter().any(|it| it.node == peer.name));
-        let others = node.exchange(&peers).await;
-        let current = node.revision().unwrap_or_default();
+        let stages = ask_for_stages(context, &report.nodes).await;
+        let current = context.state.revision().unwrap_or_default();
+        let now = Instant::now();
+
         let is_decided = current.sequence >= proposed.sequence;
-        if is_decided && node.peers.as_ref().is_none_or(|it| it.report.borrow().view.quorate) {
-            last_quorum = Instant::now();
+        let is_quorate = context.peers.as_ref().is_none_or(|peers| peers.report.borrow().view.quorate);
+        if is_decided && is_quorate {
+            quorum_deadline = now + QUORUM_TIMEOUT;
         }
         // Slow first checks must leave the operator time to test and to confirm.
-        let is_guarded = current.is_guarded && current.confirm.is_none_or(|time| start.elapsed() < time / 3);
-        if is_guarded && start.elapsed() < GUARD_TIMEOUT {
-            last_guard = Instant::now();
+        let awaits_checks =
+            current.is_guarded && current.confirm.is_none_or(|time| start.elapsed() < time / 3);
+        // The first checks can end with a revert, which is another switch.
+        if awaits_checks && start.elapsed() < GUARD_TIMEOUT {
+            switch_deadline = now + SWITCH_TIMEOUT;
         }
-        let stage = |it: Option<Progress>| {
-            it.filter(|it| it.revision.as_ref() == Some(&current)).unwrap_or_default().stage
-        };
-        let all = [(node.name.clone(), Some(node.progress()))]
-            .into_iter()
-            .chain(peers.into_iter().map(|it| it.name).zip(others));
-        let stages: Vec<_> = all.map(|(name, progress)| (name, stage(progress))).collect();
-        let is_settled = is_decided
-            && !is_guarded
-            && stages.iter().all(|(_, it)| !matches!(it, Stage::Switching | Stage::Withdrawn));
-        let is_late = last_quorum.elapsed() > QUORUM_TIMEOUT || last_guard.elapsed() > SWITCH_TIMEOUT;
-        if is_late && (is_guarded || !is_decided) {
+
+        let has_result = is_decided && !awaits_checks;
+        let is_late = now > quorum_deadline || now > switch_deadline;
+        if is_late && !has_result {
             let message = format!(
                 "no majority has answered in time, and version {} may or may not stay; `lvsd history` shows the result",
                 proposed.version
@@ -126,66 +135,101 @@ pub(super) async fn wait(node: &Node, proposed: &Revision, mut report: Report) -
             report.end(Outcome::Incomplete, Some(current.version), message);
             return report;
         }
-        if is_settled || is_late {
-            if let Some(peers) = &node.peers {
+        let is_switching =
+            stages.iter().any(|node| matches!(node.stage, Stage::Switching | Stage::Withdrawn));
+        if has_result && (!is_switching || is_late) {
+            if let Some(peers) = &context.peers {
                 peers.await_heartbeats().await;
             }
-            describe(node, [proposed, &current], stages, &mut report);
+            describe(context, proposed, &current, stages, &mut report);
             return report;
         }
     }
 }
 
+/// The stages of this node, and of the nodes that have made `plans` and are still heard.
+async fn ask_for_stages(context: &RolloutContext, plans: &[NodePlan]) -> Vec<NodeStage> {
+    let mut peers = context.others();
+    peers.retain(|peer| peer.is_heard && plans.iter().any(|plan| plan.node == peer.name));
+    let answers = context.exchange(&peers).await;
+
+    // The exchange can have brought a later revision.
+    let current = context.state.revision().unwrap_or_default();
+    let stage_of = |answer: Option<Progress>| match answer {
+        Some(progress) if progress.revision.as_ref() == Some(&current) => progress.stage,
+        _ => Stage::Switching,
+    };
+    let own_stage = stage_of(Some(context.state.progress()));
+    let mut stages = vec![NodeStage { node: context.name.clone(), stage: own_stage }];
+    for (peer, answer) in peers.into_iter().zip(answers) {
+        stages.push(NodeStage { node: peer.name, stage: stage_of(answer) });
+    }
+    stages
+}
+
+/// Completes the report with the outcome and its message.
 fn describe(
-    node: &Node,
-    [proposed, current]: [&Revision; 2],
-    stages: Vec<(String, Stage)>,
-    report: &mut Report,
+    context: &RolloutContext,
+    proposed: &Revision,
+    current: &Revision,
+    stages: Vec<NodeStage>,
+    report: &mut ApplyReport,
 ) {
-    let others = node.others().into_iter().map(|it| it.name);
-    let absent: Vec<_> = others.filter(|name| stages.iter().all(|(it, _)| it != name)).collect();
-    let (mut switched, mut errors) = (Vec::new(), Vec::new());
-    for (name, stage) in stages {
-        match stage {
-            Stage::Done | Stage::Checking => switched.push(name),
-            Stage::Stuck(why) => errors.push((name, why)),
-            Stage::Edited => {
-                errors.push((name, "its file was edited by hand meanwhile; use --overwrite".to_owned()))
-            }
-            Stage::Switching | Stage::Withdrawn => {
-                errors.push((name, "it has not switched in time; see `lvsd status` there".to_owned()))
-            }
+    let mut absent = context.others();
+    absent.retain(|other| stages.iter().all(|asked| asked.node != other.name));
+    let mut switched = Vec::new();
+    let mut errors = Vec::new();
+    for NodeStage { node, stage } in stages {
+        match error_of(stage) {
+            None => switched.push(node),
+            Some(error) => errors.push((node, error)),
         }
     }
     for plan in &mut report.nodes {
-        plan.error = errors.iter().find(|(name, _)| *name == plan.node).map(|(_, error)| error.clone());
+        plan.error = errors.iter().find(|(node, _)| *node == plan.node).map(|(_, error)| error.clone());
     }
-    let (version, nodes) =
-        (proposed.version, if switched.is_empty() { "no node".to_owned() } else { switched.join(", ") });
-    let (outcome, first) = if current.author.origin == Origin::Revert && current.former == Some(proposed.file)
-    {
+
+    let version = proposed.version;
+    let nodes = if switched.is_empty() { "no node".to_owned() } else { switched.join(", ") };
+    let is_reverted = current.author.origin == Origin::Revert && current.former == Some(proposed.checksum);
+    let mut lines = Vec::new();
+    let outcome;
+    if is_reverted {
+        outcome = Outcome::Reverted;
         let why = current.author.comment.as_deref().unwrap_or_default();
-        (
-            Outcome::Reverted,
-            format!("version {version} has failed: {why}\n{nodes} returned to the former file"),
-        )
-    } else if current.author != proposed.author {
-        (
-            Outcome::Incomplete,
-            format!("another change has become version {} meanwhile; see `lvsd history`", current.version),
-        )
+        lines.push(format!("version {version} has failed: {why}\n{nodes} returned to the former file"));
+    } else if current.author == proposed.author {
+        outcome = if errors.is_empty() { Outcome::Applied } else { Outcome::Incomplete };
+        lines.push(format!("version {version} is active on {nodes}"));
     } else {
-        (
-            if errors.is_empty() { Outcome::Applied } else { Outcome::Incomplete },
-            format!("version {version} is active on {nodes}"),
-        )
-    };
-    let mut lines = vec![first];
-    lines.extend((!errors.is_empty()).then(|| by_nodes(errors)));
-    lines.extend(absent.iter().map(|name| format!("{name} is not heard, and gets the file when it returns")));
-    if let Some(deadline) = node.state().follower.deadline() {
-        let left = deadline.since(BootTime::now()).as_secs();
-        lines.push(format!("run `lvsd confirm` within {left} s, or all nodes return to the former file"));
+        outcome = Outcome::Incomplete;
+        lines.push(format!(
+            "another change has become version {} meanwhile; see `lvsd history`",
+            current.version
+        ));
+    }
+
+    if !errors.is_empty() {
+        lines.push(by_nodes(errors));
+    }
+    for other in absent {
+        lines.push(format!("{} is not heard, and gets the file when it returns", other.name));
+    }
+    if let Some(left) = context.state.time_to_confirm() {
+        let seconds = left.as_secs();
+        lines.push(format!("run `lvsd confirm` within {seconds} s, or all nodes return to the former file"));
     }
     report.end(outcome, Some(current.version), lines.join("\n"));
+}
+
+/// Why a node at this stage has not switched.
+fn error_of(stage: Stage) -> Option<String> {
+    match stage {
+        Stage::Done | Stage::Checking => None,
+        Stage::Stuck(why) => Some(why),
+        Stage::Edited => Some("its file was edited by hand meanwhile; use --overwrite".to_owned()),
+        Stage::Switching | Stage::Withdrawn => {
+            Some("it has not switched in time; see `lvsd status` there".to_owned())
+        }
+    }
 }

@@ -14,9 +14,9 @@ impl Rollout {
         text: Vec<u8>,
         prepare: impl FnOnce() -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
-        let file = self.0.file.clone();
+        let path = self.0.path.clone();
         let written = self.0.disk.run(move |_| {
-            let file = ConfigFile::at(&file);
+            let file = ConfigFile::at(&path);
             file.test(&text)?;
             prepare()?;
             file.replace(&text, FormerFile::Discard)

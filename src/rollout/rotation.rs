@@ -8,11 +8,12 @@ use failover::keys::{Key, KeyRing, Rotation, RotationStep};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use super::admit::Input;
 use super::config_file::FormerFile;
+use super::context::RolloutContext;
 use super::message::{Message, UNFINISHED_LEVEL, Unfinished};
-use super::node::Node;
 use crate::cluster::{now, sync};
-use crate::director::Request;
+use crate::director::LoadKind;
 use crate::kernel::random;
 use crate::support::events::{Cause, Kind};
 
@@ -22,44 +23,48 @@ const STREAMS_INTERVAL: Duration = Duration::from_millis(20);
 /// How long one call waits for a director to copy the connections of its peers, and how long such a copy may stagnate.
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
-    let absent: Vec<_> = node.others().into_iter().filter(|it| !it.is_heard).map(|it| it.name).collect();
+pub(crate) async fn rotate(context: &RolloutContext) -> anyhow::Result<String> {
+    let absent: Vec<_> =
+        context.others().into_iter().filter(|other| !other.is_heard).map(|other| other.name).collect();
     ensure!(
         absent.is_empty(),
         "{} would miss the new key; start or remove each node that is not heard",
         absent.join(", ")
     );
-    let names = names_of(node);
-    let used = on_each(node, &names, None).await.context("nothing was changed")?;
-    let rotation = Rotation::new(&used, random()?);
+
+    let names = names_of(context);
+    let used_numbers = on_each(context, &names, None).await.context("nothing was changed")?;
+    let rotation = Rotation::new(&used_numbers, random()?);
     let rotation = rotation
         .context("all 15 numbers of keys are in use; remove unused keys from the file of each node")?;
     for step in [RotationStep::Accept, RotationStep::Sign, RotationStep::Finish] {
-        let taken = on_each(node, &names, Some((rotation, step))).await;
+        let taken = on_each(context, &names, Some((rotation, step))).await;
         taken.context("the former key is still valid, and the nodes hear each other; repeat the command")?;
     }
-    node.events.record(
+    context.events.record(
         Kind::OperatorCommand,
         "keys",
         "the key of the heartbeats was replaced",
         Cause::Operator,
     );
-    let done = format!("the heartbeats have a new key on {}", Vec::from_iter(names).join(", "));
-    Ok([vec![done], await_all_copies(node).await].concat().join("\n"))
+
+    let mut lines = vec![format!("the heartbeats have a new key on {}", Vec::from_iter(names).join(", "))];
+    lines.extend(await_all_copies(context).await);
+    Ok(lines.join("\n"))
 }
 
 /// The last step ends the streams of the former key. Until their successors are complete, a director that stops loses connections.
 /// Returns a warning for each director whose copy is not complete.
-async fn await_all_copies(node: &Node) -> Vec<String> {
-    let calls = node.others().into_iter().filter(|it| it.is_director).map(|peer| async move {
+async fn await_all_copies(context: &RolloutContext) -> Vec<String> {
+    let calls = context.others().into_iter().filter(|other| other.is_director).map(|peer| async move {
         let call = || async {
-            let answer = node.call::<Option<Unfinished>>(&peer, &Message::AwaitCopies, &[]).await;
+            let answer = context.call::<Option<Unfinished>>(&peer, &Message::AwaitCopies, &[]).await;
             answer.map(|(unfinished, _)| unfinished)
         };
         until_finished(call).await.with_context(|| peer.name.clone())
     });
-    let (own, others) = tokio::join!(until_finished(|| await_copies(node)), join_all(calls));
-    let errors = others.into_iter().chain([own.context(node.name.clone())]).filter_map(Result::err);
+    let (own, others) = tokio::join!(until_finished(|| await_copies(context)), join_all(calls));
+    let errors = others.into_iter().chain([own.context(context.name.clone())]).filter_map(Result::err);
     errors.map(|error| format!("{error:#}; see `lvsd status` before you stop a director")).collect()
 }
 
@@ -71,14 +76,14 @@ where
     Ok(())
 }
 
-pub(super) async fn await_copies(node: &Node) -> anyhow::Result<Option<Unfinished>> {
-    let Some(peers) = &node.peers else { return Ok(None) };
+pub(super) async fn await_copies(context: &RolloutContext) -> anyhow::Result<Option<Unfinished>> {
+    let Some(peers) = &context.peers else { return Ok(None) };
     let Some(keys) = peers.calls.keys() else { return Ok(None) };
     let mut report = peers.sync.clone();
-    let copied = report.wait_for(|it| it.error.is_some() || it.uncopied_with(&keys).is_empty());
+    let copied = report.wait_for(|sync| sync.error.is_some() || sync.uncopied_with(&keys).is_empty());
     let is_late = timeout(COPY_TIMEOUT, copied).await.is_err();
     let is_copying = report.borrow().peers.values().any(|peer| may_finish(&peer.receiving));
-    if is_late && is_copying && peers.report.borrow().view.format_level >= UNFINISHED_LEVEL {
+    if is_late && is_copying && peers.format_level() >= UNFINISHED_LEVEL {
         return Ok(Some(Unfinished::Copying));
     }
     let uncopied = report.borrow().uncopied_with(&keys).join(", ");
@@ -95,22 +100,22 @@ fn may_finish(copy: &sync::Direction) -> bool {
 }
 
 /// All nodes, in an order that is the same on each director.
-fn names_of(node: &Node) -> BTreeSet<String> {
-    node.others().into_iter().map(|it| it.name).chain([node.name.clone()]).collect()
+fn names_of(context: &RolloutContext) -> BTreeSet<String> {
+    context.others().into_iter().map(|other| other.name).chain([context.name.clone()]).collect()
 }
 
 /// Lets one node after the other take a step. Returns the numbers of all keys.
 async fn on_each(
-    node: &Node,
+    context: &RolloutContext,
     names: &BTreeSet<String>,
     step: Option<(Rotation, RotationStep)>,
 ) -> anyhow::Result<Vec<u8>> {
     let mut used = Vec::new();
     for name in names {
-        ensure!(names_of(node) == *names, "the members have changed meanwhile");
-        let numbers = match node.others().iter().find(|it| it.name == *name) {
-            Some(peer) => node.call(peer, &Message::Rotate(step), &[]).await.map(|(numbers, _)| numbers),
-            None => take_step(node, step).await,
+        ensure!(names_of(context) == *names, "the members have changed meanwhile");
+        let numbers = match context.others().iter().find(|other| other.name == *name) {
+            Some(peer) => context.call(peer, &Message::Rotate(step), &[]).await.map(|(numbers, _)| numbers),
+            None => take_step(context, step).await,
         };
         used.extend(numbers.with_context(|| name.clone())?);
     }
@@ -119,27 +124,32 @@ async fn on_each(
 
 /// Stores and loads this node's keys after a step, and returns their numbers. Without a step, only tests that the file can be written.
 pub(super) async fn take_step(
-    node: &Node,
+    context: &RolloutContext,
     step: Option<(Rotation, RotationStep)>,
 ) -> anyhow::Result<Vec<u8>> {
-    let (peers, path) = (node.peers.as_ref(), node.ask(|reply| Request::LocateKeys { reply }).await?);
-    let (peers, path) = peers.zip(path).context("there is no cluster")?;
-    let active = peers.calls.keys();
-    let stored = node.disk.run(move |storage| {
+    let peers = context.peers.as_ref().context("there is no cluster")?;
+    let path = context.state.keys_path().context("there is no cluster")?;
+    let active_keys = peers.calls.keys();
+    let stored = context.disk.run(move |storage| {
         let (file, keys) = storage.keys_file(&path)?;
         // A step whose load has failed leaves a further key in the file, or another signer.
         ensure!(
-            active.is_some_and(|it| it.signer().number() == keys.signer().number()),
+            active_keys.is_some_and(|active| active.signer().number() == keys.signer().number()),
             "{} has changed since the daemon has read it; run `lvsd reload` there",
             path.display()
         );
-        let Some((rotation, step)) = step else { return file.test(keys.to_text().as_bytes()).map(|()| keys) };
+        let Some((rotation, step)) = step else {
+            file.test(keys.to_text().as_bytes())?;
+            return Ok(keys);
+        };
         let keys = rotation.apply(step, &keys).context("another rotation has changed its keys")?;
-        file.replace(keys.to_text().as_bytes(), FormerFile::Discard).map(|()| keys)
+        file.replace(keys.to_text().as_bytes(), FormerFile::Discard)?;
+        Ok(keys)
     });
     let keys: KeyRing = stored.await?;
+
     if step.is_some() {
-        let loaded = node.ask(|reply| Request::LoadKeys { reply }).await?;
+        let loaded = context.load(LoadKind::Keys, Input::Active).await?;
         loaded.map_err(|error| anyhow::anyhow!(error.for_caller()))?;
         let in_use = async {
             while peers.calls.keys().as_ref() != Some(&keys) {

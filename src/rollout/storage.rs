@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 use super::config_file::ConfigFile;
 use super::history::{History, Version};
+use super::text::checksum_of;
 use crate::cluster::received_file;
 use crate::config::{self, MAX_BYTES, Role, read_limited};
 use crate::status::config_history::PublicVersion;
@@ -39,10 +40,6 @@ const FOLDER: &str = "versions";
 const HISTORY: &str = "history.json";
 const FOLLOWER: &str = "follower.json";
 
-pub(super) fn checksum(text: &[u8]) -> Checksum {
-    Checksum(config::checksum(text))
-}
-
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Saved {
@@ -54,17 +51,19 @@ pub(super) struct Saved {
 }
 
 /// Runs one operation on files at a time. A disk that hangs therefore blocks only one thread.
-pub(super) struct Disk(Arc<Mutex<Storage>>, watch::Receiver<Vec<PublicVersion>>);
+pub(super) struct Disk {
+    storage: Arc<Mutex<Storage>>,
+    public_history: watch::Receiver<Vec<PublicVersion>>,
+}
 
 impl Disk {
-    pub(super) fn new(state_directory: &Path, file: PathBuf, is_witness: bool) -> Self {
-        let (directory, state_directory) = (state_directory.join(FOLDER), state_directory.to_owned());
-        let (public, versions) = watch::channel(Vec::new());
-        Self(Arc::new(Mutex::new(Storage { directory, state_directory, file, is_witness, public })), versions)
+    pub(super) fn new(state_directory: &Path, config_path: PathBuf, is_witness: bool) -> Self {
+        let storage = Storage { config_path, is_witness, ..Storage::before_start(state_directory) };
+        Self { public_history: storage.public.subscribe(), storage: Arc::new(Mutex::new(storage)) }
     }
 
     pub(super) fn public_history(&self) -> watch::Receiver<Vec<PublicVersion>> {
-        self.1.clone()
+        self.public_history.clone()
     }
 
     pub(super) async fn run<T: Send + 'static>(
@@ -72,7 +71,7 @@ impl Disk {
         work: impl FnOnce(&Storage) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
         const HUNG: &str = "the disk does not answer";
-        let storage = timeout(TIMEOUT, Arc::clone(&self.0).lock_owned()).await.ok().context(HUNG)?;
+        let storage = timeout(TIMEOUT, Arc::clone(&self.storage).lock_owned()).await.ok().context(HUNG)?;
         Pending::start("versions", TIMEOUT, move || work(&storage)).result().await.context(HUNG)?
     }
 }
@@ -81,7 +80,7 @@ pub(super) struct Storage {
     directory: PathBuf,
     state_directory: PathBuf,
     /// The path of `lvsd.toml`.
-    file: PathBuf,
+    config_path: PathBuf,
     is_witness: bool,
     /// The history as it was last read or written, so that visitors of the status page cause no disk access.
     public: watch::Sender<Vec<PublicVersion>>,
@@ -93,19 +92,19 @@ impl Storage {
         Self {
             directory: state_directory.join(FOLDER),
             state_directory: state_directory.to_owned(),
-            file: PathBuf::new(),
+            config_path: PathBuf::new(),
             is_witness: false,
             public: watch::Sender::default(),
         }
     }
 
-    pub(super) fn path(&self, file: Checksum) -> PathBuf {
-        self.directory.join(file_name(file))
+    pub(super) fn path(&self, checksum: Checksum) -> PathBuf {
+        self.directory.join(file_name(checksum))
     }
 
     /// The file that the daemon would load at its next start.
     pub(super) fn config_file(&self) -> anyhow::Result<ConfigFile> {
-        let file = ConfigFile::at(&self.file);
+        let file = ConfigFile::at(&self.config_path);
         if self.is_witness { file.for_witness(&self.state_directory) } else { Ok(file) }
     }
 
@@ -122,24 +121,24 @@ impl Storage {
 
     /// Removes what a witness has received in place of an earlier `lvsd.toml`, or of any.
     pub(super) fn remove_received_files(&self, keeps_current: bool) -> anyhow::Result<()> {
-        let original = if keeps_current { Some(read_limited(&self.file, MAX_BYTES)?) } else { None };
+        let original = if keeps_current { Some(read_limited(&self.config_path, MAX_BYTES)?) } else { None };
         received_file::remove(&self.state_directory, original.as_deref());
         Ok(())
     }
 
     /// The text of a version, unless its file is missing or damaged.
-    pub(super) fn text(&self, file: Checksum) -> Option<Vec<u8>> {
-        read_limited(&self.path(file), MAX_BYTES).ok().filter(|text| checksum(text) == file)
+    pub(super) fn text(&self, checksum: Checksum) -> Option<Vec<u8>> {
+        read_limited(&self.path(checksum), MAX_BYTES).ok().filter(|text| checksum_of(text) == checksum)
     }
 
     pub(super) fn store(&self, text: &[u8]) -> anyhow::Result<()> {
-        let file = checksum(text);
+        let checksum = checksum_of(text);
         // A former witness has reduced files with the checksums of the full ones.
-        if self.text(file).is_some_and(|stored| stored == text) {
+        if self.text(checksum).is_some_and(|stored| stored == text) {
             return Ok(());
         }
         self.prune()?;
-        self.write(&file_name(file), text)
+        self.write(&file_name(checksum), text)
     }
 
     pub(super) fn history(&self) -> anyhow::Result<History> {
@@ -160,15 +159,17 @@ impl Storage {
         if history.has(&version) {
             return Ok(());
         }
-        let former = former.or_else(|| history.versions.first().map(|it| it.checksum));
-        if let Some(old) = former.and_then(|it| self.text(it)) {
+
+        let former = former.or_else(|| history.versions.first().map(|entry| entry.checksum));
+        if let Some(old) = former.and_then(|checksum| self.text(checksum)) {
             version.compare(&old, text);
         }
         // The keys of an edit that was never loaded must not become public as removed keys.
-        let compared = history.versions.iter().find(|it| Some(it.checksum) == former);
-        if compared.is_some_and(|it| it.origin == Origin::Edit) {
+        let compared = history.versions.iter().find(|entry| Some(entry.checksum) == former);
+        if compared.is_some_and(|entry| entry.origin == Origin::Edit) {
             version.keys.clear();
         }
+
         history.add(version);
         self.public.send_replace(history.public());
         self.write(HISTORY, &serde_json::to_vec(&history)?)
@@ -185,16 +186,27 @@ impl Storage {
     /// Deletes the oldest files that neither the history nor the revision names.
     fn prune(&self) -> anyhow::Result<()> {
         let mut listed: BTreeSet<_> =
-            self.history()?.versions.iter().map(|it| file_name(it.checksum)).collect();
+            self.history()?.versions.iter().map(|entry| file_name(entry.checksum)).collect();
         if let Some(revision) = self.saved()?.follower.revision() {
-            listed.extend(revision.former.into_iter().chain([revision.file]).map(file_name));
+            listed.insert(file_name(revision.checksum));
+            listed.extend(revision.former.map(file_name));
         }
-        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
-        let files =
-            files.filter(|it| !listed.contains(&*it.file_name().to_string_lossy())).map(|it| it.path());
-        let mut unlisted: Vec<_> = files.filter(|it| it.extension().is_some_and(|it| it == "toml")).collect();
-        unlisted.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
-        unlisted.into_iter().rev().skip(MAX_UNLISTED).for_each(|it| drop(fs::remove_file(it)));
+
+        let Ok(entries) = fs::read_dir(&self.directory) else { return Ok(()) };
+        let mut unlisted = Vec::new();
+        for entry in entries.flatten() {
+            let path = entry.path();
+            let is_version = path.extension().is_some_and(|extension| extension == "toml");
+            if is_version && !listed.contains(&*entry.file_name().to_string_lossy()) {
+                unlisted.push(path);
+            }
+        }
+
+        unlisted.sort_by_cached_key(|path| path.metadata().and_then(|metadata| metadata.modified()).ok());
+        let excess = unlisted.len().saturating_sub(MAX_UNLISTED);
+        for oldest in unlisted.iter().take(excess) {
+            let _ = fs::remove_file(oldest);
+        }
         Ok(())
     }
 
@@ -236,13 +248,16 @@ pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
 /// Tells the next daemon that a join has written this file, which would otherwise count as edited by hand after later versions.
 pub fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result<()> {
     let storage = Storage::before_start(state_directory);
-    let mut saved = Some(storage.saved()?).filter(|it| it.is_shared).unwrap_or_default();
-    saved.follower.allow_replacing(checksum(text));
+    let mut saved = storage.saved()?;
+    if !saved.is_shared {
+        saved = Saved::default();
+    }
+    saved.follower.allow_replacing(checksum_of(text));
     storage.save(&Saved { is_shared: true, ..saved })
 }
 
-fn file_name(file: Checksum) -> String {
-    format!("{file}.toml")
+fn file_name(checksum: Checksum) -> String {
+    format!("{checksum}.toml")
 }
 
 #[cfg(test)]
@@ -270,12 +285,13 @@ mod tests {
             (Origin::Edit, "status.secret = 1"),
             (Origin::Reload, "status.user = 'c'"),
         ] {
-            let version = Version::new(checksum(text.as_bytes()), Author { origin, ..Author::default() });
-            disk.0.try_lock().unwrap().record(version, text.as_bytes(), None).unwrap();
+            let version = Version::new(checksum_of(text.as_bytes()), Author { origin, ..Author::default() });
+            disk.storage.try_lock().unwrap().record(version, text.as_bytes(), None).unwrap();
         }
-        restarted.0.try_lock().unwrap().history().unwrap();
+        restarted.storage.try_lock().unwrap().history().unwrap();
         for disk in [disk, restarted] {
-            let keys: Vec<_> = disk.public_history().borrow().iter().map(|it| it.keys.concat()).collect();
+            let keys: Vec<_> =
+                disk.public_history().borrow().iter().map(|entry| entry.keys.concat()).collect();
             assert_eq!(keys, ["", "status: changed user", ""]);
         }
     }

@@ -5,31 +5,23 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::revision::{Author, Checksum, Origin, Revision};
+use super::revision::{Author, Checksum, Origin, Revision, Target};
+use super::step::{Files, Next, Preparation, Step, StepEnd};
 use crate::boot_time::BootTime;
 use crate::cib::Time;
 
 /// The first checks of a change count as passed after this time, even if a director has not finished them.
 pub const GUARD_TIMEOUT: Duration = Duration::from_secs(120);
+/// A node of a cluster that starts after its deadline has this time to learn of a confirmation.
+const START_GRACE: Duration = Duration::from_secs(5);
 
-/// The files that a node has now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Files {
-    pub active: Checksum,
-    /// The content of `lvsd.toml`.
-    pub on_disk: Checksum,
-}
-
-/// What a node has to do next. The node stores its [`Follower`] before each step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Make this file the active one. If [`Follower::fallback`] names a file, the node must have that file, and storing the follower must
-    /// have succeeded.
-    Load(Checksum),
-    /// Replace `lvsd.toml` with this file.
-    Write(Checksum),
-    /// Wait for the first checks, and then call [`Follower::pass`] or [`Follower::fail`].
-    Check,
+/// What `lvsd confirm` has to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    Propose(Revision),
+    NotAwaited,
+    /// Why this node has returned to the former file.
+    TooLate(String),
 }
 
 /// How far a node has followed its revision.
@@ -48,6 +40,14 @@ pub enum Stage {
     Stuck(String),
 }
 
+impl Stage {
+    /// Whether the node has nothing left to do for its revision.
+    #[must_use]
+    pub const fn is_over(&self) -> bool {
+        matches!(self, Self::Done | Self::Edited)
+    }
+}
+
 /// What a node tells the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -63,7 +63,7 @@ pub struct Progress {
 pub struct Follower {
     revision: Option<Revision>,
     /// The version and the file to which this node has switched. Until the next switch, `lvsd.toml` belongs to the operator.
-    reached: Option<(u64, Checksum)>,
+    reached: Option<Target>,
     /// The files that lvsd itself may have left in `lvsd.toml`.
     replaceable: BTreeSet<Checksum>,
     /// The last file that a director has asked this node to store.
@@ -88,10 +88,31 @@ pub struct Follower {
 impl Follower {
     /// Continues with a stored follower. `left` is the time until its deadline.
     pub fn resume(&mut self, now: BootTime, left: Duration) {
-        (self.stage, self.reloaded, self.guarded_until) = (Stage::Switching, None, now + GUARD_TIMEOUT);
-        self.deadline = self.revision.as_ref().and_then(|it| it.confirm).map(|all| now + left.min(all));
+        self.stage = Stage::Switching;
+        self.reloaded = None;
+        self.guarded_until = now + GUARD_TIMEOUT;
+        let confirm = self.revision.as_ref().and_then(|revision| revision.confirm);
+        self.deadline = confirm.map(|whole_time| now + left.min(whole_time));
         // With a full disk, the node may have returned to the former file without storing that.
-        self.reached.take_if(|_| self.revision.as_ref().is_some_and(Revision::is_provisional));
+        if self.revision.as_ref().is_some_and(Revision::is_provisional) {
+            self.reached = None;
+        }
+    }
+
+    /// Like [`resume`](Self::resume), for a node whose peers may have confirmed the change meanwhile.
+    pub fn resume_in_cluster(&mut self, now: BootTime, left: Duration) {
+        self.resume(now, left.max(START_GRACE));
+    }
+
+    #[must_use]
+    pub fn target(&self) -> Option<Target> {
+        self.revision.as_ref().map(Revision::target)
+    }
+
+    /// Whether the version is in its first checks.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        self.revision.as_ref().is_some_and(|revision| revision.is_guarded)
     }
 
     #[must_use]
@@ -102,13 +123,14 @@ impl Follower {
     /// When this node returns to the former file unless it learns of a confirmation.
     #[must_use]
     pub fn deadline(&self) -> Option<BootTime> {
-        self.deadline.filter(|_| !self.has_expired)
+        if self.has_expired { None } else { self.deadline }
     }
 
     /// The file to which this node may yet have to return.
     #[must_use]
     pub fn fallback(&self) -> Option<Checksum> {
-        self.revision.as_ref().filter(|it| it.is_provisional() && self.objection().is_none())?.former
+        let revision = self.revision.as_ref()?;
+        if revision.is_provisional() && self.objection().is_none() { revision.former } else { None }
     }
 
     #[must_use]
@@ -119,20 +141,20 @@ impl Follower {
     /// Whether the next [step](Self::step) depends on the content of `lvsd.toml`.
     #[must_use]
     pub fn is_switching(&self, now: BootTime) -> bool {
-        self.reached != self.revision.as_ref().map(|it| (it.version, it.file))
+        self.reached != self.target()
             || self.objection().is_some()
             || self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
     /// Whether lvsd itself may have left this file in `lvsd.toml`.
     #[must_use]
-    pub fn may_replace(&self, file: Checksum) -> bool {
-        self.replaceable.contains(&file)
+    pub fn may_replace(&self, checksum: Checksum) -> bool {
+        self.replaceable.contains(&checksum)
     }
 
     /// Notes that `lvsd cluster join` writes this file to `lvsd.toml`.
-    pub fn allow_replacing(&mut self, file: Checksum) {
-        self.replaceable.insert(file);
+    pub fn allow_replacing(&mut self, checksum: Checksum) {
+        self.replaceable.insert(checksum);
     }
 
     /// Takes a committed revision. Returns `false` if this node has that revision already, or a later one.
@@ -140,100 +162,179 @@ impl Follower {
         if self.revision.as_ref().is_some_and(|own| own.rank() >= revision.rank()) {
             return false;
         }
-        let target = (revision.version, revision.file);
-        if self.revision.as_ref().map(|own| (own.version, own.file)) != Some(target) {
-            (self.has_expired, self.verdict, self.deadline) = (false, None, None);
-            (self.overwritable, self.guarded_until) = (None, now + GUARD_TIMEOUT);
+
+        let is_new_version = self.target() != Some(revision.target());
+        if is_new_version {
+            self.has_expired = false;
+            self.verdict = None;
+            self.deadline = None;
+            self.overwritable = None;
+            self.guarded_until = now + GUARD_TIMEOUT;
             // The first revision of a node that has lost its state, or has turned apply on again, can be months old.
-            self.protects_edits = self.revision.is_none() && self.expected != Some(revision.file);
+            self.protects_edits = self.revision.is_none() && self.expected != Some(revision.checksum);
         }
         self.deadline = revision.confirm.map(|time| self.deadline.unwrap_or(now + time));
-        // The operator who has reloaded this file may have written the next file already.
-        if self.reloaded.take() == Some(revision.file)
-            && matches!(revision.author.origin, Origin::Start | Origin::Reload)
-        {
-            self.reach(target);
+
+        // The operator who has reloaded this file may have written the next file already, so `lvsd.toml` stays as it is.
+        let is_from_reload = matches!(revision.author.origin, Origin::Start | Origin::Reload);
+        if is_from_reload && self.reloaded == Some(revision.checksum) {
+            self.reach(revision.target());
         }
-        (self.revision, self.stage) = (Some(revision.clone()), Stage::Switching);
+        self.reloaded = None;
+        self.revision = Some(revision.clone());
+        self.stage = Stage::Switching;
         true
     }
 
-    /// Compares the files of the node called `node` with the revision.
+    /// Compares the files of the node called `node` with the revision. The driver reports the end of the step to [`finish`](Self::finish).
     pub fn step(&mut self, now: BootTime, node: &str, Files { active, on_disk }: Files) -> Option<Step> {
         self.has_expired |= self.deadline.is_some_and(|deadline| deadline <= now);
         let Some(revision) = self.revision.clone() else {
-            (self.stage, self.reloaded) = (Stage::Done, Some(active));
+            self.stage = Stage::Done;
+            self.reloaded = Some(active);
             return None;
         };
         let is_withdrawn = self.objection().is_some();
-        let file = revision.former.filter(|_| is_withdrawn).unwrap_or(revision.file);
-        if self.reached != Some((revision.version, file)) {
-            (self.reached, self.reloaded) = (None, None);
-            let is_unchanged = *self.overwritable.get_or_insert(on_disk) == on_disk;
-            let may_overwrite =
-                is_unchanged && !is_withdrawn && !self.protects_edits && revision.overwrite.contains(node);
-            let is_edited =
-                |it| it != revision.file && Some(it) != revision.former && !self.replaceable.contains(&it);
-            let keeps_file = is_edited(on_disk) && !may_overwrite;
-            if keeps_file && is_edited(active) {
-                (self.stage, self.reloaded) = (Stage::Edited, Some(active));
+        let wanted = match revision.former {
+            Some(former) if is_withdrawn => former,
+            _ => revision.checksum,
+        };
+
+        let target = Target { version: revision.version, checksum: wanted };
+        if self.reached != Some(target) {
+            self.reached = None;
+            self.reloaded = None;
+            let overwritable = *self.overwritable.get_or_insert(on_disk);
+            let may_overwrite = on_disk == overwritable
+                && !is_withdrawn
+                && !self.protects_edits
+                && revision.overwrite.contains(node);
+            let keeps_edit = self.is_edit(&revision, on_disk) && !may_overwrite;
+            if keeps_edit && self.is_edit(&revision, active) {
+                self.stage = Stage::Edited;
+                self.reloaded = Some(active);
                 return None;
             }
-            if active != file || (on_disk != file && !keeps_file) {
-                self.replaceable.extend(revision.former.into_iter().chain([file]));
-                if !matches!(self.stage, Stage::Stuck(_)) {
-                    self.stage = Stage::Switching;
-                }
-                return Some(if active == file { Step::Write(file) } else { Step::Load(file) });
+            // Loading comes first, so that no daemon restarts with a file that its kernel has refused.
+            if active != wanted {
+                self.begin_switch(&revision, wanted);
+                return Some(Step::Load(wanted));
             }
-            self.reach((revision.version, file));
+            if on_disk != wanted && !keeps_edit {
+                self.begin_switch(&revision, wanted);
+                return Some(Step::Write(wanted));
+            }
+            self.reach(target);
         }
-        self.reloaded = Some(active).filter(|it| *it != file && *it != revision.file);
-        self.stage = match self.verdict {
-            _ if is_withdrawn => Stage::Withdrawn,
-            None if revision.is_guarded && active == file => Stage::Checking,
-            _ => Stage::Done,
-        };
-        (self.stage == Stage::Checking).then_some(Step::Check)
+
+        let is_reloaded = active != wanted && active != revision.checksum;
+        self.reloaded = is_reloaded.then_some(active);
+        if is_withdrawn {
+            self.stage = Stage::Withdrawn;
+            None
+        } else if revision.is_guarded && self.verdict.is_none() && active == wanted {
+            self.stage = Stage::Checking;
+            Some(Step::Check)
+        } else {
+            self.stage = Stage::Done;
+            None
+        }
     }
 
-    fn reach(&mut self, (version, file): (u64, Checksum)) {
-        (self.reached, self.replaceable) = (Some((version, file)), [file].into());
+    /// Whether only an operator can have written this file.
+    fn is_edit(&self, revision: &Revision, checksum: Checksum) -> bool {
+        checksum != revision.checksum && Some(checksum) != revision.former && !self.may_replace(checksum)
+    }
+
+    fn begin_switch(&mut self, revision: &Revision, wanted: Checksum) {
+        self.replaceable.insert(wanted);
+        self.replaceable.extend(revision.former);
+        // A node that repeats a step keeps reporting why it is stuck.
+        if !matches!(self.stage, Stage::Stuck(_)) {
+            self.stage = Stage::Switching;
+        }
+    }
+
+    fn reach(&mut self, target: Target) {
+        self.reached = Some(target);
+        self.replaceable = BTreeSet::from([target.checksum]);
         self.protects_edits = true;
     }
 
     /// Notes that a director is about to commit this file.
-    pub const fn expect(&mut self, file: Checksum) {
-        self.expected = Some(file);
+    pub const fn expect(&mut self, checksum: Checksum) {
+        self.expected = Some(checksum);
     }
 
     /// Asks for the first checks again while the change is guarded, since this node may have acquired a VIP.
     pub fn check_again(&mut self) {
-        self.verdict.take_if(|it| it.is_ok());
-    }
-
-    /// Notes that the first checks are over.
-    pub fn pass(&mut self) {
-        self.verdict.get_or_insert(Ok(()));
-    }
-
-    /// Notes that a step has failed. That reverts a guarded change.
-    pub fn fail(&mut self, why: String) {
-        if self.revision.as_ref().is_some_and(|it| it.is_guarded) && self.objection().is_none() {
-            (self.verdict, self.stage) = (Some(Err(why)), Stage::Switching);
-        } else {
-            self.postpone(why);
+        if self.verdict == Some(Ok(())) {
+            self.verdict = None;
         }
     }
 
-    /// Notes that a step has to be repeated for a reason that does not speak against the change.
-    pub fn postpone(&mut self, why: String) {
-        self.stage = Stage::Stuck(why);
+    #[must_use]
+    pub fn preparation(&self, step: Step) -> Preparation {
+        match step {
+            Step::Load(_) => self.fallback().map_or(Preparation::None, Preparation::StoreFallback),
+            Step::Write(_) => Preparation::TrySaving,
+            Step::Check => Preparation::None,
+        }
+    }
+
+    /// Takes the result of a step. `begun_for` was the [`target`](Self::target) when the step began.
+    pub fn finish(&mut self, step: Step, begun_for: Option<Target>, end: StepEnd) -> Next {
+        // The result says nothing about a version that the node has learned during the step.
+        if self.target() != begun_for {
+            return Next::Now;
+        }
+        match end {
+            StepEnd::Complete => {
+                if step == Step::Check && self.verdict.is_none() {
+                    self.verdict = Some(Ok(()));
+                }
+                Next::Now
+            }
+            StepEnd::Running => Next::AfterPause,
+            // The next step returns to the former file.
+            StepEnd::Failed(why) if self.is_guarded() && self.objection().is_none() => {
+                self.verdict = Some(Err(why));
+                self.stage = Stage::Switching;
+                Next::Now
+            }
+            StepEnd::Failed(why) | StepEnd::Postponed(why) => {
+                self.stage = Stage::Stuck(why);
+                Next::AfterPause
+            }
+        }
+    }
+
+    #[must_use]
+    pub fn confirmation(&self) -> Confirmation {
+        let Some(revision) = &self.revision else { return Confirmation::NotAwaited };
+        if let Some(why) = self.objection() {
+            return Confirmation::TooLate(why);
+        }
+        if revision.author.origin == Origin::Revert
+            && let Some(why) = &revision.author.comment
+        {
+            return Confirmation::TooLate(why.clone());
+        }
+        match revision.confirm {
+            Some(_) => Confirmation::Propose(revision.confirmed()),
+            None => Confirmation::NotAwaited,
+        }
+    }
+
+    /// Whether the next [`proposal`](Self::proposal) depends on the progress of the other directors.
+    #[must_use]
+    pub fn needs_progress_of_others(&self) -> bool {
+        let has_passed = self.is_guarded() && self.stage.is_over();
+        has_passed || self.reloaded.is_some()
     }
 
     /// Why this node does not keep the file of its revision.
-    #[must_use]
-    pub fn objection(&self) -> Option<String> {
+    fn objection(&self) -> Option<String> {
         let revision = self.revision.as_ref()?;
         match (&self.verdict, revision.confirm) {
             (Some(Err(why)), _) if revision.is_guarded => Some(why.clone()),
@@ -255,20 +356,25 @@ impl Follower {
         author: Author,
     ) -> Option<Revision> {
         let base = self.revision.as_ref();
-        let agreeing = || others.iter().flatten().filter(|it| it.revision == self.revision);
-        if let Some(file) = self.reloaded
-            && 1 + agreeing().filter(|it| it.reloaded == Some(file)).count() > directors / 2
-        {
-            return Some(Revision::change(base, file, author));
+        let with_same_revision = || others.iter().flatten().filter(|other| other.revision == self.revision);
+
+        // A file that most directors have reloaded becomes a version.
+        if let Some(checksum) = self.reloaded {
+            let reloads = 1 + with_same_revision().filter(|other| other.reloaded == Some(checksum)).count();
+            if reloads > directors / 2 {
+                return Some(Revision::change(base, checksum, author));
+            }
         }
+
         let revision = base?;
         if let Some(why) = self.objection() {
             let author = Author { origin: Origin::Revert, user: None, comment: Some(why), ..author };
             return Some(Revision::change(base, revision.former?, author));
         }
-        let is_over = |stage: &Stage| matches!(stage, Stage::Done | Stage::Edited);
-        let have_passed =
-            is_over(&self.stage) && agreeing().filter(|it| is_over(&it.stage)).count() == others.len();
-        (revision.is_guarded && (have_passed || self.guarded_until <= now)).then(|| revision.passed())
+
+        let others_passed = with_same_revision().filter(|other| other.stage.is_over()).count();
+        let have_all_passed = self.stage.is_over() && others_passed == others.len();
+        let ends_guard = revision.is_guarded && (have_all_passed || self.guarded_until <= now);
+        ends_guard.then(|| revision.passed())
     }
 }

@@ -35,7 +35,7 @@ impl TryFrom<String> for Checksum {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
         let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
-        bytes.and_then(|it| it.try_into().ok()).map(Self).ok_or("a checksum has 64 hexadecimal digits")
+        bytes.and_then(|bytes| bytes.try_into().ok()).map(Self).ok_or("a checksum has 64 hexadecimal digits")
     }
 }
 
@@ -70,6 +70,26 @@ pub struct Author {
     pub comment: Option<String>,
 }
 
+/// A version with one of its files: the new file, or after a withdrawal the former file. It is stored as a pair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "(u64, Checksum)", from = "(u64, Checksum)")]
+pub struct Target {
+    pub(super) version: u64,
+    pub(super) checksum: Checksum,
+}
+
+impl From<Target> for (u64, Checksum) {
+    fn from(target: Target) -> Self {
+        (target.version, target.checksum)
+    }
+}
+
+impl From<(u64, Checksum)> for Target {
+    fn from((version, checksum): (u64, Checksum)) -> Self {
+        Self { version, checksum }
+    }
+}
+
 /// The file that all nodes are to have, and the conditions under which they keep it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Revision {
@@ -77,7 +97,9 @@ pub struct Revision {
     pub sequence: u64,
     /// The number that operators see.
     pub version: u64,
-    pub file: Checksum,
+    /// The file of this version.
+    #[serde(rename = "file")]
+    pub checksum: Checksum,
     /// The file of the version before.
     pub former: Option<Checksum>,
     /// Whether a kernel's refusal or failing first checks still revert this version.
@@ -92,15 +114,25 @@ pub struct Revision {
 impl Revision {
     /// The successor of `base` with another file, and without conditions.
     #[must_use]
-    pub fn change(base: Option<&Self>, file: Checksum, author: Author) -> Self {
-        let (sequence, version) = base.map_or((0, 0), |it| (it.sequence, it.version));
-        let former = base.map(|it| it.file);
-        Self { sequence: sequence + 1, version: version + 1, file, former, author, ..Self::default() }
+    pub fn change(base: Option<&Self>, checksum: Checksum, author: Author) -> Self {
+        Self {
+            sequence: base.map_or(1, |base| base.sequence + 1),
+            version: base.map_or(1, |base| base.version + 1),
+            checksum,
+            former: base.map(|base| base.checksum),
+            author,
+            ..Self::default()
+        }
+    }
+
+    /// What a node has to reach for this revision.
+    #[must_use]
+    pub const fn target(&self) -> Target {
+        Target { version: self.version, checksum: self.checksum }
     }
 
     /// The successor by which this version stays.
-    #[must_use]
-    pub fn confirmed(&self) -> Self {
+    pub(super) fn confirmed(&self) -> Self {
         Self { confirm: None, ..self.passed() }
     }
 
@@ -119,7 +151,7 @@ impl Revision {
     /// or none, after operators have deleted it.
     #[must_use]
     pub fn succeeds(&self, committed: Option<&Self>) -> bool {
-        committed.is_none_or(|it| it.sequence < self.sequence)
+        committed.is_none_or(|committed| committed.sequence < self.sequence)
     }
 
     /// Orders committed revisions. Two have the same `sequence` only after both sides of a partition have committed, as `tie_break` allows.

@@ -27,10 +27,10 @@ fn the_repair_of_a_stuck_node_becomes_the_next_version() {
     follower.expect(NEW);
     follower.learn(NOW, &overwriting());
     assert_eq!(follower.step(NOW, "lb1", EDITED), Some(Step::Load(NEW)));
-    follower.fail("refused".to_owned());
+    follower.finish(Step::Load(NEW), follower.target(), StepEnd::Failed("refused".to_owned()));
     let repaired = Files { active: Checksum([3; 32]), on_disk: Checksum([3; 32]) };
     assert_eq!(follower.step(NOW, "lb1", repaired), None);
-    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()).unwrap().file, repaired.active);
+    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()).unwrap().checksum, repaired.active);
 }
 
 #[test]
@@ -42,4 +42,18 @@ fn a_confirmation_wins_over_the_other_successors_of_its_revision() {
         assert!(follower.learn(NOW, &other) && follower.learn(NOW, &base.confirmed()));
         assert!(!follower.learn(NOW, &other));
     }
+}
+
+#[test]
+fn the_failure_of_a_step_does_not_count_against_a_later_version() {
+    let mut follower = Follower::default();
+    let first = overwriting();
+    follower.learn(NOW, &first);
+    let second =
+        Revision { is_guarded: true, ..Revision::change(Some(&first), EDITED.active, Author::default()) };
+    follower.learn(NOW, &second);
+
+    let next = follower.finish(Step::Load(NEW), Some(first.target()), StepEnd::Failed("refused".to_owned()));
+    assert_eq!(next, Next::Now);
+    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()), None);
 }

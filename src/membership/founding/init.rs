@@ -26,7 +26,71 @@ pub(super) fn draft(
     mut links: Vec<IpAddr>,
     key: Option<[u8; 32]>,
 ) -> anyhow::Result<Draft> {
-    let Founder { node, directory, rollout, .. } = founder;
+    check_standalone(founder, config)?;
+    let Founder { node, directory, .. } = founder;
+    let file = founder.file().display();
+    let state = if let Found::State(state) = state::peek(directory)? { state } else { State::default() };
+    ensure!(!state.standby, "{node} is in standby; run `lvsd node online` first");
+
+    let mut interfaces = Addresses::open()?;
+    let present = interfaces.list()?;
+    if links.is_empty() {
+        links.push(default_link(config, &present)?);
+    }
+    let me = Node {
+        name: Name::new(node)
+            .with_context(|| format!("{node:?} is not a host name; start the daemon with --node NAME"))?,
+        links,
+        role: Role::Director,
+        id: MemberId::FIRST,
+        key,
+    };
+    let mut vips =
+        config.vips.iter().map(|vip| &vip.name).chain(config.routed_vips.iter().map(|vip| &vip.name));
+    let name = name.unwrap_or_else(|| vips.next().map_or("lvsd", Name::as_str).to_owned());
+    let text = edit::with_cluster(config.text.expose(), &name, &me)
+        .with_context(|| format!("cannot add [cluster] to {file}"))?;
+
+    let next = founder.parse(&text)?;
+    let Cluster { port, keys, .. } = next.cluster.clone().context("the new file has no cluster")?;
+    for link in me.links {
+        ensure!(
+            present.iter().any(|address| address.net.addr() == link),
+            "{link} is not an address of this machine; name another one with --link"
+        );
+        UdpSocket::bind((link, port)).and_then(|_| TcpListener::bind((link, port))).with_context(|| {
+            format!("the cluster needs port {port} of {link}; stop the program that has it, or name another address with --link")
+        })?;
+    }
+
+    let mut warnings = source_warnings(config, &next);
+    let is_vip = |address: &&InterfaceAddress| {
+        config.vips.iter().any(|vip| {
+            vip.interface == address.interface
+                && vip.addresses.iter().any(|net| net.addr() == address.net.addr())
+        })
+    };
+    for address in present.iter().filter(is_vip) {
+        if !address.is_in(&state.addresses) {
+            warnings.push(format!(
+                "{address} was not added by lvsd, but will move between the directors. Take it out of this machine's network configuration."
+            ));
+        }
+    }
+    if let Some(cause) = unenforced_leases(config, &mut interfaces)? {
+        warnings.push(format!(
+            "The kernel cannot enforce leases: {cause}. VIPs will be missing for a moment, now and at each start of lvsd."
+        ));
+    }
+
+    let prepare =
+        Box::new(move || write_keys(&keys).with_context(|| format!("cannot write {}", keys.display())));
+    Ok(Draft { text, warnings, prepare })
+}
+
+/// Refuses a director that has a cluster, or whose file is about to change.
+fn check_standalone(founder: &Founder, config: &Config) -> anyhow::Result<()> {
+    let Founder { node, rollout, .. } = founder;
     let file = founder.file().display();
     if let Some(cluster) = &config.cluster {
         ensure!(
@@ -46,63 +110,15 @@ pub(super) fn draft(
         founder.edited_file(config).is_none(),
         "{file} has changes that are not active; run `lvsd reload` first"
     );
-    let state = if let Found::State(state) = state::peek(directory)? { state } else { State::default() };
-    ensure!(!state.standby, "{node} is in standby; run `lvsd node online` first");
-
-    let mut interfaces = Addresses::open()?;
-    let present = interfaces.list()?;
-    if links.is_empty() {
-        links.push(default_link(config, &present)?);
-    }
-    let me = Node {
-        name: Name::new(node)
-            .with_context(|| format!("{node:?} is not a host name; start the daemon with --node NAME"))?,
-        links,
-        role: Role::Director,
-        id: MemberId::FIRST,
-        key,
-    };
-    let mut vips = config.vips.iter().map(|it| &it.name).chain(config.routed_vips.iter().map(|it| &it.name));
-    let name = name.unwrap_or_else(|| vips.next().map_or("lvsd", Name::as_str).to_owned());
-    let text = edit::with_cluster(config.text.expose(), &name, &me)
-        .with_context(|| format!("cannot add [cluster] to {file}"))?;
-    let next = founder.parse(&text)?;
-    let Cluster { port, keys, .. } = next.cluster.clone().context("the new file has no cluster")?;
-    for link in me.links {
-        ensure!(
-            present.iter().any(|it| it.net.addr() == link),
-            "{link} is not an address of this machine; name another one with --link"
-        );
-        UdpSocket::bind((link, port)).and_then(|_| TcpListener::bind((link, port))).with_context(|| {
-            format!("the cluster needs port {port} of {link}; stop the program that has it, or name another address with --link")
-        })?;
-    }
-
-    let mut warnings = source_warnings(config, &next);
-    let is_vip = |address: &&InterfaceAddress| {
-        config.vips.iter().any(|vip| {
-            vip.interface == address.interface
-                && vip.addresses.iter().any(|it| it.addr() == address.net.addr())
-        })
-    };
-    let foreign = present.iter().filter(is_vip).filter(|it| !it.is_in(&state.addresses));
-    warnings.extend(foreign.map(|it| {
-        format!("{it} was not added by lvsd, but will move between the directors. Take it out of this machine's network configuration.")
-    }));
-    warnings.extend(unenforced_leases(config, &mut interfaces)?.map(|cause| {
-        format!("The kernel cannot enforce leases: {cause}. VIPs will be missing for a moment, now and at each start of lvsd.")
-    }));
-    let prepare =
-        Box::new(move || write_keys(&keys).with_context(|| format!("cannot write {}", keys.display())));
-    Ok(Draft { text, warnings, prepare })
+    Ok(())
 }
 
 /// Refuses to repeat the command with options that would have no effect.
 pub(super) fn check_repetition(command: &Founding, cluster: &Cluster) -> anyhow::Result<()> {
     let Founding::Init { name, links } = command else { return Ok(()) };
-    let has_name = name.as_ref().is_none_or(|it| it == cluster.name.as_str());
+    let has_name = name.as_ref().is_none_or(|name| name == cluster.name.as_str());
     ensure!(
-        has_name && (links.is_empty() || cluster.nodes.iter().all(|it| it.links == *links)),
+        has_name && (links.is_empty() || cluster.nodes.iter().all(|node| node.links == *links)),
         "the cluster {} exists already, with another name or other links; to begin again, take [cluster] out of the file and restart lvsd",
         cluster.name
     );
@@ -112,17 +128,19 @@ pub(super) fn check_repetition(command: &Founding, cluster: &Cluster) -> anyhow:
 /// This machine's own address on the interface of the first VIP, preferably of IPv4.
 fn default_link(config: &Config, present: &BTreeSet<InterfaceAddress>) -> anyhow::Result<IpAddr> {
     let is_global = |address: &IpAddr| match address {
-        IpAddr::V4(it) => !it.is_loopback() && !it.is_link_local(),
-        IpAddr::V6(it) => !it.is_loopback() && !it.is_unicast_link_local(),
+        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
+        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
     };
-    let near =
-        present.iter().filter(|it| config.vips.first().is_none_or(|vip| vip.interface == it.interface));
-    let own = near
-        .map(|it| it.net.addr())
+    let on_interface = present
+        .iter()
+        .filter(|address| config.vips.first().is_none_or(|vip| vip.interface == address.interface));
+    let own = on_interface
+        .map(|address| address.net.addr())
         .filter(is_global)
-        .filter(|it| config.vip_addresses().all(|vip| vip != *it));
+        .filter(|net| config.vip_addresses().all(|vip| vip != *net));
     let (v4, v6): (Vec<_>, Vec<_>) = own.partition(IpAddr::is_ipv4);
-    match &(if v4.is_empty() { v6 } else { v4 })[..] {
+    let candidates = if v4.is_empty() { v6 } else { v4 };
+    match &candidates[..] {
         [only] => Ok(*only),
         [] => bail!(
             "this machine has no address of its own beside its VIPs; name the address for heartbeats with --link"
@@ -136,10 +154,14 @@ fn default_link(config: &Config, present: &BTreeSet<InterfaceAddress>) -> anyhow
 
 /// Names each service whose realservers will see another source address.
 fn source_warnings(before: &Config, after: &Config) -> Vec<String> {
-    let [old, new] = [before, after].map(|it| ServiceSource::list(it, Vec::new()));
+    let old = ServiceSource::list(before, Vec::new());
+    let new = ServiceSource::list(after, Vec::new());
     let warning = |(old, new): (&ServiceSource, &ServiceSource)| {
         let Source::Translated(addresses) = &new.source else { return None };
-        let service = after.services.iter().find(|it| old != new && it.ids.contains(&new.id))?;
+        if old == new {
+            return None;
+        }
+        let service = after.services.iter().find(|service| service.ids.contains(&new.id))?;
         Some(format!(
             "Service {}: with source_nat, its realservers will see new connections from {} instead of this machine's address. Their \
              firewalls and access lists must allow that. Open connections stay until the VIP first moves.",
@@ -154,7 +176,7 @@ fn source_warnings(before: &Config, after: &Config) -> Vec<String> {
 fn unenforced_leases(config: &Config, interfaces: &mut Addresses) -> anyhow::Result<Option<String>> {
     let links = interfaces.links()?;
     if let Some(vip) =
-        config.vips.iter().find(|vip| links.get(&vip.interface).is_some_and(|it| it.mac.is_none()))
+        config.vips.iter().find(|vip| links.get(&vip.interface).is_some_and(|link| link.mac.is_none()))
     {
         return Ok(Some(format!("{} is not an Ethernet interface", vip.interface)));
     }
@@ -163,7 +185,7 @@ fn unenforced_leases(config: &Config, interfaces: &mut Addresses) -> anyhow::Res
     }
     let error = LeaseFilter::open().err();
     drop(lease_filter::remove_all());
-    Ok(error.map(|it| error_text(&it)))
+    Ok(error.map(|error| error_text(&error)))
 }
 
 fn write_keys(path: &Path) -> std::io::Result<()> {

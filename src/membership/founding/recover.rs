@@ -11,8 +11,9 @@ use crate::support::files::write_privately;
 use crate::support::paths::backup_of;
 
 pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -> anyhow::Result<Draft> {
-    let (node, file) = (&founder.node, founder.file().display());
-    let me = config.cluster.as_ref().and_then(|it| it.node(node));
+    let node = &founder.node;
+    let file = founder.file().display();
+    let me = config.cluster.as_ref().and_then(|cluster| cluster.node(node));
     let (me, view) = me
         .zip(founder.view())
         .context("this director is not in a cluster; `lvsd cluster init` founds one")?;
@@ -21,14 +22,16 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
         "{node} is a witness, and cannot serve; run the command on a director"
     );
     let (heard, silent): (Vec<_>, Vec<_>) =
-        view.nodes.iter().filter(|it| it.member != me.id).partition(|it| it.state.is_heard());
+        view.nodes.iter().filter(|other| other.member != me.id).partition(|other| other.state.is_heard());
     check_need(node, &view, &heard, founder.has_lost_key(config))?;
     ensure!(
         view.format_level >= failover::cib::VOTERS_LEVEL,
         "a node has an earlier release, and would never learn of the recovery; edit the files instead, as the runbook no-quorum.md describes"
     );
+
     let text = edit::with_nodes(config.text.expose(), &[Node { key, ..me.clone() }])
         .with_context(|| format!("cannot change the nodes in {file}"))?;
+    // The next start must accept the file and its keys.
     ClusterSettings::new(&founder.parse(&text)?, node)?;
 
     let mut warnings = vec![format!(
@@ -42,8 +45,8 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
         ));
     }
     // Earlier releases cannot read a file with ids.
-    let unknown: Vec<_> = silent.iter().copied().filter(|it| it.silence.is_none()).collect();
-    if !unknown.is_empty() && config.cluster.as_ref().is_some_and(|it| !it.has_ids) {
+    let unknown: Vec<_> = silent.iter().copied().filter(|other| other.silence.is_none()).collect();
+    if !unknown.is_empty() && config.cluster.as_ref().is_some_and(|cluster| !cluster.has_ids) {
         warnings.push(format!(
             "The release of these nodes is unknown: {}. An earlier release never learns of the recovery, and can take VIPs when it starts.",
             names(&unknown)
@@ -58,7 +61,9 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
     if founder.rollout.is_provisional() {
         warnings.push("The last change of the configuration is not confirmed, but will stay.".to_owned());
     }
-    let (edited, backup) = (founder.edited_file(config), backup_of(founder.file()));
+
+    let edited = founder.edited_file(config);
+    let backup = backup_of(founder.file());
     if edited.is_some() {
         warnings.push(format!(
             "{file} has changes that are not active. They will be kept only in {}.",
@@ -66,9 +71,8 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
         ));
     }
     let prepare = Box::new(move || {
-        edited
-            .map_or(Ok(()), |text| write_privately(&backup, &text))
-            .with_context(|| format!("cannot write {}", backup.display()))
+        let Some(text) = edited else { return Ok(()) };
+        write_privately(&backup, &text).with_context(|| format!("cannot write {}", backup.display()))
     });
     Ok(Draft { text, warnings, prepare })
 }
@@ -78,15 +82,18 @@ fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) 
     let has_majority = view.hears_majority();
     // No other node can replace a sole voter that has lost its key.
     let is_stuck = has_lost_key && view.voters == 1;
+    // The next rule refuses this case, with a better remedy.
+    let hears_others_without_quorum = !view.quorate && !heard.is_empty();
     ensure!(
-        !has_majority || is_stuck || !view.quorate && !heard.is_empty(),
+        !has_majority || is_stuck || hears_others_without_quorum,
         "{node} hears a majority of the voters, so the cluster needs no recovery; `lvsd cluster remove NODE` retires a dead node"
     );
+
     let may_decide = |other: &&NodeView| {
         // A tie-break and `ignore` give quorum without a majority.
         let shares_quorum = view.quorate && (other.is_voter || view.leader == Some(other.member.slot()));
         let knows_voters =
-            view.voters == 0 && other.document.is_some_and(|it| it.id != DocumentId::default());
+            view.voters == 0 && other.document.is_some_and(|document| document.id != DocumentId::default());
         has_majority || shares_quorum || knows_voters
     };
     ensure!(
@@ -98,7 +105,7 @@ fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) 
 }
 
 fn names(nodes: &[&NodeView]) -> String {
-    nodes.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")
+    nodes.iter().map(|other| other.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -3,153 +3,160 @@
 use std::sync::Arc;
 
 use failover::BootTime;
-use failover::rollout::{Checksum, Files, Origin, Stage, Step};
+use failover::rollout::{Checksum, Next, Origin, Preparation, Stage, Step, StepEnd};
 
 use super::Task;
-use crate::director::{FirstChecks, Request};
+use crate::director::{ConfigRequest, FirstChecks, LoadKind};
+use crate::rollout::admit::Input;
 use crate::rollout::config_file::FormerFile;
 use crate::rollout::history::Version;
-use crate::rollout::message::Text;
-use crate::rollout::storage::checksum;
+use crate::rollout::text::{Text, checksum_of};
 use crate::support::events::{Cause, Kind};
 use crate::support::format::truncated;
 
 /// The most characters of the reason for a revert, which becomes a part of the CIB.
 const MAX_REASON: usize = 500;
 
-/// How a step has ended.
-enum End {
-    Complete,
-    /// The first checks have no result yet.
-    Running,
-    /// The step speaks against the change.
-    Failed(String),
-}
-
 impl Task {
     /// Takes steps until the follower rests or has to wait.
     pub(super) async fn take_steps(&mut self) {
-        self.node.state().follower.check_again();
+        self.context.state.check_again();
         let mut has_loaded = false;
-        self.run_steps(&mut has_loaded).await;
-        if !has_loaded {
-            return;
+        while let Some(step) = self.next_step().await {
+            let target = self.context.state.follower().target();
+            has_loaded |= matches!(step, Step::Load(_));
+            self.reporter.report(&self.context).await;
+            let end = match self.take_step(step).await {
+                Ok(end) => end,
+                Err(error) => StepEnd::Postponed(format!("{error:#}")),
+            };
+            let next = self.context.state.finish_step(step, target, end);
+            if next == Next::AfterPause {
+                break;
+            }
         }
-        drop(self.node.director.send(Request::ResumeReloads).await);
-        if !matches!(self.node.progress().stage, Stage::Stuck(_)) && self.on_disk != self.node.state().active
-        {
+        self.file_lock = None;
+
+        let is_stuck = matches!(self.context.state.progress().stage, Stage::Stuck(_));
+        if has_loaded && !is_stuck && self.on_disk != self.context.state.active() {
             let what =
                 "was edited by hand, and stays; it is not active, but the next reload or start loads it";
-            self.node.events.record(Kind::Warned, self.node.file.display().to_string(), what, Cause::Reload);
-        }
-    }
-
-    async fn run_steps(&mut self, has_loaded: &mut bool) {
-        while let Some(step) = self.next_step().await {
-            let version = |task: &Self| task.node.revision().map(|it| (it.version, it.file));
-            let before = version(self);
-            *has_loaded |= matches!(step, Step::Load(_));
-            self.report().await;
-            let end = match step {
-                Step::Load(file) => self.load(file).await,
-                Step::Write(file) => self.write(file).await,
-                Step::Check => self.check().await,
-            };
-            if version(self) != before {
-                continue;
-            }
-            let follower = &mut self.node.state().follower;
-            match end {
-                Ok(End::Complete) if step == Step::Check => follower.pass(),
-                Ok(End::Complete) => {}
-                Ok(End::Running) => return,
-                Ok(End::Failed(why)) => {
-                    let objection = follower.objection();
-                    follower.fail(truncated(&format!("on {}, {why}", self.node.name), MAX_REASON));
-                    if follower.objection() == objection {
-                        return;
-                    }
-                }
-                Err(error) => return follower.postpone(format!("{error:#}")),
-            }
+            self.context.record_event(Kind::Warned, what.to_owned(), Cause::Reload);
         }
     }
 
     async fn next_step(&mut self) -> Option<Step> {
         let now = BootTime::now();
-        self.receive_files();
-        if self.node.state().follower.is_switching(now) {
-            let read =
-                self.node.disk.run(|storage| Ok(storage.config_file()?.read()?.map(|it| checksum(&it))));
-            self.on_disk = read.await.ok().flatten().unwrap_or(self.on_disk);
-            self.receive_files();
+        self.receive_reloads();
+        if self.context.state.follower().is_switching(now) {
+            let read = self.context.disk.run(|storage| storage.config_file()?.checksum());
+            if let Ok(Some(checksum)) = read.await {
+                self.on_disk = checksum;
+            }
+            self.receive_reloads();
         }
-        let mut state = self.node.state();
-        let files = Files { active: state.active, on_disk: self.on_disk };
-        state.follower.step(now, &self.node.name, files)
+        self.context.state.next_step(now, &self.context.name, self.on_disk)
     }
 
-    async fn text(&self, file: Checksum) -> anyhow::Result<Text> {
-        let text = self.node.text(file).await?;
-        self.keep(file, &text);
+    /// An error means that the step could not begin.
+    async fn take_step(&mut self, step: Step) -> anyhow::Result<StepEnd> {
+        let preparation = self.context.state.follower().preparation(step);
+        if let Step::Load(checksum) = step {
+            // A node that cannot get the file only waits, whatever its disk does.
+            self.fetch(checksum).await?;
+        }
+        match preparation {
+            Preparation::None => {}
+            Preparation::StoreFallback(former) => {
+                let text = self.fetch(former).await?;
+                let stored = self.context.disk.run(move |storage| storage.store(&text)).await;
+                let saved = self.recorder.save_follower(&self.context).await;
+                if let Err(error) = stored.and(saved) {
+                    return Ok(self.failure(&format!("{error:#}")));
+                }
+            }
+            Preparation::TrySaving => {
+                let _ = self.recorder.save_follower(&self.context).await;
+            }
+        }
+
+        match step {
+            Step::Load(checksum) => self.load(checksum).await,
+            Step::Write(checksum) => self.write(checksum).await,
+            Step::Check => self.check().await,
+        }
+    }
+
+    /// Gets a text, and keeps it in memory for the later steps.
+    async fn fetch(&self, checksum: Checksum) -> anyhow::Result<Text> {
+        let text = self.context.text(checksum).await?;
+        self.context.state.keep_text(checksum, &text);
         Ok(text)
     }
 
-    async fn load(&mut self, file: Checksum) -> anyhow::Result<End> {
-        let fallback = self.node.state().follower.fallback();
-        let text = self.text(file).await?;
-        if let Some(former) = fallback {
-            let former = self.text(former).await?;
-            let stored = self.node.disk.run(move |storage| storage.store(&former)).await;
-            if let Err(error) = stored.and(self.save().await) {
-                return Ok(End::Failed(format!("{error:#}")));
-            }
+    async fn load(&mut self, checksum: Checksum) -> anyhow::Result<StepEnd> {
+        let text = self.fetch(checksum).await?;
+        if self.file_lock.is_none() {
+            self.file_lock = Some(Arc::clone(&self.context.file_lock).lock_owned().await);
         }
-        if !self.files.is_empty() {
+        if !self.reloads.is_empty() {
             // An operator has reloaded meanwhile, and the next step decides again.
-            return Ok(End::Complete);
+            return Ok(StepEnd::Complete);
         }
-        let loaded = self.node.ask(|reply| Request::Load { text, reply }).await?;
-        Ok(loaded.map_or_else(|error| End::Failed(error.headline()), |_| End::Complete))
+
+        let loaded = self.context.load(LoadKind::Version, Input::Version(Arc::clone(&text))).await?;
+        if let Err(refusal) = loaded {
+            return Ok(self.failure(&refusal.headline()));
+        }
+        self.context.state.set_active(checksum, &text);
+        Ok(StepEnd::Complete)
     }
 
-    async fn write(&mut self, file: Checksum) -> anyhow::Result<End> {
-        // A full state directory must not keep the former file from returning.
-        drop(self.save().await);
-        let text = self.text(file).await?;
-        let node = Arc::clone(&self.node);
-        let (author, expected) = (node.author(Origin::Edit), self.on_disk);
-        let is_version = node.revision().is_some_and(|it| it.file == expected)
-            || node.state().follower.may_replace(expected);
-        let former =
-            if node.state().follower.fallback().is_some() { FormerFile::Keep } else { FormerFile::Discard };
-        let written = node.disk.run(move |storage| {
-            let config = storage.config_file()?;
-            match config.read()?.map(|old| (checksum(&old), old)) {
-                // An operator has saved the file just now, and the next step decides again.
-                Some((on_disk, _)) if on_disk != expected => return Ok(on_disk),
-                Some((on_disk, old)) if !is_version => {
-                    storage.record(Version::new(on_disk, author), &old, None)?
+    async fn write(&mut self, checksum: Checksum) -> anyhow::Result<StepEnd> {
+        let text = self.fetch(checksum).await?;
+        let follower = self.context.state.follower();
+        let expected = self.on_disk;
+        let replaces_version = follower.may_replace(expected)
+            || follower.revision().is_some_and(|revision| revision.checksum == expected);
+        let former = if follower.fallback().is_some() { FormerFile::Keep } else { FormerFile::Discard };
+        let editor = self.context.author(Origin::Edit);
+
+        let now_on_disk = self.context.disk.run(move |storage| {
+            let file = storage.config_file()?;
+            if let Some(old_text) = file.read()? {
+                let found = checksum_of(&old_text);
+                if found != expected {
+                    // An operator has saved the file just now, and the next step decides again.
+                    return Ok(found);
                 }
-                _ => {}
+                if !replaces_version {
+                    // The history keeps an edit that is overwritten.
+                    storage.record(Version::new(found, editor), &old_text, None)?;
+                }
             }
-            config.replace(&text, former).map(|()| file)
+            file.replace(&text, former)?;
+            Ok(checksum)
         });
-        match written.await {
+        match now_on_disk.await {
             Ok(on_disk) => self.on_disk = on_disk,
-            Err(error) => return Ok(End::Failed(format!("{error:#}"))),
+            Err(error) => return Ok(self.failure(&format!("{error:#}"))),
         }
-        if self.on_disk == file {
-            drop(node.director.send(Request::ForgetRefusal).await);
+
+        if self.on_disk == checksum {
+            self.context.tell(ConfigRequest::ForgetRefusal).await;
         }
-        Ok(End::Complete)
+        Ok(StepEnd::Complete)
     }
 
-    async fn check(&self) -> anyhow::Result<End> {
-        Ok(match self.node.ask(|reply| Request::ReadFirstChecks { reply }).await? {
-            FirstChecks::Running => End::Running,
-            FirstChecks::Passed => End::Complete,
-            FirstChecks::Failed(why) => End::Failed(why),
+    async fn check(&self) -> anyhow::Result<StepEnd> {
+        Ok(match self.context.ask(|reply| ConfigRequest::ReadFirstChecks { reply }).await? {
+            FirstChecks::Running => StepEnd::Running,
+            FirstChecks::Passed => StepEnd::Complete,
+            FirstChecks::Failed(why) => self.failure(&why),
         })
+    }
+
+    fn failure(&self, why: &str) -> StepEnd {
+        StepEnd::Failed(truncated(&format!("on {}, {why}", self.context.name), MAX_REASON))
     }
 }

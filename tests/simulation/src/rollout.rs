@@ -1,6 +1,6 @@
 //! Simulates changes of the configuration file, with each fault after each step of the protocol.
 //!
-//! `Follower` and `Revision` are the real code. `daemon` is a model of their driver in `src/rollout`. The CIB is a compare-and-swap
+//! `failover::rollout` makes the decisions, as for `src/rollout`. `daemon` carries them out on simulated disks. The CIB is a compare-and-swap
 //! register: the seeds check that the failover core provides one (I5), and the core would be too slow for so many cases.
 
 mod cases;
@@ -27,7 +27,8 @@ struct Injection {
 
 /// Runs all cases, and prints the trace of the first case that fails. Returns whether all have passed.
 pub(crate) fn sweep() -> bool {
-    let (began, mut cases) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut cases = 0;
     for shape in SHAPES {
         for change in CHANGES {
             let Some(steps) = check(shape, change, None) else { return false };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failover::NodeId;
-use failover::rollout::{Checksum, Origin};
+use failover::rollout::{Change as Options, Checksum, Origin};
 
 use Command::{Apply, Confirm, Edit, Reload};
 
@@ -33,15 +33,8 @@ impl Shape {
 pub(super) const SHAPES: [Shape; 3] =
     [Shape { nodes: 3, directors: 3 }, Shape { nodes: 3, directors: 2 }, Shape { nodes: 5, directors: 5 }];
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
-    pub(super) origin: Origin,
-    pub(super) force: bool,
-    pub(super) overwrite: bool,
-    pub(super) confirm: Option<Duration>,
-}
-
-const PLAIN: Options = Options { origin: Origin::Apply, force: false, overwrite: false, confirm: None };
+const PLAIN: Options =
+    Options { origin: Origin::Apply, force: false, overwrite: false, confirm: None, changes_members: false };
 const TIMED: Options = Options { confirm: Some(Duration::from_secs(60)), ..PLAIN };
 const FORCE: Options = Options { force: true, ..PLAIN };
 const ROLLBACK: Options = Options { origin: Origin::Rollback, ..PLAIN };

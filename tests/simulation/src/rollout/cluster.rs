@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use failover::rollout::{Author, Checksum, Files, Follower, GUARD_TIMEOUT, Revision, Step};
+use failover::rollout::{Author, Checksum, Files, Follower, GUARD_TIMEOUT, Revision, Step, Target};
 use failover::{BootTime, NodeId};
 
 use super::cases::{Change, Command, Fault, NO_FAULT, OLD, Shape};
@@ -18,8 +18,8 @@ pub(super) struct Daemon {
     pub(super) follower: Follower,
     pub(super) active: Checksum,
     pub(super) texts: BTreeSet<Checksum>,
-    /// The step that has begun, and its version.
-    pub(super) step: Option<(Step, u64)>,
+    /// The step that has begun, and the follower's target at that time.
+    pub(super) step: Option<(Step, Option<Target>)>,
     /// When the first checks of the active file have a result.
     pub(super) checked: BootTime,
     /// The change that this node applies, and the nodes that have yet to store its file.

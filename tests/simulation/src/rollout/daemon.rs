@@ -1,22 +1,25 @@
-//! A model of `src/rollout`, with the same order of writes, loads and proposals. A function returns whether it has taken a step.
+//! Carries out the decisions of `failover::rollout`, one write at a time. A function returns whether it has taken a step.
 
 use std::time::Duration;
 
 use failover::NodeId;
-use failover::rollout::{Author, Checksum, Files, Origin, Revision, Step};
+use failover::rollout::{
+    Author, Change, Checksum, Confirmation, Files, Next, Origin, Preparation, Step, StepEnd,
+};
 
-use super::cases::{Command, EDITED, FAILING, OBJECTOR, Options, REFUSED};
+use super::cases::{Command, EDITED, FAILING, OBJECTOR, REFUSED};
 use super::cluster::{Cluster, Daemon, Node};
 
-/// A node that starts after its deadline has this time to learn of a confirmation.
-pub(super) const START_GRACE: Duration = Duration::from_secs(5);
 const FIRST_CHECKS: Duration = Duration::from_secs(3);
 
 impl Cluster {
     pub(super) fn start(&mut self, id: NodeId) -> bool {
-        let (now, node) = (self.now, self.node_mut(id));
-        let (mut follower, active) = (node.disk.follower.clone(), node.disk.file);
-        follower.resume(now, follower.deadline().unwrap_or(now).since(now).max(START_GRACE));
+        let now = self.now;
+        let node = self.node_mut(id);
+        let active = node.disk.file;
+        let mut follower = node.disk.follower.clone();
+        let left = follower.deadline().unwrap_or(now).since(now);
+        follower.resume_in_cluster(now, left);
         node.daemon = Daemon { started: now, follower, active, texts: [active].into(), ..Daemon::default() };
         node.runs = true;
         self.record(id, format_args!("starts with {active:?}"))
@@ -32,12 +35,15 @@ impl Cluster {
     }
 
     fn learn(&mut self, id: NodeId) -> bool {
-        let (now, known) = (self.now, self.node(id).daemon.follower.revision().map(|it| it.sequence));
-        let latest = self.committed.last().filter(|it| Some(it.sequence) != known && self.is_quorate(id));
-        latest.cloned().is_some_and(|revision| {
-            self.node_mut(id).daemon.follower.learn(now, &revision)
-                && self.record(id, format_args!("learns revision {}", revision.sequence))
-        })
+        let now = self.now;
+        let known = self.node(id).daemon.follower.revision().map(|revision| revision.sequence);
+        let Some(latest) = self.committed.last() else { return false };
+        if Some(latest.sequence) == known || !self.is_quorate(id) {
+            return false;
+        }
+        let latest = latest.clone();
+        let is_new = self.node_mut(id).daemon.follower.learn(now, &latest);
+        is_new && self.record(id, format_args!("learns revision {}", latest.sequence))
     }
 
     fn store(&mut self, id: NodeId, file: Checksum) -> bool {
@@ -61,41 +67,52 @@ impl Cluster {
 
     /// Continues the follower's step. A step that has begun is finished even if the node learns another revision.
     fn switch(&mut self, id: NodeId) -> bool {
-        let (now, version) = (self.now, self.node(id).version());
+        let now = self.now;
         let Node { name, daemon, disk, .. } = self.node_mut(id);
-        let files = Files { active: daemon.active, on_disk: disk.file };
-        let next = daemon.step.take().or_else(|| Some((daemon.follower.step(now, name, files)?, version)));
-        let Some((step, of_version)) = next else { return false };
-        let fallback = daemon.follower.fallback();
-        let is_preparing = match step {
-            Step::Check if now < daemon.checked => return false,
-            Step::Check => false,
-            Step::Load(file) if !fallback.into_iter().chain([file]).all(|it| self.can_get(id, it)) => {
-                self.node_mut(id).daemon.follower.postpone("no director has the file".to_owned());
-                return false;
-            }
-            Step::Load(_) => fallback.is_some_and(|former| self.store(id, former) || self.save(id)),
-            Step::Write(_) => self.save(id),
-        };
-        if is_preparing {
-            self.node_mut(id).daemon.step = next;
-            return true;
+        if daemon.step.is_none() {
+            let files = Files { active: daemon.active, on_disk: disk.file };
+            let step = daemon.follower.step(now, name, files);
+            daemon.step = step.map(|step| (step, daemon.follower.target()));
         }
-        let result = self.finish(id, step, fallback.is_some());
-        let follower = &mut self.node_mut(id).daemon.follower;
-        match result {
-            _ if of_version != version => {}
-            Ok(()) if step == Step::Check => follower.pass(),
-            Ok(()) => {}
-            Err(why) => {
-                let objection = follower.objection();
-                follower.fail(why.to_owned());
-                if follower.objection() == objection {
-                    return false;
+        let Some((step, target)) = daemon.step else { return false };
+        let Some(end) = self.continue_step(id, step) else { return true };
+
+        let daemon = &mut self.node_mut(id).daemon;
+        daemon.step = None;
+        match daemon.follower.finish(step, target, end.clone()) {
+            Next::Now => self.record(id, format_args!("{step:?}: {end:?}")),
+            Next::AfterPause => false,
+        }
+    }
+
+    /// Returns `None` after each write of the preparation, so that a fault can follow that write.
+    fn continue_step(&mut self, id: NodeId, step: Step) -> Option<StepEnd> {
+        let lacks_file = || Some(StepEnd::Postponed("no director has the file".to_owned()));
+        if let Step::Load(checksum) = step
+            && !self.can_get(id, checksum)
+        {
+            return lacks_file();
+        }
+        match self.node(id).daemon.follower.preparation(step) {
+            Preparation::None => {}
+            Preparation::StoreFallback(former) => {
+                if !self.can_get(id, former) {
+                    return lacks_file();
+                }
+                if self.store(id, former) || self.save(id) {
+                    return None;
+                }
+                if !self.is_saved(id) {
+                    return Some(StepEnd::Failed("the disk is full".to_owned()));
+                }
+            }
+            Preparation::TrySaving => {
+                if self.save(id) {
+                    return None;
                 }
             }
         }
-        self.record(id, format_args!("{step:?}: {result:?}"))
+        Some(self.carry_out(id, step))
     }
 
     fn can_get(&self, id: NodeId, file: Checksum) -> bool {
@@ -103,26 +120,35 @@ impl Cluster {
             || self.heard_directors(id).any(|it| self.works(it) && self.node(it).has(file))
     }
 
-    fn finish(&mut self, id: NodeId, step: Step, may_return: bool) -> Result<(), &'static str> {
-        let (now, is_full, objects) = (self.now, self.is_full(id), id.index() == OBJECTOR);
-        let lacks_deadline = may_return && !self.is_saved(id);
+    fn carry_out(&mut self, id: NodeId, step: Step) -> StepEnd {
+        let now = self.now;
+        let is_full = self.is_full(id);
+        let objects = id.index() == OBJECTOR;
         let Node { daemon, disk, loaded, .. } = self.node_mut(id);
+        let may_return = daemon.follower.fallback().is_some();
         match step {
-            Step::Load(_) if lacks_deadline => return Err("the disk is full"),
-            Step::Load(REFUSED) if objects => return Err("the kernel refuses the file"),
-            Step::Load(file) => {
-                (daemon.active, daemon.checked) = (file, now + FIRST_CHECKS);
-                daemon.texts.insert(file);
-                loaded.entry(file).or_insert(now);
+            Step::Load(REFUSED) if objects => StepEnd::Failed("the kernel refuses the file".to_owned()),
+            Step::Load(checksum) => {
+                daemon.active = checksum;
+                daemon.checked = now + FIRST_CHECKS;
+                daemon.texts.insert(checksum);
+                loaded.entry(checksum).or_insert(now);
+                StepEnd::Complete
             }
-            Step::Write(file) if is_full && (may_return || disk.former != Some(file)) => {
-                return Err("the disk is full");
+            Step::Write(checksum) if is_full && (may_return || disk.former != Some(checksum)) => {
+                StepEnd::Failed("the disk is full".to_owned())
             }
-            Step::Write(file) => (disk.former, disk.file) = (may_return.then_some(disk.file), file),
-            Step::Check if objects && daemon.active == FAILING => return Err("the first checks fail"),
-            Step::Check => {}
+            Step::Write(checksum) => {
+                disk.former = may_return.then_some(disk.file);
+                disk.file = checksum;
+                StepEnd::Complete
+            }
+            Step::Check if now < daemon.checked => StepEnd::Running,
+            Step::Check if objects && daemon.active == FAILING => {
+                StepEnd::Failed("the first checks fail".to_owned())
+            }
+            Step::Check => StepEnd::Complete,
         }
-        Ok(())
     }
 
     /// Proposes the end of the first checks, a revert, or the file that most directors have reloaded.
@@ -131,8 +157,7 @@ impl Cluster {
             return false;
         }
         let follower = &self.node(id).daemon.follower;
-        let own = follower.progress();
-        let asks = own.reloaded.is_some() || own.revision.is_some_and(|it| it.is_guarded);
+        let asks = follower.needs_progress_of_others();
         let answer = |it| (asks && self.works(it)).then(|| self.node(it).daemon.follower.progress());
         let others: Vec<_> = self.heard_directors(id).map(answer).collect();
         let author = Author { origin: Origin::Reload, ..Author::default() };
@@ -146,10 +171,10 @@ impl Cluster {
         let file = match command {
             Command::Apply(file, options) => return self.apply(id, file, options),
             Command::Confirm => {
-                let follower = &self.node(id).daemon.follower;
-                let awaited =
-                    follower.revision().filter(|it| it.confirm.is_some() && follower.objection().is_none());
-                return awaited.map(Revision::confirmed).is_some_and(|it| self.propose(id, it));
+                return match self.node(id).daemon.follower.confirmation() {
+                    Confirmation::Propose(revision) => self.propose(id, revision),
+                    Confirmation::NotAwaited | Confirmation::TooLate(_) => false,
+                };
             }
             _ if self.is_full(id) => return false,
             Command::Edit => EDITED,
@@ -161,28 +186,20 @@ impl Cluster {
             }
         };
         let node = self.node_mut(id);
-        (node.disk.file, node.edited) = (file, Some((node.version(), file)));
+        node.disk.file = file;
+        node.edited = Some((node.version(), file));
         true
     }
 
-    fn apply(
-        &mut self,
-        id: NodeId,
-        file: Checksum,
-        Options { origin, force, overwrite, confirm }: Options,
-    ) -> bool {
+    fn apply(&mut self, id: NodeId, checksum: Checksum, change: Change) -> bool {
         let base = self.node(id).daemon.follower.revision();
-        let is_busy = origin == Origin::Apply && base.is_some_and(Revision::is_provisional);
-        if is_busy || !self.is_quorate(id) || self.heard_directors(id).next().is_none() {
+        let obstacle = change.obstacle(base, self.shape.directors, self.heard_directors(id).count());
+        if obstacle.is_some() || !self.is_quorate(id) {
             return false;
         }
-        let overwritten = self.shape.ids().filter(|it| overwrite || *it == id);
-        let revision = Revision {
-            is_guarded: origin == Origin::Apply && !force,
-            confirm,
-            overwrite: overwritten.map(|it| self.node(it).name.clone()).collect(),
-            ..Revision::change(base, file, Author { origin, ..Author::default() })
-        };
+        let author = Author { origin: change.origin, node: self.node(id).name.clone(), ..Author::default() };
+        let others = self.shape.ids().filter(|other| *other != id).map(|other| self.node(other).name.clone());
+        let revision = change.revision(base, checksum, author, others);
         self.node_mut(id).daemon.applying = Some((revision, self.heard(id).chain([id]).collect()));
         true
     }
@@ -194,7 +211,7 @@ impl Cluster {
         if !self.works(next) || self.is_full(next) || !self.heard(id).chain([id]).any(|it| it == next) {
             return self.record(id, format_args!("gives up its change"));
         }
-        self.node_mut(next).disk.texts.insert(revision.file);
+        self.node_mut(next).disk.texts.insert(revision.checksum);
         self.node_mut(id).daemon.applying = Some((revision, left));
         self.record(id, format_args!("lets {next} store its change"))
     }

@@ -9,14 +9,17 @@
 //! - R6: `lvsd.toml` never has a file that the node's kernel refuses.
 //! - R7: Each change comes to an end, and without a fault to the expected one.
 
+use std::time::Duration;
+
 use failover::NodeId;
 use failover::rollout::{GUARD_TIMEOUT, Origin, Revision};
 
 use super::cases::{EDITED, OBJECTOR, REFUSED};
 use super::cluster::{Cluster, Node};
-use super::daemon::START_GRACE;
 use crate::checks::{Violation, ensure};
 
+/// How long a node that starts after its deadline may keep an unconfirmed file.
+const START_GRACE: Duration = Duration::from_secs(5);
 const MAX_STEPS: usize = 1000;
 
 impl Cluster {
@@ -31,13 +34,13 @@ impl Cluster {
         for (base, next) in self.committed.iter().zip(self.committed.iter().skip(1)) {
             ensure!(next.sequence == base.sequence + 1, "R4", "{next:?} replaces {base:?}");
             let may_revert = (base.is_guarded || base.confirm.is_some())
-                && base.former == Some(next.file)
+                && base.former == Some(next.checksum)
                 && !next.is_provisional();
             ensure!(next.author.origin != Origin::Revert || may_revert, "R2", "{next:?} reverts {base:?}");
             let is_reloaded = || {
                 self.shape
                     .ids()
-                    .filter(|id| self.node(*id).edited.is_some_and(|(_, file)| file == next.file))
+                    .filter(|id| self.node(*id).edited.is_some_and(|(_, file)| file == next.checksum))
                     .count()
                     > self.shape.directors / 2
             };
@@ -62,9 +65,9 @@ impl Cluster {
             self.check_guard(id)?;
             let Some(last) = self.committed.last().filter(|it| !it.is_provisional()) else { continue };
             let Node { daemon, disk, edited, .. } = self.node(id);
-            let is_refused = id.index() == OBJECTOR && last.file == REFUSED;
+            let is_refused = id.index() == OBJECTOR && last.checksum == REFUSED;
             let is_right = |file| {
-                file == last.file
+                file == last.checksum
                     || *edited == Some((last.version, file))
                     || file == EDITED && !self.overwrites(id, last)
             };
@@ -87,7 +90,7 @@ impl Cluster {
     /// A director that hangs must not keep a change in its first checks.
     fn check_guard(&self, id: NodeId) -> Result<(), Violation> {
         let Node { daemon, loaded, .. } = self.node(id);
-        let since = self.committed.last().filter(|it| it.is_guarded).and_then(|it| loaded.get(&it.file));
+        let since = self.committed.last().filter(|it| it.is_guarded).and_then(|it| loaded.get(&it.checksum));
         let is_late = since.is_some_and(|it| daemon.started.max(*it) + GUARD_TIMEOUT <= self.now);
         let can_propose = id.index() < self.shape.directors && self.is_quorate(id);
         ensure!(!(is_late && can_propose && self.proposals.is_empty()), "R7", "{id} waits for first checks");
@@ -97,7 +100,7 @@ impl Cluster {
     fn check_deadline(&self, id: NodeId) -> Result<(), Violation> {
         let Node { daemon, disk, loaded, .. } = self.node(id);
         for file in [daemon.active, disk.file] {
-            let confirm = self.committed.iter().rfind(|it| it.file == file).and_then(|it| it.confirm);
+            let confirm = self.committed.iter().rfind(|it| it.checksum == file).and_then(|it| it.confirm);
             let Some((time, loaded)) = confirm.zip(loaded.get(&file)) else { continue };
             let deadline = (*loaded + time).max(daemon.started + START_GRACE);
             ensure!(self.now < deadline, "R3", "{id} still has {file:?}");
@@ -107,11 +110,11 @@ impl Cluster {
 
     pub(super) fn check_end(&self, has_fault: bool) -> Result<(), Violation> {
         let last = self.committed.last();
-        let is_expected = |it: &Revision| has_fault || (it.version, it.file) == self.change.outcome;
+        let is_expected = |it: &Revision| has_fault || (it.version, it.checksum) == self.change.outcome;
         ensure!(last.is_some_and(|it| !it.is_provisional() && is_expected(it)), "R7", "the end is {last:?}");
         // An operator's file may differ from the committed one only on a minority.
         let directors = self.shape.ids().take(self.shape.directors).map(|id| self.node(id).daemon.active);
-        let differing = directors.filter(|file| last.is_some_and(|it| it.file != *file)).count();
+        let differing = directors.filter(|file| last.is_some_and(|it| it.checksum != *file)).count();
         ensure!(differing <= self.shape.directors / 2, "R1", "most directors differ from {last:?}");
         Ok(())
     }

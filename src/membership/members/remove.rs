@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use failover::MemberId;
 use failover::cib::Cib;
 use failover::core::View;
+use failover::{MemberId, RoutedVip};
 use tokio::time::timeout;
 
 use super::Members;
@@ -19,8 +19,7 @@ use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::former::{self, Reason};
 use crate::config;
 use crate::config::text::operand;
-use crate::rollout::Rollout;
-use crate::rollout::apply::Options;
+use crate::rollout::{Options, Rollout};
 
 /// The DC needs a few leases for each change of the voters. A spare must also have caught up.
 const LEASES: u32 = 15;
@@ -28,110 +27,127 @@ const CATCH_UP: Duration = Duration::from_secs(30);
 /// How long the command waits for a node that is getting ready for the VIPs or the vote.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Rollout {
-    pub async fn remove_member(
-        &self,
-        name: &str,
-        force: bool,
-        user: Option<String>,
-    ) -> anyhow::Result<String> {
-        let _turn = self.0.membership.lock().await;
-        let members = Members::read(&self.0).await?;
-        let Some(leaver) = members.named(name) else {
-            let names: Vec<_> = members.nodes.iter().map(|it| it.name.as_str()).collect();
-            bail!("there is no node {name:?}; the nodes are {}", names.join(", "));
-        };
-        let name = leaver.name.as_str();
-        // The other nodes could not verify a version that a former member has signed.
-        ensure!(name != self.0.name, "a director cannot remove itself; run this command on another director");
-        let mut reports = members.peers.report.clone();
-        let is_ready =
-            |it: &Arc<Report>| check_spare(&it.view, leaver, force).and_then(|()| check_vips(it, leaver));
-        let is_decided = |it: &Arc<Report>| check(&it.view, leaver).is_err() || is_ready(it).is_ok();
-        drop(timeout(READY_TIMEOUT, reports.wait_for(is_decided)).await);
-        let report = Arc::clone(&reports.borrow());
-        check(&report.view, leaver)?;
-        is_ready(&report)?;
-        members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
+pub async fn remove(
+    rollout: &Rollout,
+    name: &str,
+    force: bool,
+    user: Option<String>,
+) -> anyhow::Result<String> {
+    let context = rollout.context();
+    let _turn = context.membership_lock.lock().await;
+    let members = Members::read(context).await?;
+    let Some(leaver) = members.named(name) else {
+        let names: Vec<_> = members.nodes.iter().map(|node| node.name.as_str()).collect();
+        bail!("there is no node {name:?}; the nodes are {}", names.join(", "));
+    };
+    let name = leaver.name.as_str();
+    // The other nodes could not verify a version that a former member has signed.
+    ensure!(name != context.name, "a director cannot remove itself; run this command on another director");
+    members.check_removal(leaver, force).await?;
+    members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
-        let steps = async {
-            members.end_tie_break(&members.without(leaver)).await?;
-            members.retire(leaver).await?;
-            let members = Members::read(&self.0).await?;
-            let options = Options { user, comment: Some(format!("{name} is removed")), ..Options::default() };
-            members.change(&members.without(leaver), options).await
-        };
-        steps.await.with_context(|| {
-            format!(
-                "the removal is not complete; repeat `lvsd cluster remove {operand}`",
-                operand = operand(&name)
-            )
-        })?;
-        let report = members.peers.report.borrow();
-        let voters: Vec<_> =
-            report.view.nodes.iter().filter(|it| it.is_voter).map(|it| it.name.as_str()).collect();
-        let warning = if leaver.key.is_none() {
-            "\nwipe that machine: without `lvsd allow-apply`, it cannot learn of its removal after a new key"
-        } else {
-            ""
-        };
-        Ok(format!(
-            "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key{warning}",
-            voters.join(", ")
-        ))
-    }
+    let steps = async {
+        members.end_tie_break(&members.without(leaver)).await?;
+        members.retire(leaver).await?;
+        // The end of the tie-break can have made another version.
+        let members = Members::read(context).await?;
+        let options = Options { user, comment: Some(format!("{name} is removed")), ..Options::default() };
+        members.change(&members.without(leaver), options).await
+    };
+    steps.await.with_context(|| {
+        format!(
+            "the removal is not complete; repeat `lvsd cluster remove {operand}`",
+            operand = operand(&name)
+        )
+    })?;
+
+    let report = members.peers.report.borrow();
+    let voters: Vec<_> =
+        report.view.nodes.iter().filter(|node| node.is_voter).map(|node| node.name.as_str()).collect();
+    let warning = if leaver.key.is_none() {
+        "\nwipe that machine: without `lvsd allow-apply`, it cannot learn of its removal after a new key"
+    } else {
+        ""
+    };
+    Ok(format!(
+        "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key{warning}",
+        voters.join(", ")
+    ))
 }
 
 impl Members<'_> {
+    /// Refuses a harmful removal. Waits a moment for successors that are getting ready for the vote or the VIPs.
+    async fn check_removal(&self, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
+        let check_successors = |report: &Arc<Report>| {
+            check_spare(&report.view, leaver, force)?;
+            check_vips(report, leaver)
+        };
+        let is_decided = |report: &Arc<Report>| {
+            check_remaining_nodes(&report.view, leaver).is_err() || check_successors(report).is_ok()
+        };
+        let mut reports = self.peers.report.clone();
+        let _ = timeout(READY_TIMEOUT, reports.wait_for(is_decided)).await;
+
+        let report = Arc::clone(&reports.borrow());
+        check_remaining_nodes(&report.view, leaver)?;
+        check_successors(&report)
+    }
+
     fn without(&self, leaver: &config::Node) -> Vec<config::Node> {
-        self.nodes.iter().filter(|it| it.id != leaver.id).cloned().collect()
+        self.nodes.iter().filter(|node| node.id != leaver.id).cloned().collect()
     }
 
     async fn retire(&self, leaver: &config::Node) -> anyhow::Result<()> {
         self.edit_voters(|voters| {
             // Two directors that remove each other would both give up their VIPs.
-            if self.nodes.iter().all(|it| !voters.retiring.contains(&it.id)) {
+            if self.nodes.iter().all(|node| !voters.retiring.contains(&node.id)) {
                 voters.retiring.insert(leaver.id);
                 voters.highest = voters.highest.max(leaver.id);
             }
         })
         .await?;
         check_other_removals(&self.peers.report.borrow().view, leaver)?;
+
         let mut report = self.peers.report.clone();
-        let patience = retirement_timeout(&report.borrow().view);
+        let limit = retirement_timeout(&report.borrow().view);
         let retired = report.wait_for(|report| has_retired(&report.view, leaver));
-        let is_retired = timeout(patience, retired).await.is_ok_and(|it| it.is_ok());
+        let is_retired = matches!(timeout(limit, retired).await, Ok(Ok(_)));
         ensure!(
             is_retired,
             "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready. If another voter is dead, start that \
              voter or let another node join",
             leaver.name
         );
+
         let mut proposer = self.peers.proposer.clone();
-        let version = proposer.edit(|cib| former::add(cib, leaver, Reason::Removed, &self.node.name)).await?;
+        let version =
+            proposer.edit(|cib| former::add(cib, leaver, Reason::Removed, &self.context.name)).await?;
         self.peers.await_document(version).await
     }
 }
 
 fn retirement_timeout(view: &View) -> Duration {
-    let lease = view.nodes.iter().filter_map(|it| it.lease).max().unwrap_or_default();
+    let lease = view.nodes.iter().filter_map(|node| node.lease).max().unwrap_or_default();
     // A spare that has just started gets the vote after `initdead` and a margin for the drift of clocks.
     CATCH_UP + view.initdead * 2 + lease * LEASES
 }
 
 fn has_retired(view: &View, leaver: &config::Node) -> bool {
-    let (voters, slot) = (&view.document.cib().voters, leaver.id.slot());
-    voters.as_ref().is_some_and(|it| !it.nodes.contains_key(&leaver.id))
+    let voters = &view.document.cib().voters;
+    let slot = leaver.id.slot();
+    voters.as_ref().is_some_and(|voters| !voters.nodes.contains_key(&leaver.id))
         && view.leader.is_some_and(|dc| dc != slot)
         && view.vips.iter().all(|vip| vip.owner != Some(slot))
 }
 
 fn is_retiring(view: &View, id: MemberId) -> bool {
-    view.latest_document().cib().voters.as_ref().is_some_and(|it| it.retiring.contains(&id))
+    view.latest_document().cib().voters.as_ref().is_some_and(|voters| voters.retiring.contains(&id))
 }
 
 fn check_other_removals(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
-    if let Some(other) = view.nodes.iter().find(|it| it.member != leaver.id && is_retiring(view, it.member)) {
+    if let Some(other) =
+        view.nodes.iter().find(|node| node.member != leaver.id && is_retiring(view, node.member))
+    {
         bail!(
             "the removal of {0} is not complete; run `lvsd cluster remove {operand}` first",
             other.name,
@@ -148,11 +164,16 @@ fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()>
     // A successor that needs a vote gets it during the removal.
     let mut cib = Cib { voters: None, ..state.committed().clone() };
     cib.standby.insert(leaver.name.to_string());
-    for vip in state.predict(&cib).iter().filter(|it| it.now == Some(leaver.id.slot())) {
-        let serves = vip.candidate(leaver.id.slot()).is_some_and(|it| it.priority.serves);
-        let successor = vip.then.and_then(|it| vip.candidate(it));
+    for vip in state.predict(&cib).iter().filter(|vip| vip.now == Some(leaver.id.slot())) {
+        let leaver_serves =
+            vip.candidate(leaver.id.slot()).is_some_and(|candidate| candidate.priority.serves);
+        let successor = vip.then.and_then(|node| vip.candidate(node));
+        let has_successor = successor.is_some_and(|successor| {
+            let serves_as_well = successor.priority.serves || !leaver_serves;
+            successor.move_error.is_none() && serves_as_well
+        });
         ensure!(
-            successor.is_some_and(|it| it.move_error.is_none() && (it.priority.serves || !serves)),
+            has_successor,
             "no other director is ready for the vip {}; `lvsd status` shows why. To remove {1} nevertheless, run `lvsd node standby {operand}` first",
             vip.vip,
             leaver.name,
@@ -164,14 +185,21 @@ fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()>
 
 /// Refuses while the node serves more services of a routed VIP than any other director.
 fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
-    let advertised = |is_leaver: bool| {
-        let nodes =
-            view.nodes.iter().filter(move |it| it.state.is_heard() && (it.member == leaver.id) == is_leaver);
-        nodes.flat_map(|it| &it.status.routed_vips).filter(|it| it.advertised)
+    let mut of_leaver = Vec::new();
+    let mut of_others: Vec<&RoutedVip> = Vec::new();
+    for node in view.nodes.iter().filter(|node| node.state.is_heard()) {
+        let advertised = node.status.routed_vips.iter().filter(|routed| routed.advertised);
+        if node.member == leaver.id {
+            of_leaver.extend(advertised);
+        } else {
+            of_others.extend(advertised);
+        }
+    }
+    let is_served_elsewhere = |routed: &RoutedVip| {
+        of_others.iter().any(|other| other.vip == routed.vip && other.serving >= routed.serving)
     };
     ensure!(
-        advertised(true)
-            .all(|own| advertised(false).any(|it| it.vip == own.vip && it.serving >= own.serving)),
+        of_leaver.into_iter().all(is_served_elsewhere),
         "no other director serves a routed vip as well as {0}; `lvsd status` shows why. To remove {0} nevertheless, run `lvsd node standby {operand}` first",
         leaver.name,
         operand = operand(&leaver.name)
@@ -180,32 +208,38 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
 }
 
 /// Refuses a removal that would harm clients, or could not end.
-fn check(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
-    let (name, cib) = (leaver.name.as_str(), view.latest_document().cib());
-    if let Some((vip, _)) = cib.reservations.iter().find(|(_, it)| it.node == name) {
+fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
+    let name = leaver.name.as_str();
+    let cib = view.latest_document().cib();
+    if let Some((vip, _)) = cib.reservations.iter().find(|(_, reservation)| reservation.node == name) {
         bail!(
             "only {name} may own the vip {vip}; run `lvsd vip manage {operand}` first",
             operand = operand(&vip)
         );
     }
+    // A removal that has begun can always be repeated.
     if is_retiring(view, leaver.id) {
         return Ok(());
     }
     check_other_removals(view, leaver)?;
-    let others = || view.nodes.iter().filter(|it| it.member != leaver.id);
-    let has_heir = others().any(|it| {
-        it.role == config::Role::Director && it.state.is_heard() && !cib.standby.contains(&it.name)
+
+    let others = || view.nodes.iter().filter(|node| node.member != leaver.id);
+    let has_heir = others().any(|node| {
+        node.role == config::Role::Director && node.state.is_heard() && !cib.standby.contains(&node.name)
     });
     ensure!(
         has_heir || leaver.role == config::Role::Witness,
         "all other directors are down or in standby; run `lvsd node online` first"
     );
-    if !view.node(leaver.id.slot()).is_some_and(|it| it.is_voter) {
+
+    if !view.node(leaver.id.slot()).is_some_and(|node| node.is_voter) {
         return Ok(());
     }
-    let absent: Vec<_> =
-        others().filter(|it| it.is_voter && !it.state.is_heard()).map(|it| it.name.as_str()).collect();
-    let voters = others().filter(|it| it.is_voter).count();
+    let absent: Vec<_> = others()
+        .filter(|node| node.is_voter && !node.state.is_heard())
+        .map(|node| node.name.as_str())
+        .collect();
+    let voters = others().filter(|node| node.is_voter).count();
     ensure!(
         absent.is_empty() || 2 * absent.len() < voters,
         "without {name}, no majority of the voters would be heard; start or remove {} first",
@@ -216,25 +250,26 @@ fn check(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
 
 /// Refuses to take the third vote away while no spare can get that vote.
 fn check_spare(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
-    let voters: Vec<_> = view.nodes.iter().filter(|it| it.is_voter).map(|it| it.member).collect();
+    let voters: Vec<_> = view.nodes.iter().filter(|node| node.is_voter).map(|node| node.member).collect();
     let leaves_two = voters.len() == 3 && voters.contains(&leaver.id) && view.spares.is_empty();
     ensure!(
         !leaves_two || force || is_retiring(view, leaver.id),
         "only two voters would remain, and without tie_break the failure of either stops all vips; \
-         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force"
+         let another node join first (`lvsd cluster token`) and wait until node reaches all voters, or use --force"
     );
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use failover::{RoutedVip, VipId};
+    use failover::VipId;
 
     use super::*;
     use crate::cluster::cib::sample::{TEXT, cluster_state};
 
     fn leaver() -> config::Node {
-        let (name, role) = (config::Name::new("a").unwrap(), config::Role::Director);
+        let name = config::Name::new("a").unwrap();
+        let role = config::Role::Director;
         config::Node { name, role, links: Vec::new(), id: MemberId::FIRST, key: None }
     }
 

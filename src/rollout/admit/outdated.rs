@@ -9,12 +9,13 @@ use std::path::Path;
 use anyhow::anyhow;
 use failover::MemberId;
 
-use super::storage::{Storage, checksum};
 use crate::cluster::stored_cib;
 use crate::config::{Config, Node, edit};
+use crate::rollout::storage::Storage;
+use crate::rollout::text::checksum_of;
 
 /// Returns the stored version of the cluster's file if `config` has members of an earlier time.
-pub(crate) fn replace_outdated(
+pub(super) fn stand_in(
     config: &Config,
     state_directory: &Path,
     node: &str,
@@ -25,11 +26,12 @@ pub(crate) fn replace_outdated(
     let storage = Storage::before_start(state_directory);
     let saved = storage.saved().unwrap_or_default();
     // The last daemon may have ended during a switch, which the follower completes.
-    if !saved.is_shared || saved.follower.may_replace(checksum(config.text.expose())) {
+    if !saved.is_shared || saved.follower.may_replace(checksum_of(config.text.expose())) {
         return Ok(None);
     }
+
     let Some(revision) = saved.follower.revision() else { return Ok(None) };
-    let Some(text) = storage.text(revision.file) else { return Ok(None) };
+    let Some(text) = storage.text(revision.checksum) else { return Ok(None) };
     let members = edit::nodes(&text).unwrap_or_default();
     let is_member = members.iter().any(|member| member.name.as_str().eq_ignore_ascii_case(node));
     if !is_member || !is_outdated(&cluster.nodes, &members, voters.highest) {
@@ -41,7 +43,7 @@ pub(crate) fn replace_outdated(
         return Ok(None);
     }
 
-    let path = storage.path(revision.file);
+    let path = storage.path(revision.checksum);
     let problem = format!(
         "{} has other [cluster] nodes than version {} of the cluster; copy `nodes` from {}",
         config.path.display(),
@@ -54,8 +56,9 @@ pub(crate) fn replace_outdated(
     if stored.cluster.as_ref().is_none_or(|former| former.name != cluster.name) {
         return Ok(None);
     }
+
     // The file can also be from a removal that this node has missed. The follower then needs its text, which no running peer may have.
-    drop(storage.store(config.text.expose()));
+    let _ = storage.store(config.text.expose());
     tracing::warn!("{problem}, and run `lvsd reload`. Until then, lvsd runs with that version");
     Ok(Some(stored))
 }

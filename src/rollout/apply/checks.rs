@@ -1,0 +1,169 @@
+//! The rules for a new version that concern the whole cluster. Each node also admits the file by itself, in its trial.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{bail, ensure};
+use failover::rollout::Obstacle;
+
+use super::{NODES_REMEDY, Proposal, conflict};
+use crate::config::{Config, Purpose, Vip, VirtualService};
+use crate::rollout::message::NodePlan;
+use crate::rollout::peers::Peers;
+use crate::rollout::text::{Text, nodes_of};
+use crate::support::format::listed;
+
+/// The most characters of a comment, which becomes a part of the CIB.
+const MAX_COMMENT: usize = 1000;
+/// The most services or VIPs that a refusal names.
+const MAX_LISTED: usize = 5;
+/// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP, and the `new_keys` of a VIP.
+const NEW_SETTINGS_LEVEL: u8 = 5;
+
+impl Proposal<'_> {
+    /// Refuses a change that may not follow the current version now.
+    pub(super) fn check_base(&self) -> anyhow::Result<()> {
+        let length = self.options.comment.as_ref().map_or(0, |comment| comment.chars().count());
+        ensure!(length <= MAX_COMMENT, "the comment has {length} characters; shorten it to {MAX_COMMENT}");
+
+        let version = self.base_version().unwrap_or_default();
+        if self.options.base.is_some_and(|expected| expected != version) {
+            bail!(conflict(version));
+        }
+
+        let directors = self.context.peers.as_ref().map_or(1, Peers::directors);
+        let heard_directors = self.peers.iter().filter(|peer| peer.is_director).count();
+        match self.change.obstacle(self.base.as_ref(), directors, heard_directors) {
+            None => Ok(()),
+            Some(Obstacle::Unconfirmed) => bail!(
+                "another change, version {version}, awaits its confirmation; run `lvsd confirm`, or `lvsd rollback` without --confirm"
+            ),
+            Some(Obstacle::Guarded) => {
+                bail!("another change, version {version}, is in its first checks; try again after them")
+            }
+            Some(Obstacle::NoSecondDirector) => bail!(
+                "two directors must store the file, but no other director with `lvsd allow-apply` is heard. Start one, or edit this director's file and run `lvsd reload`"
+            ),
+        }
+    }
+
+    /// Why the result of a node's trial prevents the change.
+    pub(super) fn objection_to(&self, plan: &NodePlan) -> Option<String> {
+        let own_name = &self.context.name;
+        if !plan.emptied.is_empty() && !self.options.force {
+            let services = listed(&plan.emptied, MAX_LISTED);
+            return Some(format!(
+                "service {services} would have no realserver; correct the file, or use --force"
+            ));
+        }
+        if plan.edited && self.change.changes_members {
+            return Some(format!(
+                "its file was edited by hand, or is outdated; give it the active file of {own_name} and run `lvsd reload` there, or run `lvsd apply --overwrite FILE` first"
+            ));
+        }
+        if plan.edited && plan.node != *own_name && !self.options.overwrite {
+            return Some("its file was edited by hand; --overwrite replaces that file, and keeps it in the history there".to_owned());
+        }
+        plan.error.clone()
+    }
+
+    /// Refuses other nodes, links or node keys than the current version has. The trial reports nodes that are invalid.
+    pub(super) async fn check_nodes(&self) -> anyhow::Result<()> {
+        if self.options.members.is_some() || self.context.peers.is_none() {
+            return Ok(());
+        }
+        let Some(new) = nodes_of(&self.text).await else { return Ok(()) };
+        let current = nodes_of(&self.context.text(self.former).await?).await;
+        ensure!(
+            current.is_none_or(|current| current == new),
+            "the file has other [cluster] nodes than the cluster. {NODES_REMEDY}; apply a file with the `nodes` of {}",
+            self.context.path.display()
+        );
+        Ok(())
+    }
+
+    /// Refuses a VIP that no director could own. One director with the interface suffices.
+    pub(super) async fn check_interfaces(&self) -> anyhow::Result<()> {
+        let Some((own, others)) = self.report.nodes.split_first() else { return Ok(()) };
+        let mut ownerless = own.without_interface.clone();
+        for (peer, plan) in self.peers.iter().zip(others) {
+            if peer.is_director {
+                ownerless.retain(|vip| plan.without_interface.contains(vip));
+            }
+        }
+        if ownerless.is_empty() || self.options.force {
+            return Ok(());
+        }
+
+        // An interface that has failed must not block other changes.
+        let before = self.describe(self.context.text(self.former).await?).await?.vips;
+        let after = self.describe(Arc::clone(&self.text)).await?.vips;
+        let is_unchanged = |vip: &Vip| {
+            before.iter().any(|known| known.name == vip.name && known.selects_same_interface(vip))
+        };
+        ownerless.retain(|name| after.iter().any(|vip| vip.name.as_str() == name && !is_unchanged(vip)));
+        ensure!(
+            ownerless.is_empty(),
+            "vip {} would have no owner: no running director has its interface; correct `interface`, or use --force",
+            listed(&ownerless, MAX_LISTED)
+        );
+        Ok(())
+    }
+
+    /// A node that is down cannot refuse the file in the trial, but would get it later.
+    pub(super) async fn check_new_settings(&self) -> anyhow::Result<()> {
+        let Some(peers) = &self.context.peers else { return Ok(()) };
+        let report = Arc::clone(&peers.report.borrow());
+        let has_level = report.view.format_level >= NEW_SETTINGS_LEVEL;
+        // The level covers only the nodes that were heard. A node never hears itself, so one node always counts as unheard.
+        let unheard = report.view.nodes().filter(|(_, node)| node.silence.is_none()).count();
+        if has_level && unheard <= 1 {
+            return Ok(());
+        }
+
+        let used = self.new_settings(Arc::clone(&self.text)).await?;
+        let Some(first) = used.first() else { return Ok(()) };
+        ensure!(has_level, "a node has an earlier release, which {first}; upgrade all nodes first");
+
+        // The release of an unheard node is unknown, so only the settings that this change adds count.
+        let former = self.new_settings(self.context.text(self.former).await?).await?;
+        match used.difference(&former).next() {
+            Some(added) => {
+                bail!(
+                    "a node that is down may have an earlier release, which {added}; start or remove that node first"
+                )
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Why a node below [`NEW_SETTINGS_LEVEL`] would refuse a file.
+    async fn new_settings(&self, text: Text) -> anyhow::Result<BTreeSet<String>> {
+        let config = self.describe(text).await?;
+        let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
+        let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
+        if config.services.iter().any(VirtualService::has_separate_source) {
+            reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
+        }
+        if config.vips.iter().any(|vip| vip.declared_interface.is_auto()) {
+            reasons.insert("does not know interface = \"auto\"".to_owned());
+        }
+        let of_vips =
+            config.vips.iter().flat_map(|vip| &vip.monitors).map(|vip_monitor| &vip_monitor.monitor);
+        let mut monitors = config.cluster.iter().flat_map(|cluster| &cluster.monitors).chain(of_vips);
+        if monitors.any(|monitor| matches!(monitor.check, healthcheck::Check::Link(_))) {
+            reasons.insert("does not know monitors of the type \"link\"".to_owned());
+        }
+        if config.host.tcx.is_some() {
+            reasons.insert("does not know `tcx` of [host]".to_owned());
+        }
+        Ok(reasons)
+    }
+
+    /// The VIPs and services of a file. Empty if the file is invalid here.
+    async fn describe(&self, text: Text) -> anyhow::Result<Config> {
+        let path = self.context.path.clone();
+        let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
+        Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())
+    }
+}

@@ -1,0 +1,33 @@
+//! Questions about the text of a configuration file. Parsing a large file takes too long for the main thread.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use failover::rollout::Checksum;
+use tokio::task::spawn_blocking;
+
+use crate::config::{self, edit, reduce_for_witness};
+
+/// The content of a configuration file.
+pub(crate) type Text = Arc<[u8]>;
+
+pub(crate) fn checksum_of(text: &[u8]) -> Checksum {
+    Checksum(config::checksum(text))
+}
+
+/// The file for a witness.
+pub(crate) async fn reduced(text: Text) -> anyhow::Result<Text> {
+    let reduced = spawn_blocking(move || reduce_for_witness(&text)).await?;
+    Ok(reduced.context("the file is invalid")?.into())
+}
+
+pub(crate) async fn nodes_of(text: &Text) -> Option<Vec<config::Node>> {
+    let text = Arc::clone(text);
+    spawn_blocking(move || edit::nodes(&text)).await.ok()?
+}
+
+/// The file without the `tie_break` that a join has written. `None` if the file has no such line.
+pub(crate) async fn without_tie_break(text: Text) -> Option<Text> {
+    let edited = spawn_blocking(move || edit::without_tie_break(&text)).await.ok()?;
+    edited.map(Text::from)
+}
