@@ -64,7 +64,8 @@ impl Arp {
         let Self { operation, sender_mac, sender, target_mac, target } = *self;
         let operation =
             if operation == Operation::Reply { ArpOperation::REPLY } else { ArpOperation::REQUEST };
-        let (sender_ipv4, target_ipv4) = (sender.octets(), target.octets());
+        let sender_ipv4 = sender.octets();
+        let target_ipv4 = target.octets();
         let ethernet = Ethernet2Header { source: sender_mac, destination, ether_type: EtherType::ARP };
         let arp = ArpEthIpv4Packet { operation, sender_mac, sender_ipv4, target_mac, target_ipv4 };
         [&ethernet.to_bytes()[..], &arp.to_bytes()].concat()
@@ -80,7 +81,8 @@ impl Arp {
             (EtherType::ARP, ArpOperation::REPLY) => Operation::Reply,
             _ => return None,
         };
-        let (sender, target) = (arp.sender_ipv4_addr(), arp.target_ipv4_addr());
+        let sender = arp.sender_ipv4_addr();
+        let target = arp.target_ipv4_addr();
         Some(Self { operation, sender_mac: arp.sender_mac, sender, target_mac: arp.target_mac, target })
     }
 }

@@ -238,7 +238,8 @@ impl Core {
     }
 
     fn next_timeout(&self) -> Option<BootTime> {
-        let (env, quorum) = (&self.env, self.quorum());
+        let env = &self.env;
+        let quorum = self.quorum();
         let timeouts = self.membership.timeouts(env);
         let timeouts = timeouts.chain(self.election.timeouts(env, quorum.acquire));
         let timeouts =
@@ -462,7 +463,8 @@ impl Core {
                 self.out.push(Output::Probe(placement.vip));
             }
         }
-        let (own, can_blame) = (self.node_status(), self.membership.can_blame_others(&self.env));
+        let own = self.node_status();
+        let can_blame = self.membership.can_blame_others(&self.env);
         for node in self.env.settings.nodes() {
             if let Some(works) = self.membership.works(&self.env, node, &own) {
                 let is_to_blame = can_blame || node == self.env.settings.me;
@@ -566,7 +568,8 @@ impl Core {
     /// Requests leases on the VIPs that are placed on this node, acquires the granted ones, and releases VIPs that this node should not
     /// own.
     fn update_leases(&mut self) {
-        let (me, lease) = (self.env.settings.me, self.env.settings.deadtime);
+        let me = self.env.settings.me;
+        let lease = self.env.settings.deadtime;
         let barred: BTreeSet<VipId> = self.barred_by_monitors().collect();
         let is_wanted = |vip: &VipId| {
             self.configured.contains(vip)

@@ -138,7 +138,8 @@ impl PacketListener {
     /// slows down all traffic.
     pub fn segments(is_ipv4: bool, acknowledgment: u32) -> Result<Self, PacketError> {
         // The offset of the TCP header in an Ethernet frame without IP options, and the RST flag.
-        let (tcp, reset) = (if is_ipv4 { 34 } else { 54 }, 4);
+        let tcp = if is_ipv4 { 34 } else { 54 };
+        let reset = 4;
         let filter = [
             SockFilter::new(LOAD_WORD, 0, 0, tcp + 8),
             SockFilter::new(JUMP_IF_EQUAL, 5, 0, acknowledgment),
@@ -224,7 +225,8 @@ fn packet_type_filter(accepted: Range<u32>) -> [SockFilter; 5] {
 fn advertisement_filter() -> [SockFilter; 6] {
     const HOP_LIMIT: u32 = libc::SKF_NET_OFF as u32 + 7;
     const TYPE: u32 = 0;
-    let (unchanged, advertisement) = (255, 136);
+    let unchanged = 255;
+    let advertisement = 136;
     [
         SockFilter::new(LOAD_BYTE, 0, 0, HOP_LIMIT),
         SockFilter::new(JUMP_IF_EQUAL, 0, 3, unchanged),

@@ -151,7 +151,8 @@ impl<'a> Allocation<'a> {
             || self.owner.is_some_and(|owner| self.has_lost_network(owner));
         let may_stay = |it: &&Priority| it.is_owner && (it.moved || self.vip.moved_to.is_none());
         let owner = ready().find(may_stay).filter(|_| unconnected && !best.fitness.keeps);
-        (self.node, self.unconnected) = (Some(owner.unwrap_or(best).node.0), owner.is_some());
+        self.node = Some(owner.unwrap_or(best).node.0);
+        self.unconnected = owner.is_some();
     }
 
     fn has_lost_network(&self, node: NodeId) -> bool {

@@ -34,7 +34,8 @@ impl Score {
 /// Adds up placement scores. Their order does not matter, because only the final sum is clamped.
 impl Sum for Score {
     fn sum<I: Iterator<Item = Self>>(scores: I) -> Self {
-        let (mut finite, mut has_infinity) = (0_i64, false);
+        let mut finite = 0_i64;
+        let mut has_infinity = false;
         for score in scores {
             match score {
                 Self::NEG_INFINITY => return Self::NEG_INFINITY,

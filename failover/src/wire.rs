@@ -162,11 +162,14 @@ impl<'a> Unverified<'a> {
         }
         let kind = reader.u8()?;
         let key = reader.u8()?;
-        let (sender, receiver) = (reader.node()?, reader.node()?);
+        let sender = reader.node()?;
+        let receiver = reader.node()?;
         let link = LinkId(reader.u8()?);
         let length = usize::from(reader.u16()?);
         let cluster = ClusterId::from_bits(reader.u64()?);
-        let (session, token, sequence) = (reader.u64()?, reader.u64()?, reader.u64()?);
+        let session = reader.u64()?;
+        let token = reader.u64()?;
+        let sequence = reader.u64()?;
         if session == 0 {
             return Err(WireError::Malformed);
         }

@@ -252,10 +252,14 @@ impl<K: Ord + Clone> Checker<K> {
                 let is_known = |id| self.checks.get(id).is_some_and(|it| it.health() != Health::Unknown);
                 let has_moved = state.address != target.address || state.checks != checks;
                 if target.initial == Health::Unknown && has_moved && checks.iter().any(is_known) {
-                    (state.health, state.since) = (Health::Unknown, now);
+                    state.health = Health::Unknown;
+                    state.since = now;
                 }
-                (state.address, state.checks, state.group) = (target.address, checks, target.group);
-                (state.is_local, state.is_tcp) = (target.is_local, target.is_tcp);
+                state.address = target.address;
+                state.checks = checks;
+                state.group = target.group;
+                state.is_local = target.is_local;
+                state.is_tcp = target.is_tcp;
                 if has_moved {
                     state.port = ServicePort::Unknown;
                 }
@@ -392,8 +396,9 @@ impl<K: Ord + Clone> Checker<K> {
             return;
         }
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
-        let (before, was_unreachable, had_answer) =
-            (check.verdict(), check.is_unreachable(), check.has_answer());
+        let before = check.verdict();
+        let was_unreachable = check.is_unreachable();
+        let had_answer = check.has_answer();
         let passed = check.record(now, outcome);
         if passed == (check.health() == Health::Up) {
             self.unconfirmed.remove(&id);

@@ -64,7 +64,8 @@ pub fn set_user_lookup(lookup: UserLookup) {
 
 /// Returns the user with its current groups. `None` if the user is not found in time, or if the name now has another UID.
 async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<User> {
-    let (user, lookup) = (user.filter(|_| can_change_user())?, USER_LOOKUP.get()?);
+    let user = user.filter(|_| can_change_user())?;
+    let lookup = USER_LOOKUP.get()?;
     let name = user.name.clone();
     // A directory service that hangs must leave the program enough time.
     let found = time::timeout(timeout / 2, spawn_blocking(move || lookup(&name, timeout / 10))).await;
@@ -135,7 +136,8 @@ impl Program<'_> {
 /// all NSS services for `--init-groups`, and for a numeric group such as `995`, which it looks up as a name.
 fn identity(user: &User) -> [String; 3] {
     let word = |group: &crate::Group| group.name.clone().unwrap_or_else(|| group.gid.to_string());
-    let (group, others) = (word(&user.group), user.other_groups.iter().map(word).collect::<Vec<_>>());
+    let group = word(&user.group);
+    let others = user.other_groups.iter().map(word).collect::<Vec<_>>();
     let others = if others.is_empty() {
         "--clear-groups".to_owned()
     } else {
@@ -252,7 +254,8 @@ pub async fn run(program: Program<'_>, timeout: Duration) -> Run {
     let deadline = Instant::now() + timeout;
     let user = with_current_groups(program.user, timeout).await;
     let program = Program { user: user.as_ref().or(program.user), ..program };
-    let (command, has_input) = (program.command(), !program.input.is_empty());
+    let command = program.command();
+    let has_input = !program.input.is_empty();
     // Spawning can block on the disk that holds setpriv, so keep it off the runtime's thread.
     let started = timeout_at(deadline, spawn_blocking(move || Running::start(command?, has_input))).await;
     match started.map(|result| result?) {

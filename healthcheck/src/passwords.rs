@@ -76,7 +76,8 @@ pub fn in_check(check: &Check) -> Vec<Password<'_>> {
 /// The passwords among headers or environment variables.
 pub fn in_table(table: &[(String, Secret)]) -> impl Iterator<Item = Password<'_>> {
     table.iter().filter_map(|(name, value)| {
-        let (text, has_file) = (value.expose(), value.file().is_some());
+        let text = value.expose();
+        let has_file = value.file().is_some();
         if has_file || is_name(name) { Some(Password { text: text.into(), has_file }) } else { in_url(text) }
     })
 }

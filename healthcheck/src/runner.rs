@@ -394,7 +394,8 @@ where
             Command::Overview(start, sender) => {
                 let targets = self.checker.targets(start).take(PAGE_LENGTH);
                 let targets: Vec<_> = targets.map(|(key, health)| (key.clone(), health)).collect();
-                let (in_flight, held) = (self.in_flight(), self.held.len());
+                let in_flight = self.in_flight();
+                let held = self.held.len();
                 let counters = (targets.len() < PAGE_LENGTH).then(|| Counters {
                     in_flight,
                     held,

@@ -358,7 +358,9 @@ impl<K: Ord + Clone> ServingSet<K> {
         let members: BTreeMap<K, MemberState> = members.into_iter().map(state).collect();
         let quiesced = members.iter().filter(|(_, state)| state.entry == TableEntry::Quiesced);
         self.quiesced = quiesced.map(|(key, _)| key.clone()).collect();
-        (self.serving, self.substitute, self.timeout) = (Some(serving), substitute, timeout);
+        self.serving = Some(serving);
+        self.substitute = substitute;
+        self.timeout = timeout;
         Decision { members, min_serving, substitute }
     }
 
@@ -415,7 +417,9 @@ impl<'a, K: Ord> Selection<'a, K> {
             Health::Down => false,
         };
         let anybody_serves = is_substituted || eligible.iter().any(serves);
-        let (mut regular, mut waiting, mut failing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut regular = Vec::new();
+        let mut waiting = Vec::new();
+        let mut failing = Vec::new();
         for (key, member) in eligible {
             let serves_unchecked = !anybody_serves
                 || previous.contains_key(key)
@@ -450,7 +454,8 @@ impl<'a, K: Ord> Selection<'a, K> {
         // Failing realservers are held in service as soon as too few realservers serve, and released when enough realservers have been up
         // for `release_delay`. The order of preference: realservers already held, then realservers that served until now, then the last to
         // fail.
-        let (fewest, most) = (min_serving.saturating_sub(regular.len()), min_serving.saturating_sub(proven));
+        let fewest = min_serving.saturating_sub(regular.len());
+        let most = min_serving.saturating_sub(proven);
         failing.sort_by_key(|(key, member)| Reverse((was_held(key), member.since)));
         failing.truncate(held_before.min(most).max(fewest));
         Self { min_serving, has_retiring, regular, held: failing, waiting }

@@ -62,7 +62,8 @@ mod tests {
         for (full, expected) in cases {
             let begin = Instant::now();
             let slow_start = SlowStart::new(begin);
-            let (mut now, mut seen) = (begin, vec![slow_start.weight(begin, duration, full)]);
+            let mut now = begin;
+            let mut seen = vec![slow_start.weight(begin, duration, full)];
             while let Some(next) = slow_start.next_step(now, duration, full) {
                 let just_before = next.checked_sub(Duration::from_nanos(1)).unwrap();
                 assert_eq!(slow_start.weight(just_before, duration, full), *seen.last().unwrap());

@@ -177,7 +177,8 @@ fn describe_certificate_error(error: &CertificateError) -> String {
             return format!("certificate becomes valid in {}", time_between(*time, *not_before));
         }
         Invalid::NotValidForNameContext { expected, presented } => {
-            let (expected, names) = (expected.to_str(), presented.iter().map(|name| plain_name(name)));
+            let expected = expected.to_str();
+            let names = presented.iter().map(|name| plain_name(name));
             return match names.collect::<Vec<_>>().join(", ").as_str() {
                 "" => format!("certificate has no subjectAltName; it must contain {expected}"),
                 names => format!("certificate is for {names}, not {expected}"),

@@ -18,7 +18,8 @@ use crate::{Destination, Endpoint, Op, Refusal, ServiceEntry, ServiceId, Table, 
 /// the same on all directors.
 #[must_use]
 pub fn diff(actual: &Table, wanted: &Table) -> Vec<Op> {
-    let (mut ops, mut quiescing) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    let mut quiescing = Vec::new();
     for (&service, new) in wanted {
         let old = actual.get(&service);
         match old {

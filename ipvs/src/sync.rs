@@ -126,7 +126,9 @@ impl<'a> Record<'a> {
     }
 
     fn has_valid_state(self) -> bool {
-        let (flags, state, client_port) = (self.u32(4), usize::from(self.u16(8)), self.u16(10));
+        let flags = self.u32(4);
+        let state = usize::from(self.u16(8));
+        let client_port = self.u16(10);
         if flags & TEMPLATE != 0 {
             return client_port == 0
                 && state < TEMPLATE_STATES.len()
@@ -142,7 +144,8 @@ impl<'a> Record<'a> {
         let mut rest = self.0.get(FIXED + 3 * self.address_size()..)?;
         let mut seen = [false; OPTIONS.len()];
         while let [kind, length, value @ ..] = rest {
-            let (kind, length) = (usize::from(*kind).checked_sub(1)?, usize::from(*length));
+            let kind = usize::from(*kind).checked_sub(1)?;
+            let length = usize::from(*length);
             let is_permitted =
                 OPTIONS.get(kind)?.contains(&length) && !std::mem::replace(seen.get_mut(kind)?, true);
             rest = value.get(length..).filter(|_| is_permitted)?;
@@ -285,7 +288,8 @@ impl ConnectionEntry<'_> {
     /// The connection entry for UDP datagrams that the director sends to itself.
     #[must_use]
     pub const fn local_datagrams(source: Endpoint, destination: Endpoint, expires: u32) -> Self {
-        let (kind, state) = ("UDP", "UDP");
+        let kind = "UDP";
+        let state = "UDP";
         Self { kind, source, virtual_: destination, destination, state, expires, engine: None }
     }
 

@@ -297,7 +297,8 @@ fn address(ids: &[ServiceId], ports: &config::Ports, config: &Config) -> Keys {
 fn realserver(realserver: &Realserver, service: &VirtualService) -> Keys {
     let Realserver { name, endpoint, destination, monitors: own, priority: _ } = realserver;
     // A default name can contain colons, which `name` does not accept. To reproduce such a name, write `port` only if the name includes it.
-    let (written, address) = (Name::new(name.as_str()), endpoint.address().to_string());
+    let written = Name::new(name.as_str());
+    let address = endpoint.address().to_string();
     let has_port = if written.is_some() { endpoint.port() != 0 } else { name.as_str() != address };
     let mut keys = Keys::default()
         .with_some("name", written.map(|name| name.to_string()))

@@ -12,7 +12,8 @@ fn request() -> Arp {
 
 #[test]
 fn another_parser_reads_requests() {
-    let (vip, neighbour) = ([192, 168, 71, 205], [192, 168, 71, 254]);
+    let vip = [192, 168, 71, 205];
+    let neighbour = [192, 168, 71, 254];
     // name, frame, sender, target
     let cases = [
         ("probe", Arp::probe(OURS, vip.into()), [0; 4], vip),

@@ -118,7 +118,8 @@ fn exchange(
 
 /// Two nodes that have each other's tokens, in sessions 1 and 2. The next sequence number is 11, and the time is 1 s.
 fn connected() -> (Channel, Channel) {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
     for sequence in 0..10 {
         send(at(100 * sequence), &mut a, &mut b, sequence);
         send(at(100 * sequence), &mut b, &mut a, sequence);

@@ -83,7 +83,8 @@ fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placem
     for report in reports.iter().filter(|report| report.is_connected) {
         for vip in report.lease_requests {
             if let Err(index) = placements.vips.binary_search_by_key(vip, |placement| placement.vip) {
-                let (owner, reason) = (Some(report.node), PlacementReason::Unowned);
+                let owner = Some(report.node);
+                let reason = PlacementReason::Unowned;
                 placements.vips.insert(index, Placement { vip: *vip, owner, reason });
             }
         }
@@ -233,7 +234,8 @@ impl Coordinator {
         reports: &[Report<'_>],
         constraints: &Constraints,
     ) -> Vec<((String, String), u32)> {
-        let (mut failures, mut uncommitted) = (BTreeMap::new(), Vec::new());
+        let mut failures = BTreeMap::new();
+        let mut uncommitted = Vec::new();
         for vip in &constraints.vips {
             for Report { node, fail_count, .. } in reports {
                 let committed = vip.fail_count(*node);

@@ -94,7 +94,8 @@ impl State {
     fn advance(&mut self, input: Input, env: &Env) {
         use Input::{Majority, NoMajority, OtherLeader, PreVoteGranted, StepDown, Timeout};
         use State::{Candidate, Follower, Leader, PreCandidate};
-        let (now, settings) = (env.now, &env.settings);
+        let now = env.now;
+        let settings = &env.settings;
         *self = match (&*self, input) {
             (Follower, Timeout) => {
                 PreCandidate { votes: NodeSet::from_iter([settings.me]), until: now + settings.keepalive }
@@ -313,7 +314,8 @@ impl Election {
     }
 
     fn begin_term(&mut self, env: &Env, term: Term, context: &ElectionContext) {
-        (self.hard_state.term, self.hard_state.vote) = (term, None);
+        self.hard_state.term = term;
+        self.hard_state.vote = None;
         self.step_down(env, context);
     }
 

@@ -34,7 +34,9 @@ impl GracePeriods {
     ) {
         let before = std::mem::take(&mut self.0);
         for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
-            (vip.awaits, vip.kept_by, vip.has_unchecked_owner) = (None, None, false);
+            vip.awaits = None;
+            vip.kept_by = None;
+            vip.has_unchecked_owner = false;
             let was_awaited = |node| before.contains_key(&(vip.id, Awaited::Restart(node)));
             let Some(awaited) = awaited(vip, reports, placements, was_awaited) else { continue };
             let period =

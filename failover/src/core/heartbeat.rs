@@ -72,7 +72,8 @@ impl Heartbeats {
 
     pub(super) fn send(&mut self, env: &Env, to: NodeId, heartbeat: Heartbeat, out: &mut Outbox) {
         self.count += 1;
-        let (lease, is_ack) = (heartbeat.lease, heartbeat.ack.is_some());
+        let lease = heartbeat.lease;
+        let is_ack = heartbeat.ack.is_some();
         let (Some(peer), Some(sequence)) = (self.peers.get_mut(to.index()), out.transmit(to, heartbeat))
         else {
             return;
@@ -114,7 +115,8 @@ impl Heartbeats {
     /// Forgets the acknowledgement state of a restarted peer, whose sequence numbers begin again.
     pub(super) fn restarted(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node.index()) {
-            (peer.requested, peer.acknowledged) = (None, None);
+            peer.requested = None;
+            peer.acknowledged = None;
         }
     }
 

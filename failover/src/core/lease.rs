@@ -231,7 +231,9 @@ impl Leases {
 
     fn release(&mut self, env: &Env, vip: VipId, out: &mut Outbox) {
         if let Some(lease) = self.0.get_mut(&vip) {
-            (lease.state, lease.unmanaged, lease.is_sole) = (State::Releasing, false, false);
+            lease.state = State::Releasing;
+            lease.unmanaged = false;
+            lease.is_sole = false;
             out.push(Output::Release(vip));
         }
         if !env.guards(Guard::ReadBack) {

@@ -335,7 +335,8 @@ impl Membership {
             let is_connected = self.has_majority? || env.voters.count == 2 || ignores_quorum(env);
             return Some(is_connected && is_well(own));
         }
-        let (peer, status) = (self.peer(node)?, &self.last_heartbeat(node)?.status);
+        let peer = self.peer(node)?;
+        let status = &self.last_heartbeat(node)?.status;
         let is_starting = peer.connection == Connection::Starting;
         (!status.leaving && !is_starting)
             .then_some(peer.connection == Connection::Established && is_well(status))

@@ -53,14 +53,18 @@ impl LatestPlacements {
     fn replace(&mut self, placements: Placements, out: &mut Outbox) {
         let before = std::mem::replace(&mut self.0, placements);
         for placement in &self.vips {
-            let (vip, from, to) = (placement.vip, before.owner(placement.vip), placement.owner);
+            let vip = placement.vip;
+            let from = before.owner(placement.vip);
+            let to = placement.owner;
             if from != to {
                 out.notify(Notice::Placed { vip, from, to, reason: placement.reason });
             }
         }
         for placement in before.vips.iter().filter(|before| self.get(before.vip).is_none()) {
             if placement.owner.is_some() {
-                let (vip, from, reason) = (placement.vip, placement.owner, PlacementReason::NoCandidate);
+                let vip = placement.vip;
+                let from = placement.owner;
+                let reason = PlacementReason::NoCandidate;
                 out.notify(Notice::Placed { vip, from, to: None, reason });
             }
         }

@@ -72,7 +72,8 @@ impl Proposals {
         let Some(first) = self.0.front_mut() else { return };
         if first.sent.is_none_or(|sent| sent + interval <= env.now) {
             first.sent = Some(env.now);
-            let (base, digest) = (first.base, first.document.digest());
+            let base = first.base;
+            let digest = first.document.digest();
             out.transmit(dc, DocumentMessage::Propose { base, digest });
         }
     }

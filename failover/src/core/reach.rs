@@ -111,7 +111,8 @@ impl Reach {
                 let merged = |choice: &Choice| {
                     node.earlier.keys().fold(node.latest.clone(), |all, sample| all.merge(sample, choice))
                 };
-                (node.best, node.worst) = (merged(&BEST), merged(&WORST));
+                node.best = merged(&BEST);
+                node.worst = merged(&WORST);
             }
         }
     }
@@ -147,7 +148,8 @@ impl Reach {
     }
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
-        let (dampen, deadtime) = (dampen(env), env.settings.deadtime);
+        let dampen = dampen(env);
+        let deadtime = env.settings.deadtime;
         let regained =
             self.0.values().flat_map(|node| node.earlier.values()).map(move |until| *until + dampen);
         regained

@@ -187,7 +187,8 @@ impl Replica {
         }
         let before = std::mem::replace(&mut self.committed, self.accepted.clone());
         out.push(Output::Committed(self.committed.clone()));
-        let (id, digest) = (self.committed.id(), self.committed.digest());
+        let id = self.committed.id();
+        let digest = self.committed.digest();
         if before.version() != id.version {
             out.notify(Notice::Committed(id, digest));
         }

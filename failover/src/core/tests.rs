@@ -110,7 +110,8 @@ fn an_owner_that_was_not_the_dc_is_replaced_when_its_grants_end() {
         net.run(ms(after));
         let lease = net.lease(1).unwrap();
         net.kill(1);
-        let (mut granted, mut took) = (None, ms(0));
+        let mut granted = None;
+        let mut took = ms(0);
         while net.owners().is_empty() {
             net.run(ms(1));
             took = net.now().since(lease);

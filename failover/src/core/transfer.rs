@@ -36,8 +36,10 @@ pub(super) enum Purpose {
 impl Download {
     /// Starts a download by requesting the first chunk, which tells the length of the CIB document.
     pub(super) fn start(env: &Env, from: NodeId, digest: Digest, purpose: Purpose, out: &mut Outbox) -> Self {
-        let (text, received) = (Vec::new(), Vec::new());
-        let (started, last_request) = (env.now, env.now);
+        let text = Vec::new();
+        let received = Vec::new();
+        let started = env.now;
+        let last_request = env.now;
         let download = Self { from, digest, purpose, started, text, received, next: 0, last_request };
         download.request([0], out);
         download

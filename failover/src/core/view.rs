@@ -229,7 +229,8 @@ impl Core {
     }
 
     fn vip_view(&self, id: VipId) -> VipView {
-        let (placement, declared) = (self.placements.get(id), self.constraints.vip(id));
+        let placement = self.placements.get(id);
+        let declared = self.constraints.vip(id);
         let lease = match self.leases.state(id) {
             None => LeaseState::None,
             Some(State::Requested) => LeaseState::Requested,

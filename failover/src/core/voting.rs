@@ -104,7 +104,8 @@ impl Core {
         if highest != voters.highest {
             return self.write_voters(Voters { highest, ..voters });
         }
-        let (me, now) = (settings.me, self.env.now);
+        let me = settings.me;
+        let now = self.env.now;
         let facts = self.facts(&voters);
         let change = facts.next_change();
         let is_retired = facts.voters.retiring.contains(me) && change == Some(Change::Demote(me));
@@ -164,7 +165,8 @@ impl Core {
     /// Whether a connected node is admitted, and exchanges heartbeats with all connected voters. A voter that does not hear the node may
     /// still lack the file with that node.
     fn can_vote(&self, node: NodeId) -> bool {
-        let (settings, voters) = (&self.env.settings, &self.replica.accepted_cib().voters);
+        let settings = &self.env.settings;
+        let voters = &self.replica.accepted_cib().voters;
         let hears = |listener: NodeId, sender: NodeId| {
             listener == settings.me
                 || self

@@ -33,7 +33,8 @@ impl Rotation {
     /// A node's keys after a step. `None` if another rotation has changed them.
     #[must_use]
     pub fn apply(self, step: RotationStep, ring: &KeyRing) -> Option<KeyRing> {
-        let (key, mut ring) = (self.key(), ring.clone());
+        let key = self.key();
+        let mut ring = ring.clone();
         let is_newest =
             ring.keys.last().is_some_and(|it| (it.number, &it.secret) == (key.number, &key.secret));
         match step {
@@ -83,7 +84,8 @@ mod tests {
         {
             let rotations =
                 [Rotation { number: 2, secret: [2; 32] }, Rotation { number: second, secret: [3; 32] }];
-            let (mut nodes, mut progress) = ([(); 2].map(|()| KeyRing::generate([1; 32])), [Some(0); 2]);
+            let mut nodes = [(); 2].map(|()| KeyRing::generate([1; 32]));
+            let mut progress = [Some(0); 2];
             for which in (0..12).map(|bit| usize::from(order >> bit & 1 == 1)) {
                 let Some(done) = progress[which].take() else { continue };
                 let Some(ring) = rotations[which].apply(steps[done / 2], &nodes[done % 2]) else { continue };

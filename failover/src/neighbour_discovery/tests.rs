@@ -18,7 +18,8 @@ fn a_solicitation_asks_the_hosts_with_a_similar_address() {
     assert_eq!(ip.header().source_addr(), source);
     assert_eq!(ip.header().destination_addr().to_string(), "ff02::1:ff12:3456");
     let Some(TransportSlice::Icmpv6(icmp)) = packet.transport else { panic!("no ICMPv6") };
-    let (source, destination) = (ip.header().source_addr().octets(), ip.header().destination_addr().octets());
+    let source = ip.header().source_addr().octets();
+    let destination = ip.header().destination_addr().octets();
     assert!(icmp.is_checksum_valid(source, destination));
     assert_eq!(icmp.icmp_type(), Icmpv6Type::NeighborSolicitation);
     let Ok(Icmpv6PayloadSlice::NeighborSolicitation(solicitation)) = icmp.payload_slice() else {

@@ -82,7 +82,8 @@ impl Constraints {
             Some(if *role == Role::Witness { *role } else { *declared })
         };
         let vips: Vec<Vip> = declared.vips.iter().map(|vip| Vip::new(cib, vip, node_id)).collect();
-        let (mut visited, mut sequence) = (BTreeSet::new(), Vec::with_capacity(vips.len()));
+        let mut visited = BTreeSet::new();
+        let mut sequence = Vec::with_capacity(vips.len());
         for vip in 0..vips.len() {
             visit(vip, &vips, &mut visited, &mut sequence);
         }
@@ -100,7 +101,8 @@ impl Constraints {
     /// retiring member as a standby, unless it is the sole voter.
     #[must_use]
     pub fn of_members<'a>(cib: &Cib, members: impl IntoIterator<Item = (MemberId, &'a str, Role)>) -> Self {
-        let (mut slots, mut retiring) = (Vec::new(), NodeSet::default());
+        let mut slots = Vec::new();
+        let mut retiring = NodeSet::default();
         let mut sole_voter = None;
         for (id, name, role) in members {
             slots.resize(slots.len().max(id.slot().index() + 1), Default::default());

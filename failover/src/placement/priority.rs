@@ -151,7 +151,8 @@ impl Constraints {
             self.isolated_vips(vip, input.nodes, eligible, eligible_owner.map(|(node, _)| node));
         let uses_pingd = self.uses_pingd(index);
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
-            let (is_owner, coverage) = (owner == Some(node), facts.coverage_of(vip.id));
+            let is_owner = owner == Some(node);
+            let coverage = facts.coverage_of(vip.id);
             let deficit = match eligible_owner {
                 Some((owner, _)) => coverage.deficit(owner),
                 // The VIP needs a new owner in any case, so the candidates are compared with each other.

@@ -87,7 +87,8 @@ fn each_term_of_a_score_has_a_description() {
     cib.declaration.nodes[2].1 = Role::Witness;
     let web = &mut cib.declaration.vips[0];
     web.prefer = BTreeMap::from([("a".to_owned(), Score::new(200)), ("b".to_owned(), Score::new(-5))]);
-    (web.stickiness, web.migration_threshold) = (Score::new(50), 3);
+    web.stickiness = Score::new(50);
+    web.migration_threshold = 3;
     cib.moves = BTreeMap::from([("web".to_owned(), "b".to_owned())]);
     let failed = |node: &str, count| (("web".to_owned(), node.to_owned()), count);
     cib.failures = BTreeMap::from([failed("a", 1), failed("b", 3)]);

@@ -23,7 +23,8 @@ fn scores_are_clamped_to_infinity() {
 
 #[test]
 fn never_outweighs_always_and_always_outweighs_numbers() {
-    let (always, never) = (Score::INFINITY.get(), Score::NEG_INFINITY.get());
+    let always = Score::INFINITY.get();
+    let never = Score::NEG_INFINITY.get();
     // (one, other, sum)
     let table = [
         (0, 0, 0),
@@ -44,7 +45,8 @@ fn never_outweighs_always_and_always_outweighs_numbers() {
         (always, never, never),
     ];
     for (one, other, sum) in table {
-        let (a, b) = (Score::new(one), Score::new(other));
+        let a = Score::new(one);
+        let b = Score::new(other);
         assert_eq!([a, b].into_iter().sum::<Score>().get(), sum, "{one} and {other}");
         assert_eq!([b, a].into_iter().sum::<Score>().get(), sum, "{other} and {one}");
     }
@@ -68,7 +70,8 @@ fn sums_match_those_of_heartbeat() {
 
 #[test]
 fn a_sum_does_not_depend_on_the_order() {
-    let (always, never) = (Score::INFINITY.get(), Score::NEG_INFINITY.get());
+    let always = Score::INFINITY.get();
+    let never = Score::NEG_INFINITY.get();
     // (scores, sum)
     let table: [(&[i32], i32); 5] = [
         (&[], 0),

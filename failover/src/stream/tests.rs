@@ -28,7 +28,8 @@ fn messages_arrive_in_pieces() {
     let [(mut sealer, _), (_, mut opener)] = stream([1, 2]);
     let bodies = [b"one".to_vec(), Vec::new(), vec![7; MAX_BODY]];
     let sent: Vec<u8> = bodies.iter().flat_map(|body| sealer.seal(body)).collect();
-    let (mut received, mut messages) = (Vec::new(), Vec::new());
+    let mut received = Vec::new();
+    let mut messages = Vec::new();
     for piece in sent.chunks(1000) {
         received.extend(piece);
         while let Some(body) = opener.open(&mut received).unwrap() {

@@ -507,7 +507,8 @@ pub(super) fn write_document_message(message: &DocumentMessage) -> Vec<u8> {
 }
 
 pub(super) fn read_document_message(reader: &mut Reader<'_>) -> Result<DocumentMessage> {
-    let (kind, digest) = (reader.u8()?, read_digest(reader)?);
+    let kind = reader.u8()?;
+    let digest = read_digest(reader)?;
     Ok(match kind {
         0 => DocumentMessage::Propose { base: read_version(reader)?, digest },
         1 => DocumentMessage::FetchChunk { digest, offset: reader.u32()? },
@@ -526,7 +527,9 @@ pub(super) fn read_document_message(reader: &mut Reader<'_>) -> Result<DocumentM
 }
 
 fn read_chunk(digest: Digest, reader: &mut Reader<'_>) -> Result<DocumentMessage> {
-    let (length, offset, count) = (reader.u32()?, reader.u32()?, reader.u16()?);
+    let length = reader.u32()?;
+    let offset = reader.u32()?;
+    let count = reader.u16()?;
     let is_valid = length.checked_sub(count.into()).is_some_and(|last| offset <= last)
         && (1..=CHUNK_BYTES).contains(&count.into())
         && usize::try_from(length).is_ok_and(|length| length <= MAX_BYTES);

@@ -267,7 +267,8 @@ proptest! {
         (key, sender, receiver, link) in (any::<u8>(), arbitrary::node(), arbitrary::node(), any::<u8>()),
         (cluster, session, token, sequence) in (any::<u64>(), 1..=u64::MAX, any::<u64>(), any::<u64>()),
     ) {
-        let (link, cluster) = (LinkId(link), ClusterId::from_bits(cluster));
+        let link = LinkId(link);
+        let cluster = ClusterId::from_bits(cluster);
         let header = Header { key, sender, receiver, link, cluster, session, token, sequence };
         let datagram = encode(&header, &Body::Hello(Hello::Request), &mac());
         prop_assert_eq!(decode(&datagram), Ok((header, Body::Hello(Hello::Request))));
@@ -302,7 +303,8 @@ fn the_coverage_of_all_vips_fits_beside_their_placements_and_leases() {
 
 #[test]
 fn the_verdicts_of_all_vips_fit_and_displace_coverage() {
-    let (mut heartbeat, vip) = (with_vips(64, 0), VipId::from_bits(7));
+    let mut heartbeat = with_vips(64, 0);
+    let vip = VipId::from_bits(7);
     heartbeat.status.faults.clear();
     heartbeat.lease_requests.clear();
     heartbeat.status.verdicts = vec![Verdicts { vip, required: 1, failing: 2, unknown: 4 }; 64];

@@ -165,7 +165,8 @@ impl<K> CheckState<K> {
         let mut pace = self.monitor.pace;
         let passed = if self.is_agent() {
             // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
-            (pace.rise, pace.fall) = (NonZeroU32::MIN, NonZeroU32::MIN);
+            pace.rise = NonZeroU32::MIN;
+            pace.fall = NonZeroU32::MIN;
             !self.agent_report.is_down()
         } else {
             outcome.code.passed()
@@ -177,7 +178,8 @@ impl<K> CheckState<K> {
         }
         self.is_unconfirmed |= passed && self.health() == Health::Up;
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
-        let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));
+        let former = self.failure();
+        let first = self.failures.map_or(latest, |failures| failures.first);
         self.failures = (!passed).then_some(Failures { first, latest });
         let falls_silent = self.has_answer() && !outcome.is_answer();
         // The former result's memory is reused, unless a status or a change still refers to it.
@@ -207,7 +209,8 @@ impl<K> CheckState<K> {
     /// Confirms this check's failure after another realserver has answered, unless a recent network outage may explain the failure.
     pub(super) fn cross_check(&mut self, answer: &Answer) {
         if self.failures.is_some_and(|failures| answer.confirms(failures)) {
-            (self.confirmed, self.is_unconfirmed) = (self.failure(), false);
+            self.confirmed = self.failure();
+            self.is_unconfirmed = false;
         }
     }
 
@@ -229,7 +232,8 @@ pub(super) fn last_check<'a, K: 'a>(
 ) -> Option<LastCheck> {
     let results = checks.rev().filter_map(|check| Some((check, check.last_check()?)));
     let best = results.max_by_key(|(check, result)| {
-        let (is_down, is_failing) = (check.health() == Health::Down, !result.streak.passed);
+        let is_down = check.health() == Health::Down;
+        let is_failing = !result.streak.passed;
         (is_down, is_failing, (!is_down && !is_failing).then(|| (!check.is_agent(), result.at)))
     });
     best.map(|(_, result)| result)

@@ -59,7 +59,8 @@ impl<K> Rechecks<K> {
     /// Takes the outcome of a probe. If that ends its set, returns the target, the purpose and the result.
     pub(super) fn finish(&mut self, id: CheckId, outcome: &Outcome) -> Option<(K, Purpose, Recheck)> {
         let first = self.running.remove(&id)?;
-        let (pending, passed) = (self.pending.get_mut(&first)?, outcome.code.passed());
+        let pending = self.pending.get_mut(&first)?;
+        let passed = outcome.code.passed();
         pending.running -= 1;
         let decides = passed == (pending.purpose == Purpose::ServicePort) || outcome.is_inconclusive;
         if !decides && pending.running > 0 {

@@ -84,8 +84,8 @@ impl TargetState {
 
     /// Recomputes a host's health and its details (`Findings`) from its checks. Returns the former health if either changed.
     pub(super) fn update<K>(&mut self, now: Instant, checks: &Checks<K>) -> Option<Health> {
-        let (mut health, mut findings) =
-            (Health::Up, Findings { recheck: self.findings.recheck, ..Findings::default() });
+        let mut health = Health::Up;
+        let mut findings = Findings { recheck: self.findings.recheck, ..Findings::default() };
         for check in self.deciding(checks) {
             let (its_health, mut found) = check.verdict();
             // Only a TCP port can be tested. Otherwise, a host that refuses the health port may still serve, and a silent host does not.

@@ -178,7 +178,8 @@ fn a_target_without_monitors_is_up() {
 
 #[test]
 fn a_reload_keeps_the_health_of_unchanged_targets() {
-    let (tcp, ping) = (monitor(Check::Tcp), monitor(Check::Ping));
+    let tcp = monitor(Check::Tcp);
+    let ping = monitor(Check::Ping);
     let mut world = World::new(1, &[("a", target(1, from_ref(&tcp))), ("b", target(2, from_ref(&tcp)))]);
     let before = world.run(10 * SECOND, MILLI, |_| true);
     world.changes();
@@ -260,7 +261,8 @@ fn a_running_check_survives_a_reload_unless_its_target_is_gone() {
 
 #[test]
 fn a_shared_check_starts_up_if_any_of_its_targets_was_up() {
-    let (tcp, ping) = (monitor(Check::Tcp), monitor(Check::Ping));
+    let tcp = monitor(Check::Tcp);
+    let ping = monitor(Check::Ping);
     let both = [tcp.clone(), ping];
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let keys = ["x", "y", "z"];

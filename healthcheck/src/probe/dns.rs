@@ -84,7 +84,8 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
 
 /// Counts the records of the requested type in the answer section of a DNS response, and looks for the expected record.
 fn examine_records(dns: &Dns, response: &Message<&[u8]>) -> Result<Result, ParseError> {
-    let (mut count, mut has_expected) = (0, false);
+    let mut count = 0;
+    let mut has_expected = false;
     for record in response.answer()? {
         let record = record?;
         count += usize::from(record.rtype() == Rtype::from_int(dns.record.0));

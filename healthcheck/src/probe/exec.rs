@@ -287,8 +287,8 @@ mod tests {
 
     fn targets(monitors: Vec<Monitor>) -> Vec<(u8, Target)> {
         let target = |(host, mut monitor): (u8, Monitor)| {
-            (monitor.pace.fast_interval, monitor.timeout) =
-                (Duration::from_millis(10), Duration::from_secs(600));
+            monitor.pace.fast_interval = Duration::from_millis(10);
+            monitor.timeout = Duration::from_secs(600);
             (host, Target::new(([192, 0, 2, host], 80).into(), vec![Arc::new(monitor)]))
         };
         (10..).zip(monitors).map(target).collect()

@@ -39,7 +39,8 @@ enum Answer {
 }
 
 pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> Result {
-    let (mut request, mut address) = (Cow::Borrowed(http), attempt.address);
+    let mut request = Cow::Borrowed(http);
+    let mut address = attempt.address;
     for _ in 0..=http.redirects {
         let location = match fetch(&Attempt { address, ..*attempt }, &request, tls_configs).await? {
             Answer::Final(result) => return Ok(result),
@@ -52,7 +53,8 @@ pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsC
         };
         let (next, port) = redirection::follow(&request, address, &location)
             .map_err(|reason| ProbeResult::new(Code::L7Response, reason))?;
-        (request, address) = (Cow::Owned(next), SocketAddr::new(address.ip(), port));
+        request = Cow::Owned(next);
+        address = SocketAddr::new(address.ip(), port);
     }
     Err(ProbeResult::new(Code::L7Status, format!("more than {} redirections", http.redirects)))
 }

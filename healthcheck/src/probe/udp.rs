@@ -29,7 +29,8 @@ pub(super) async fn check(attempt: &Attempt<'_>, udp: &Udp) -> Result {
 
 /// A UDP check that expects no reply. Silence passes, unless the next hop does not answer ARP or neighbour discovery.
 async fn check_without_reply(attempt: &Attempt<'_>, payload: &[u8]) -> Result {
-    let (address, origin) = (attempt.address.ip(), attempt.origin.clone());
+    let address = attempt.address.ip();
+    let origin = attempt.origin.clone();
     let mut asked = neighbour::spawn(move || neighbour::ask(address, &origin));
     let answered = attempt.step(Code::L4Ok, "no error", async {
         exchange(attempt, payload).await?;
@@ -42,7 +43,8 @@ async fn check_without_reply(attempt: &Attempt<'_>, payload: &[u8]) -> Result {
     if !matches!(asked.try_recv(), Ok(Ok(()))) {
         return Ok(silence);
     }
-    let (origin, waited) = (attempt.origin.clone(), attempt.start.elapsed());
+    let origin = attempt.origin.clone();
+    let waited = attempt.start.elapsed();
     let absent = neighbour::spawn(move || neighbour::absent(address, &origin, waited));
     match timeout(MAX_LOOKUP, absent).await {
         Ok(Ok(Ok(Some(absent)))) => {

@@ -22,7 +22,8 @@ fn target(number: u8, check: Check) -> (u8, Target) {
         rise: NonZeroU32::new(2).unwrap(),
         fall: NonZeroU32::new(3).unwrap(),
     };
-    let (origin, timeout) = (Origin::default(), SECOND);
+    let origin = Origin::default();
+    let timeout = SECOND;
     let monitor = Arc::new(Monitor { check, address: None, port: None, origin, timeout, pace });
     let realserver = SocketAddr::from(([10, 0, 0, number], 80));
     let group = Some(Arc::from(if number.is_multiple_of(2) { "even" } else { "odd" }));
@@ -114,8 +115,10 @@ async fn an_overview_has_the_hosts_of_all_pages() {
 
 #[tokio::test(start_paused = true)]
 async fn no_more_checks_than_the_limit_run_and_the_others_are_late() {
-    let (count, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (at_most, now) = (Arc::clone(&most), Arc::clone(&count));
+    let count = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
+    let at_most = Arc::clone(&most);
+    let now = Arc::clone(&count);
     let (handle, _receiver) = start(1, limit(3), move |_, _, _| {
         let guard = Guard::new(&now);
         at_most.fetch_max(now.load(Ordering::Relaxed), Ordering::Relaxed);

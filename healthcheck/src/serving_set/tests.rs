@@ -91,7 +91,8 @@ type Steps<'a> = &'a [(u32, &'a str, &'a str)];
 
 /// The members that serve, with their weight if it is not 1, and after a bar those that are quiesced.
 fn table(decision: &Decision<char>) -> String {
-    let (mut serving, mut quiesced) = (String::new(), String::new());
+    let mut serving = String::new();
+    let mut quiesced = String::new();
     for (key, state) in &decision.members {
         match state.entry {
             TableEntry::Serving { weight: 1 } => serving.push(*key),

@@ -84,8 +84,10 @@ fn plans_are_minimal_and_in_a_safe_order() {
 
 #[test]
 fn the_model_refuses_what_the_kernel_refuses() {
-    let (present, absent) = (tcp("192.0.2.1"), tcp("192.0.2.9"));
-    let (known, unknown) = (endpoint("10.0.0.1"), endpoint("10.0.0.9"));
+    let present = tcp("192.0.2.1");
+    let absent = tcp("192.0.2.9");
+    let known = endpoint("10.0.0.1");
+    let unknown = endpoint("10.0.0.9");
     let before = table(&[("192.0.2.1", entry("rr", &[("10.0.0.1", 1)]))]);
     let add = |service, endpoint, destination| Op::AddDestination { service, endpoint, destination };
     let edit = |service, endpoint| Op::EditDestination { service, endpoint, destination: weighing(1) };
@@ -165,7 +167,8 @@ proptest! {
     fn plans_reach_the_wanted_table_without_gaps(
         (actual, wanted) in arbitrary::two_tables(),
     ) {
-        let (first, last) = (families(&actual), families(&wanted));
+        let first = families(&actual);
+        let last = families(&wanted);
         let mut table = actual.clone();
         for op in diff(&actual, &wanted) {
             let before = objects(&table);

@@ -24,7 +24,8 @@ fn the_meaning_of_an_errno_depends_on_the_request() {
     let delete_service = Op::DeleteService(id);
     let destination = Destination::new(Forward::Route);
     let add = |address| Op::AddDestination { service: id, endpoint: endpoint(address), destination };
-    let (add_here, add_other) = (add("10.0.0.1"), add("2001:db8::1"));
+    let add_here = add("10.0.0.1");
+    let add_other = add("2001:db8::1");
     let edit = Op::EditDestination { service: id, endpoint: endpoint("10.0.0.1"), destination };
     let delete = Op::DeleteDestination { service: id, endpoint: endpoint("10.0.0.1") };
     let daemon = SyncDaemon {

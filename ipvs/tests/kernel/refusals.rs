@@ -12,8 +12,10 @@ use crate::{IPIP, add, connect, endpoint, mark, persistent, scheduled, stop_daem
 #[test]
 fn the_kernel_refuses_what_the_model_refuses() {
     let mut connection = connect();
-    let (present, absent) = (tcp("192.0.2.1", 80), tcp("192.0.2.9", 80));
-    let (v4, v6) = (endpoint("10.0.0.1", 80), endpoint("2001:db8::1", 80));
+    let present = tcp("192.0.2.1", 80);
+    let absent = tcp("192.0.2.9", 80);
+    let v4 = endpoint("10.0.0.1", 80);
+    let v6 = endpoint("2001:db8::1", 80);
     let destination = Destination::new(Forward::Route);
     let edit = |service, endpoint, forward| Op::EditDestination {
         service,

@@ -31,7 +31,8 @@ pub(super) fn convert(pattern: &str, flags: &str) -> Result<(&'static str, Strin
 /// Rewrites the Perl syntax that has a different meaning in the crate `regex`. Source: perlre(1).
 fn translate(mut pattern: &[u8], is_multiline: bool) -> String {
     let mut result = String::new();
-    let (mut in_class, mut is_quoted) = (false, false);
+    let mut in_class = false;
+    let mut is_quoted = false;
     while let Some((&byte, rest)) = pattern.split_first() {
         let (text, length) = match pattern {
             [b'\\', b'E' | b'Q', ..] => {

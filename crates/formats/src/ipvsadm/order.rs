@@ -42,7 +42,8 @@ fn service_difference(left: ServiceId, right: ServiceId) -> i32 {
 
 /// Compares addresses, then ports. The family of `left` decides how many words of the addresses count.
 fn endpoint_difference(left: Endpoint, right: Endpoint) -> i32 {
-    let (left_words, right_words) = (words(left.address()), words(right.address()));
+    let left_words = words(left.address());
+    let right_words = words(right.address());
     let significant = match left.family() {
         Family::V4 => 1,
         Family::V6 => 4,
@@ -81,6 +82,7 @@ fn sorted<'a, T>(items: &[&'a T], difference: &impl Fn(&T, &T) -> i32) -> Vec<&'
         return items.to_vec();
     }
     let (left, right) = items.split_at(items.len() / 2);
-    let (left, right) = (sorted(left, difference), sorted(right, difference));
+    let left = sorted(left, difference);
+    let right = sorted(right, difference);
     left.into_iter().merge_by(right, |first, second| difference(first, second) <= 0).collect()
 }

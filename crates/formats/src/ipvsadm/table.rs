@@ -112,7 +112,8 @@ impl TableText<'_> {
                 self.numbers(f, bytes)?;
             }
             Columns::Thresholds => {
-                let (upper, lower) = (destination.thresholds.upper(), destination.thresholds.lower());
+                let upper = destination.thresholds.upper();
+                let lower = destination.thresholds.lower();
                 write!(f, " {upper:<10} {lower:<10} {active:<10} {inactive:<10}")?;
             }
             Columns::PersistentConn => {

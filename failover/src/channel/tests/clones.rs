@@ -32,7 +32,8 @@ impl Network {
     }
 
     fn datagram(&mut self, from: usize, to: usize) -> Vec<u8> {
-        let (mut message, to) = (message(1), self.machines[to].me);
+        let mut message = message(1);
+        let to = self.machines[to].me;
         if let Message::Heartbeat(heartbeat) = &mut message {
             heartbeat.ack = Some(Ack { sequence: 1, vips: vec![VipId::from_bits(1)] });
         }
@@ -147,7 +148,8 @@ fn a_node_that_was_stopped_grants_nothing_against_the_choice_of_its_peer() {
 fn a_restart_in_the_same_boot_does_not_wait() {
     let mut network = Network::new(9);
     network.run(1000, ORIGINALS);
-    (network.machines[A], network.leases[A]) = (machine(A, 5, 9), 0);
+    network.machines[A] = machine(A, 5, 9);
+    network.leases[A] = 0;
     network.run(200, ORIGINALS);
     assert!(network.has_lease(A));
 }

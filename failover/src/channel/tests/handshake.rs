@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn a_node_sends_hello_requests_until_a_response() {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
     let request = a.seal(node(B), LINK, 7, &message(7));
     let received = b.open(at(0), &request).unwrap();
     let Received::Hello { from, link, reply: Some(response) } = received else { panic!("{received:?}") };
@@ -20,8 +21,10 @@ fn a_node_sends_hello_requests_until_a_response() {
 
 #[test]
 fn nodes_that_start_at_the_same_time_connect() {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
-    let (from_a, from_b) = (a.seal(node(B), LINK, 0, &message(0)), b.seal(node(A), LINK, 0, &message(0)));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
+    let from_a = a.seal(node(B), LINK, 0, &message(0));
+    let from_b = b.seal(node(A), LINK, 0, &message(0));
     let to_a = reply(b.open(at(0), &from_a)).unwrap();
     let to_b = reply(a.open(at(0), &from_b)).unwrap();
     assert_eq!(reply(a.open(at(0), &to_a)), None);
@@ -33,7 +36,9 @@ fn nodes_that_start_at_the_same_time_connect() {
 fn the_handshake_survives_lost_datagrams() {
     // One bit for each of the first eight datagrams.
     for lost in 0..1_u32 << 8 {
-        let (mut a, mut b, mut sent) = (start(A, 1), start(B, 2), 0);
+        let mut a = start(A, 1);
+        let mut b = start(B, 2);
+        let mut sent = 0;
         let mut arrives = || {
             sent += 1;
             sent > 8 || lost & (1 << (sent - 1)) == 0
@@ -80,7 +85,8 @@ fn a_session_begins_with_any_sequence_number() {
 
 #[test]
 fn a_response_to_an_earlier_session_is_stale() {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
     let request = a.seal(node(B), LINK, 0, &message(0));
     let response = reply(b.open(at(0), &request)).unwrap();
     a = start(A, 3);
@@ -90,7 +96,8 @@ fn a_response_to_an_earlier_session_is_stale() {
 
 #[test]
 fn an_earlier_response_does_not_replace_a_later_one() {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
     assert!(!send(at(0), &mut b, &mut a, 0));
     let late = b.seal(node(A), LINK, 1, &message(1));
     b = start(B, 3);

@@ -6,7 +6,8 @@ use super::*;
 fn each_link_delivers_a_message_once() {
     let (mut a, mut b) = connected();
     let on = |a: &mut Channel, link, sequence| a.seal(node(B), LinkId(link), sequence, &message(sequence));
-    let (first, second) = (on(&mut a, 0, 20), on(&mut a, 1, 20));
+    let first = on(&mut a, 0, 20);
+    let second = on(&mut a, 1, 20);
     assert_eq!(accepted(&b.open(at(2000), &first)), Some((1, 20)));
     assert_eq!(accepted(&b.open(at(2000), &second)), Some((1, 20)), "the other link");
     assert_eq!(b.open(at(2001), &first), Err(Rejection::Replayed));
@@ -47,7 +48,8 @@ fn a_restarted_node_rejects_earlier_messages() {
 
 #[test]
 fn an_old_response_does_not_replace_a_live_session() {
-    let (mut a, mut b) = (start(A, 1), start(B, 2));
+    let mut a = start(A, 1);
+    let mut b = start(B, 2);
     let request = b.seal(node(A), LINK, 0, &message(0));
     let old = reply(a.open(at(0), &request)).unwrap();
     b.open(at(0), &old).unwrap();

@@ -27,7 +27,8 @@ fn each_sequence_number_is_accepted_once() {
 proptest! {
     #[test]
     fn the_replay_window_behaves_like_a_set(numbers in prop::collection::vec(0..300_u64, 0..300)) {
-        let (mut window, mut taken) = (ReplayWindow::default(), BTreeSet::new());
+        let mut window = ReplayWindow::default();
+        let mut taken = BTreeSet::new();
         for number in numbers {
             let old = taken.last().is_some_and(|highest| number + 64 <= *highest);
             prop_assert_eq!(window.insert(number), !old && !taken.contains(&number), "{}", number);

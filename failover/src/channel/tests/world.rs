@@ -52,7 +52,8 @@ impl World {
     fn new(prepare: impl Fn(&mut Channel)) -> Self {
         let mut channels = [start(A, 1), start(B, 2)];
         channels.iter_mut().for_each(prepare);
-        let (recorded, accepted) = (Vec::new(), BTreeSet::new());
+        let recorded = Vec::new();
+        let accepted = BTreeSet::new();
         Self { now: 0, sessions: 2, sequence: 0, channels, recorded, accepted, latest: [0; 2] }
     }
 
@@ -67,7 +68,8 @@ impl World {
         match event {
             Event::Send { from, link } => {
                 self.sequence += 1;
-                let (to, sequence) = (1 - from, self.sequence);
+                let to = 1 - from;
+                let sequence = self.sequence;
                 let bytes = self.channels[*from].seal(node(to), LinkId(*link), sequence, &message(sequence));
                 self.record(to, bytes);
             }
@@ -93,7 +95,8 @@ impl World {
 
     fn arrive(&mut self, index: usize) {
         let Recorded { to, receiver, bytes } = &self.recorded[index];
-        let (to, receiver) = (*to, *receiver);
+        let to = *to;
+        let receiver = *receiver;
         match self.channels[to].open(at(self.now), bytes) {
             Ok(Received::Message(Origin { session, sequence, link, .. }, _)) => {
                 let now = self.channels[to].session;
@@ -116,7 +119,8 @@ impl World {
         let [a, b] = &mut self.channels;
         let mut known = false;
         for round in 1..=6 {
-            let (now, sequence) = (at(self.now + 2000 + 100 * round), self.sequence + round);
+            let now = at(self.now + 2000 + 100 * round);
+            let sequence = self.sequence + round;
             known = send(now, a, b, sequence) & send(now, b, a, sequence);
         }
         known

@@ -279,7 +279,8 @@ fn a_reservation_applies_once_it_is_accepted() {
     let cib = Cib { reservations: [("web".into(), reservation)].into(), ..Cib::default() };
     let accepted = Some(Document::write(&cib).unwrap());
     let replica = Replica::new(StoredDocuments { accepted, committed: None });
-    let (now, settings) = (BootTime::default(), three());
+    let now = BootTime::default();
+    let settings = three();
     let voters = Electorate::new(&Cib::default(), &three());
     let env = Env { voters, now, started: now, settings, disabled: None };
     let allows = |vip| [0, 1].map(|id| replica.allows(&env, vip, node(id)));

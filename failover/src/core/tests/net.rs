@@ -245,7 +245,8 @@ impl Net {
     pub(super) fn set_members(&mut self, ids: &[u16]) {
         let before = self.settings.clone();
         let Settings { ids, declaration, .. } = with_ids(ids);
-        (self.settings.ids, self.settings.declaration.nodes) = (ids, declaration.nodes);
+        self.settings.ids = ids;
+        self.settings.declaration.nodes = declaration.nodes;
         for id in 0..MAX_NODES {
             let member = self.settings.member(node(id));
             if member == before.member(node(id)) {
@@ -339,7 +340,8 @@ impl Net {
                         self.heartbeats.push((id, to.index()));
                     }
                     if !self.cut.contains(&(id, to.index())) {
-                        let (from, session) = (node(id), self.sessions[id]);
+                        let from = node(id);
+                        let session = self.sessions[id];
                         let sequence = sequence - if is_first_release { SEQUENCE_START } else { 0 };
                         let origin = Origin { from, link: LinkId(0), session, sequence };
                         let event = Event::Message(origin, message);

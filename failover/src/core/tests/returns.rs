@@ -367,7 +367,8 @@ fn the_unheard_decision_of_a_former_dc_moves_no_vip() {
     let mut net = settled(&three());
     let before = net.view(0);
     let dc = before.leader.unwrap().index();
-    let (owner, other) = ((dc + 1) % 3, (dc + 2) % 3);
+    let owner = (dc + 1) % 3;
+    let other = (dc + 2) % 3;
     net.move_vip(dc, Some(owner));
     net.run(LONG);
     net.kill(dc);
@@ -375,7 +376,8 @@ fn the_unheard_decision_of_a_former_dc_moves_no_vip() {
     let since = net.held_since(owner);
 
     let mut unheard = placements_of(node(other));
-    (unheard.revision.term, unheard.revision.number) = (before.term, 100);
+    unheard.revision.term = before.term;
+    unheard.revision.number = 100;
     net.merge_placements(owner, &unheard);
     assert_eq!(net.view(owner).vips[0].owner, Some(node(owner)));
     assert_stays(&mut net, owner, "the new DC has superseded the decision");

@@ -44,7 +44,8 @@ fn run_until(net: &mut Net, condition: impl Fn(&Net) -> bool) {
 
 /// The sets of voters that a node commits from now on. The VIP must have an owner, except during a planned move.
 fn history(net: &mut Net, at: usize) -> Vec<Vec<u16>> {
-    let (mut sets, mut gap) = (Vec::new(), 0);
+    let mut sets = Vec::new();
+    let mut gap = 0;
     for _ in 0..1_000 {
         net.run(ms(10));
         sets.push(voters(net, at));

@@ -15,7 +15,8 @@ struct World {
 
 fn world() -> impl Strategy<Value = World> {
     arbitrary::cib().prop_flat_map(|cib| {
-        let (nodes, vips) = (cib.declaration.nodes.len(), cib.declaration.vips.len());
+        let nodes = cib.declaration.nodes.len();
+        let vips = cib.declaration.vips.len();
         let pings = prop::collection::vec(prop::option::of(0..4_u32), nodes);
         let owners = prop::collection::vec(prop::option::of(0..nodes.max(1)), vips);
         (Just(cib), pings, owners).prop_map(|(cib, pings, owners)| World { cib, pings, owners })

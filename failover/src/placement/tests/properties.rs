@@ -56,7 +56,8 @@ impl Input {
     }
 
     fn placements(&self) -> Vec<Placement> {
-        let (constraints, facts) = (self.constraints(), self.facts());
+        let constraints = self.constraints();
+        let facts = self.facts();
         constraints.place(|_| &facts, &self.current, self.starting, |_, _| true)
     }
 

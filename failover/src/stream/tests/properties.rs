@@ -30,7 +30,8 @@ proptest! {
         let mut sent: Vec<_> = bodies.iter().map(|body| sealer.seal(body)).collect();
         let damaged = damaged.index(sent.len());
         *at.get_mut(&mut sent[damaged]) ^= bits;
-        let (mut received, mut messages) = (Vec::new(), Vec::new());
+        let mut received = Vec::new();
+        let mut messages = Vec::new();
         for piece in sent.concat().chunks(piece) {
             received.extend(piece);
             while let Ok(Some(body)) = opener.open(&mut received) {

@@ -48,7 +48,9 @@ fn unknown_reasons_and_faults_have_a_safe_meaning() {
         with(Some(NotReady::Other), VipFault::Other, PlacementReason::Fault(node(1), VipFault::Other));
     for (not_ready, fault, reason) in [(5, 7, 0xf1), (255, 255, 0xf1)] {
         let mut body = body::write_heartbeat(&known);
-        (body[18], body[36], body[59]) = (not_ready, fault, reason);
+        body[18] = not_ready;
+        body[36] = fault;
+        body[59] = reason;
         assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(other.clone().into()))));
     }
     let passed_on = PlacementReason::Fault(node(1), VipFault::AddressInUse);

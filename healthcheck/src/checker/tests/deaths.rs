@@ -8,7 +8,8 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Realservers that are up, each in the group with this name. Their interval is a minute.
 fn world(seed: u64, fall: u32, groups: &[&str], change: impl Fn(&mut Target)) -> World {
     let mut monitor = Arc::unwrap_or_clone(monitor(Check::Tcp));
-    (monitor.pace.interval, monitor.pace.fall) = (60 * SECOND, NonZeroU32::new(fall).unwrap());
+    monitor.pace.interval = 60 * SECOND;
+    monitor.pace.fall = NonZeroU32::new(fall).unwrap();
     let monitors = [Arc::new(monitor)];
     let targets = (1..).zip(groups).map(|(number, group)| {
         let mut target = Target { group: Some((*group).into()), ..target(number, &monitors) };

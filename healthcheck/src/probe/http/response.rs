@@ -220,7 +220,9 @@ mod tests {
 
     /// The body of a response that comes in pieces of `cut` bytes, if it has an end.
     fn body(response: &[u8], cut: usize) -> Result<Option<Vec<u8>>, ParseError> {
-        let (mut unread, mut read, mut body) = (Vec::new(), Vec::new(), None);
+        let mut unread = Vec::new();
+        let mut read = Vec::new();
+        let mut body = None;
         let mut parser = HeadParser::default();
         for piece in response.chunks(cut) {
             unread.extend_from_slice(piece);
@@ -303,7 +305,8 @@ mod tests {
             ("empty lines", "\r\n".repeat(5000)),
         ];
         for (name, bytes) in cases {
-            let (mut parser, mut parsed) = (HeadParser::default(), 0);
+            let mut parser = HeadParser::default();
+            let mut parsed = 0;
             for length in 1..=bytes.len() {
                 parser.parse(&bytes.as_bytes()[..length]).unwrap();
                 parsed += if parser.parsed == length { length } else { 0 };
@@ -321,7 +324,8 @@ mod tests {
             begins in prop::bool::ANY,
         ) {
             let bytes = [if begins { "HTTP/1.1 200 OK\r\n" } else { "" }, &parts.concat()].concat();
-            let (mut parser, mut parses) = (HeadParser::default(), 0);
+            let mut parser = HeadParser::default();
+            let mut parses = 0;
             for length in 1..=bytes.len() {
                 let bytes = &bytes.as_bytes()[..length];
                 let Ok(complete) = Head::parse(bytes) else { break };

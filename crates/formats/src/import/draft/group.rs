@@ -310,7 +310,8 @@ impl Part for Group {
         }
         let differs = self.monitors != other.monitors;
         if self.monitors.is_empty() {
-            (self.monitors, self.weights) = (other.monitors, other.weights);
+            self.monitors = other.monitors;
+            self.weights = other.weights;
         }
         if differs && self.has_required_monitor() {
             notes.add(

@@ -63,7 +63,9 @@ pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, note
             known.push(part);
             continue;
         };
-        let (at, here, there) = (part.at().clone(), part.settings(), same.settings());
+        let at = part.at().clone();
+        let here = part.settings();
+        let there = same.settings();
         same.absorb(part, origin, notes);
         let keys: BTreeSet<&str> = here.iter().chain(there.iter()).map(|(key, _)| key).collect();
         for key in keys.into_iter().filter(|key| here.get(key) != there.get(key)) {

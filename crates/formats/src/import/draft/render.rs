@@ -70,7 +70,8 @@ impl Draft {
         let mut sections: Vec<_> =
             self.cluster_section().map(|section| (first.clone(), section)).into_iter().collect();
         sections.extend(vips.iter().map(|vip| (vip.at.clone(), vip_section(vip))));
-        let (mut names, mut pool_names) = (Names::default(), HashMap::new());
+        let mut names = Names::default();
+        let mut pool_names = HashMap::new();
         for (name, pool) in pools::shared(&self.services) {
             let unique = names.unique(name);
             sections.push((pool.first.at.clone(), service::pool(&unique, &pool)));

@@ -98,7 +98,8 @@ fn sort<'a>(
     machine: &Machine,
     draft: &mut Draft,
 ) -> (Vec<Address>, Vec<&'a Directive>) {
-    let (mut addresses, mut scripts) = (Vec::new(), Vec::new());
+    let mut addresses = Vec::new();
+    let mut scripts = Vec::new();
     for resource in resources {
         let arguments = resource.word(1);
         match resource.name().rsplit('/').next().unwrap_or_default() {
@@ -136,7 +137,8 @@ fn sort<'a>(
 }
 
 fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
-    let (name, arguments) = (script.name(), script.word(1));
+    let name = script.name();
+    let arguments = script.word(1);
     let agent = Path::new(AGENTS).join(name);
     let is_unit = arguments.is_empty() && !agent.exists() && !name.contains('/');
     if is_unit

@@ -220,7 +220,9 @@ fn split_command(line: &str) -> (&str, &str, &str) {
 
 /// Returns a command without its redirections, and their targets.
 pub(super) fn redirections(command: &str) -> (String, Vec<&str>) {
-    let (mut plain, mut targets, mut copied) = (String::new(), Vec::new(), 0);
+    let mut plain = String::new();
+    let mut targets = Vec::new();
+    let mut copied = 0;
     let is_arrow = |sign: &Sign| sign.role == Role::Bare && "<>".contains(sign.character);
     for Sign { offset, .. } in words::signs(command, Syntax::Shell).filter(is_arrow) {
         let Some((before, after)) = command.get(copied..offset).zip(command.get(offset..)) else { continue };
@@ -251,7 +253,8 @@ pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<
     if !words::is_balanced(text, Syntax::Shell) {
         return Err("a quotation continues in the next line".to_owned());
     }
-    let (mut expanded, mut copied) = (String::new(), 0);
+    let mut expanded = String::new();
+    let mut copied = 0;
     let is_active =
         |sign: &Sign| "$`".contains(sign.character) && matches!(sign.role, Role::Bare | Role::Quoted('"'));
     for Sign { offset, character, role } in words::signs(text, Syntax::Shell).filter(is_active) {

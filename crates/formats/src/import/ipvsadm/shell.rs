@@ -134,7 +134,8 @@ impl<'a> Shell<'a> {
 
     /// Skips a shell conditional or loop. The variables that it sets are unknown afterwards.
     fn skip(&mut self, compound: &'a Directive) {
-        let (mut pending, mut is_harmless) = (vec![compound], true);
+        let mut pending = vec![compound];
+        let mut is_harmless = true;
         while let Some(directive) = pending.pop() {
             self.steps += 1;
             pending.extend(directive.block.iter());

@@ -187,7 +187,8 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
         }
     };
     let mut interface = default;
-    let (mut words, mut others) = (line.words_from(1).iter().map(String::as_str).peekable(), Vec::new());
+    let mut words = line.words_from(1).iter().map(String::as_str).peekable();
+    let mut others = Vec::new();
     while let Some(word) = words.next() {
         let broadcast = net.broadcast().to_string();
         match word {

@@ -147,7 +147,8 @@ impl<'a> Reader<'a> {
     fn external(&self, kind: &str, target: &Target<'_>, pace: Pace) -> Monitor {
         let substitute = pace.substitute(target.service.is(Protocol::Tcp) && target.endpoint.port() != 0);
         let line = self.own("checkcommand");
-        let (program, line) = (line.map_or("/bin/true", text), line.unwrap_or(self.server));
+        let program = line.map_or("/bin/true", text);
+        let line = line.unwrap_or(self.server);
         if kind == "external-perl" {
             line.note("lvsd cannot run code within ldirectord, so the monitor is a simple one: make it a program, for type = \"exec\"");
             return substitute;

@@ -32,7 +32,9 @@ impl<'a> Real<'a> {
         let mut words = before.split_whitespace().chain(after.split_whitespace());
         let (hosts, port) = split_port(words.next().unwrap_or_default());
         let forward = method(words.next().ok_or("the method is missing: gate, masq or ipip")?)?;
-        let (mut weight, mut lower, mut upper) = (Weight::ONE, 0, 0);
+        let mut weight = Weight::ONE;
+        let mut lower = 0;
+        let mut upper = 0;
         // ldirectord ignores a `-w` before the weight.
         for word in words.filter(|word| *word != "-w") {
             let number = |text: &str| text.parse::<u32>().map_err(|_| format!("{word:?} is not a number"));

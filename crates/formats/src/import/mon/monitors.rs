@@ -49,8 +49,8 @@ impl File<'_> {
         // mon has no timeout for monitors, so use the longest timeout that lvsd accepts.
         let pace = Pace::new(interval, *TIMEOUTS.end());
         let own = line.word(1).strip_suffix(";;");
-        let (mut arguments, takes_group) =
-            (split(own.unwrap_or_else(|| line.word(1)), Syntax::Perl), own.is_none());
+        let mut arguments = split(own.unwrap_or_else(|| line.word(1)), Syntax::Perl);
+        let takes_group = own.is_none();
         let (program, options) = arguments.split_first_mut()?;
         let is_plain = takes_group && words.is_none();
         if let Some(monitor) = is_plain.then(|| built_in(line, program, options, host, pace)).flatten() {
@@ -90,10 +90,11 @@ fn built_in(
     // The default port and timeout (in seconds) of each of mon's monitor programs.
     let (port, seconds) = match program {
         "fping" => {
-            let (milliseconds, retries) = (number('t', 2000)?, number('r', 3)?);
+            let milliseconds = number('t', 2000)?;
+            let retries = number('r', 3)?;
             pace.timeout = limited(line, Duration::from_millis(milliseconds.into()), &TIMEOUTS);
-            (pace.retry_interval, pace.fall) =
-                (pace.timeout, limited(line, retries.saturating_add(1), &COUNTS));
+            pace.retry_interval = pace.timeout;
+            pace.fall = limited(line, retries.saturating_add(1), &COUNTS);
             return options.is_empty().then(|| pace.apply(simple(false)));
         }
         "ping" => {

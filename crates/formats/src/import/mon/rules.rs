@@ -21,7 +21,8 @@ pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &
         let suffix = format!(":{}", service.derived_name());
         let mut used = HashSet::new();
         for realserver in &mut service.realservers {
-            let (address, port) = (realserver.endpoint.address(), Value::from(realserver.endpoint.port()));
+            let address = realserver.endpoint.address();
+            let port = Value::from(realserver.endpoint.port());
             let all = by_address.get(&address).map_or(&[][..], Vec::as_slice);
             let has_port = |monitor: &Monitor| monitor.get("port") == Some(&port);
             let fits = |(_, watch, host): &&(_, &Service, &Realserver)| {

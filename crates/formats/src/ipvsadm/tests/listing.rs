@@ -115,7 +115,9 @@ fn columns() {
         kernel("-A -t 192.0.2.10:80 -s rr\n-a -t 192.0.2.10:80 -r 10.0.0.13:8080 -m -w 5 -x 100 -y 50\n");
     services[0].statistics = statistics([4, 14, 9, 760, 516], [1, 2, 3, 4, 5]);
     let destination = &mut services[0].destinations[0];
-    (destination.active, destination.inactive, destination.persistent) = (2, 12, 1);
+    destination.active = 2;
+    destination.inactive = 12;
+    destination.persistent = 1;
     destination.statistics = statistics([6, 24, 19, 1302, 1060], [6, 7, 8, 9, 10]);
 
     let rows = [

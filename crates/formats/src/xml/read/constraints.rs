@@ -78,7 +78,8 @@ impl Reader {
         let mut settings = Settings::of(colocation);
         let id = settings.require("id", name)?;
         let [vip, with] = if settings.has("rsc") { ["rsc", "with_rsc"] } else { ["from", "to"] };
-        let (vip, with) = (self.vip(&mut settings, vip)?, self.vip(&mut settings, with)?);
+        let vip = self.vip(&mut settings, vip)?;
+        let with = self.vip(&mut settings, with)?;
         let score = settings.require("score", score)?;
         settings.finish()?;
         let (Some(vip), Some(with)) = (vip, with) else { return Ok(()) };
@@ -94,7 +95,8 @@ impl Reader {
             Some("before") => ["from", "to"],
             _ => ["to", "from"],
         };
-        let (first, then) = (self.vip(&mut settings, first)?, self.vip(&mut settings, then)?);
+        let first = self.vip(&mut settings, first)?;
+        let then = self.vip(&mut settings, then)?;
         // lvsd supports only mandatory, symmetrical ordering of starts.
         settings.take("score", only("INFINITY"))?;
         settings.take("kind", only("Mandatory"))?;

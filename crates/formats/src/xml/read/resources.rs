@@ -67,7 +67,8 @@ impl Reader {
             .map(|part| Settings::of(*part).require("id", self::name))
             .collect::<Result<Vec<_>, _>>()?;
         self.vips.extend(ids.iter().map(|id| (id.clone(), None)));
-        let (mut addresses, mut members) = (Vec::new(), 0);
+        let mut addresses = Vec::new();
+        let mut members = 0;
         for (&part, id) in parts.iter().zip(&ids).filter(|(part, _)| part.has_tag_name("primitive")) {
             members += 1;
             let kind = part.attribute("type").unwrap_or_default();
