@@ -1,4 +1,6 @@
-//! The imports of `src/` lead only downwards in the table of ARCHITECTURE.md, and form no circle within a folder. Tests are exempt.
+//! The modules of a folder form no import circle in any product crate, and the imports of `src/` lead only downwards in the table of
+//! ARCHITECTURE.md. An import counts for the module that defines the item, even if it goes through a re-export. Unit tests are exempt, and
+//! a module may use what its ancestors define.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,109 +9,261 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The code of each module, by its path below `crate`.
-type Modules = BTreeMap<Vec<String>, String>;
+const CRATES: &[&str] =
+    &["src", "crates/config/src", "crates/formats/src", "failover/src", "healthcheck/src", "ipvs/src"];
 
-fn read_modules(folder: &Path, parent: &[String], modules: &mut Modules) {
-    for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        if ["tests", "sample", "fake", "compatibility", "lib", "main"].contains(&name.as_str()) {
-            continue;
+const EXEMPT_MODULES: &[&str] = &["tests", "sample", "fake", "compatibility", "main"];
+
+/// The segments of a path below `crate`.
+type ItemPath = Vec<String>;
+
+struct Import {
+    path: ItemPath,
+    /// The name by which the importing module knows the item; `*` for a glob.
+    name: String,
+}
+
+/// Flattens a use tree such as `super::{a, b::{C, D as E}}`, which stands in `module`.
+fn flatten(module: &[String], tree: &str) -> Vec<Import> {
+    static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\w+|[{},*]").expect("a pattern"));
+    let mut tokens = TOKEN.find_iter(tree).map(|token| token.as_str()).chain([","]);
+    let mut imports = Vec::new();
+    let mut prefixes = Vec::new();
+    let mut path = module.to_vec();
+    let mut name = None;
+    while let Some(token) = tokens.next() {
+        match token {
+            "{" => prefixes.push(path.clone()),
+            "," | "}" => {
+                if let Some(name) = name.take() {
+                    imports.push(Import { path, name });
+                }
+                if token == "}" {
+                    prefixes.pop();
+                }
+                path = prefixes.last().cloned().unwrap_or_default();
+            }
+            "crate" => path.clear(),
+            "super" => {
+                path.pop();
+            }
+            "self" => name = path.last().cloned(),
+            "as" => name = tokens.next().map(str::to_owned),
+            "*" => name = Some(token.to_owned()),
+            _ => {
+                path.push(token.to_owned());
+                name = Some(token.to_owned());
+            }
         }
-        let module = [parent, &[name]].concat();
-        if path.is_dir() {
-            read_modules(&path, &module, modules);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            modules.insert(module, fs::read_to_string(path).expect("a text"));
+    }
+    imports
+}
+
+struct Module {
+    /// The `use` declarations at the top level. Other modules can import through them, and child modules even through the private ones.
+    uses: Vec<Import>,
+    /// All paths that begin with `crate::` or `super::`.
+    imports: Vec<Import>,
+    public_items: BTreeSet<String>,
+}
+
+impl Module {
+    fn parse(path: &[String], text: &str) -> Self {
+        static USE: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r"(?m)^(?:pub\S* )?use ([^;]*)").expect("a pattern"));
+        static PATH: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r"\b(?:crate|super)(?:::\w+)*(?:::\{[^;]*)?").expect("a pattern"));
+        static ITEM: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"pub\S* (?:(?:async|const|enum|fn|static|struct|trait|type) )+(\w+)")
+                .expect("a pattern")
+        });
+
+        let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
+        let code = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+        Self {
+            uses: USE.captures_iter(&code).flat_map(|found| flatten(path, &found[1])).collect(),
+            imports: PATH.find_iter(&code).flat_map(|found| flatten(path, found.as_str())).collect(),
+            public_items: ITEM.captures_iter(&code).map(|found| found[1].to_owned()).collect(),
         }
     }
 }
 
-/// The paths that a module names with `crate::` or `super::`, made absolute.
-fn imports(module: &[String], text: &str) -> Vec<Vec<String>> {
-    static PATH: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\b((?:crate|super)(?:::\w+)*)(?:::\{([^;]*))?").expect("a pattern"));
-    let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
-    let code = lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join(" ");
-    let mut paths = Vec::new();
-    for found in PATH.captures_iter(&code) {
-        for item in found.get(2).map_or("", |list| list.as_str()).split(',') {
-            let mut path = module.to_vec();
-            for segment in
-                found[1].split("::").chain(item.split([':', ' ', '{', '}'])).filter(|it| !it.is_empty())
+/// A dependency between two modules of the same folder. Each includes its descendants.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Edge {
+    from: String,
+    to: String,
+}
+
+/// Each edge with a description of one import that causes it.
+type Edges = BTreeMap<Edge, String>;
+
+#[derive(Default)]
+struct Crate {
+    modules: BTreeMap<ItemPath, Module>,
+}
+
+impl Crate {
+    fn read(folder: &str) -> Self {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+        let root = fs::read_to_string(folder.join("lib.rs"));
+        let mut code = Self::default();
+        code.add(Vec::new(), &root.expect("the root of a crate"));
+        code.add_folder(&folder, &[]);
+        code
+    }
+
+    fn add(&mut self, path: ItemPath, text: &str) {
+        let module = Module::parse(&path, text);
+        self.modules.insert(path, module);
+    }
+
+    fn add_folder(&mut self, folder: &Path, parent: &[String]) {
+        for entry in fs::read_dir(folder).expect("a folder") {
+            let path = entry.expect("an entry").path();
+            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            if name == "lib" || EXEMPT_MODULES.contains(&name.as_str()) {
+                continue;
+            }
+            let module = [parent, &[name]].concat();
+            if path.is_dir() {
+                self.add_folder(&path, &module);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                self.add(module, &fs::read_to_string(path).expect("a text"));
+            }
+        }
+    }
+
+    /// The path from which `module` imports `name`, if it does.
+    fn origin(&self, module: &[String], name: &str) -> Option<ItemPath> {
+        for import in &self.modules.get(module)?.uses {
+            if import.name == name {
+                return Some(import.path.clone());
+            }
+            if import.name == "*"
+                && let Some(source) = self.modules.get(&import.path)
+                && source.public_items.contains(name)
             {
-                match segment {
-                    "crate" => path.clear(),
-                    "super" => drop(path.pop()),
-                    _ => path.push(segment.to_owned()),
+                return Some([import.path.as_slice(), &[name.to_owned()]].concat());
+            }
+        }
+        None
+    }
+
+    /// Follows re-exports to the definition of an item.
+    fn resolve(&self, path: &[String]) -> ItemPath {
+        let mut resolved = Vec::new();
+        for segment in path {
+            let origin = self.origin(&resolved, segment);
+            resolved.push(segment.clone());
+            // An item can have the name of its module or crate, as in `use diff::diff`.
+            if let Some(origin) = origin
+                && !origin.starts_with(&resolved)
+                && !self.modules.contains_key(&resolved)
+            {
+                resolved = self.resolve(&origin);
+            }
+        }
+        resolved
+    }
+
+    fn edges(&self) -> Edges {
+        let mut edges = Edges::new();
+        for (importer, module) in &self.modules {
+            for import in &module.imports {
+                // A re-export in another folder makes the importer depend on that folder, too.
+                for target in [&import.path, &self.resolve(&import.path)] {
+                    let common = importer.iter().zip(target).take_while(|(a, b)| a == b).count();
+                    if let Some(from) = importer.get(..=common)
+                        && let Some(to) = target.get(..=common)
+                        && self.modules.contains_key(to)
+                    {
+                        let edge = Edge { from: from.join("::"), to: to.join("::") };
+                        edges.insert(edge, format!("{} imports {}", importer.join("::"), target.join("::")));
+                    }
                 }
             }
-            paths.push(path);
         }
+        edges
     }
-    paths
-}
 
-/// `layers` are the modules of `src/`, from the top.
-fn violations(modules: &Modules, layers: &[&str]) -> Vec<String> {
-    // An import counts as an edge between the two sibling modules in which its ends lie.
-    let mut edges = BTreeMap::new();
-    for (module, text) in modules {
-        for path in imports(module, text) {
-            let common = module.iter().zip(&path).take_while(|(a, b)| a == b).count();
-            if let (Some(from), Some(to)) = (module.get(..=common), path.get(..=common))
-                && modules.contains_key(to)
-            {
-                edges.insert(
-                    (from.join("::"), to.join("::")),
-                    format!("{} imports {}", module.join("::"), path.join("::")),
-                );
+    /// `layers` are the modules of the crate's root, from the top.
+    fn upward_imports(&self, layers: &[&str]) -> Vec<String> {
+        let layer = |name: &str| layers.iter().position(|layer| *layer == name);
+        let mut edges = self.edges();
+        edges.retain(|edge, _| layer(&edge.to) < layer(&edge.from));
+        edges.into_values().collect()
+    }
+
+    fn circular_imports(&self) -> Vec<String> {
+        let mut edges = self.edges();
+        // What remains without the edges from sources and to sinks are the circles.
+        loop {
+            let starts: BTreeSet<_> = edges.keys().map(|edge| edge.from.clone()).collect();
+            let ends: BTreeSet<_> = edges.keys().map(|edge| edge.to.clone()).collect();
+            if starts == ends {
+                return edges.into_values().collect();
             }
+            edges.retain(|edge, _| ends.contains(&edge.from) && starts.contains(&edge.to));
         }
     }
-    let layer = |name: &str| layers.iter().position(|layer| *layer == name);
-    let upwards = edges.iter().filter(|((from, to), _)| layer(to) < layer(from));
-    let mut found: Vec<_> = upwards.map(|(_, import)| format!("upwards: {import}")).collect();
-    // What remains without the edges from sources and to sinks are the circles.
-    loop {
-        let (starts, ends): (BTreeSet<_>, BTreeSet<_>) = edges.keys().cloned().unzip();
-        if starts == ends {
-            break;
-        }
-        edges.retain(|(from, to), _| ends.contains(from) && starts.contains(to));
-    }
-    found.extend(edges.values().map(|import| format!("circle: {import}")));
-    found
 }
 
 #[test]
-fn no_import_goes_upwards_or_closes_a_circle() {
+fn no_import_goes_upwards() {
     let rows = include_str!("../../ARCHITECTURE.md").lines().filter_map(|line| line.strip_prefix("| `src/"));
     let layers: Vec<_> = rows.filter_map(|row| row.split(['/', '.']).next()).collect();
-    let mut modules = Modules::new();
-    read_modules(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &[], &mut modules);
-    let present: BTreeSet<_> = modules.keys().map(|module| module[0].as_str()).collect();
+    let code = Crate::read("src");
+    let present: BTreeSet<_> =
+        code.modules.keys().filter_map(|path| path.first()).map(String::as_str).collect();
     assert_eq!(
         present,
         layers.iter().copied().collect(),
         "the table of ARCHITECTURE.md lists each module of src/"
     );
-    let found = violations(&modules, &layers);
+    let found = code.upward_imports(&layers);
     assert!(found.is_empty(), "move what both modules need into the lower module: {found:#?}");
 }
 
 #[test]
+fn no_import_closes_a_circle() {
+    let mut found = Vec::new();
+    for folder in CRATES {
+        for import in Crate::read(folder).circular_imports() {
+            found.push(format!("{folder}: {import}"));
+        }
+    }
+    assert!(found.is_empty(), "move what both modules need into one of them, or into a third: {found:#?}");
+}
+
+fn sample(files: &[(&str, &str)]) -> Crate {
+    let mut code = Crate::default();
+    for (path, text) in files {
+        code.add(path.split_terminator('/').map(str::to_owned).collect(), text);
+    }
+    code
+}
+
+#[test]
 fn upward_imports_and_circles_are_found() {
-    let files = [
+    let code = sample(&[
         ("top", ""),
         ("top/a", "use super::{X, b::Y};"),
         ("top/b", "crate::top::a::f()"),
         ("low", "use crate::{top};"),
-    ];
-    let modules =
-        files.map(|(path, code)| (path.split('/').map(str::to_owned).collect(), code.to_owned())).into();
-    let expected =
-        ["upwards: low imports top", "circle: top::a imports top::b::Y", "circle: top::b imports top::a::f"];
-    assert_eq!(violations(&modules, &["top", "low"]), expected);
+    ]);
+    assert_eq!(code.upward_imports(&["top", "low"]), ["low imports top"]);
+    assert_eq!(code.circular_imports(), ["top::a imports top::b::Y", "top::b imports top::a::f"]);
+}
+
+#[test]
+fn a_re_export_hides_no_circle() {
+    let code = sample(&[
+        ("", "pub use a::{a, inner::{Other, A}};\nuse b::B as Renamed;\npub use c::*;"),
+        ("a", "use crate::Renamed;"),
+        ("b", "use super::C;"),
+        ("c", "pub struct C(crate::A);"),
+        ("outside", "use crate::{A, a};"),
+    ]);
+    assert_eq!(code.circular_imports(), ["a imports b::B", "b imports c::C", "c imports a::inner::A"]);
 }
