@@ -1,153 +1,36 @@
-//! Files that the configuration names: passwords, certificates and keys.
+//! The other files that `lvsd.toml` names: secrets, certificates, cluster keys and programs. Nothing here knows TOML.
+//!
+//! The readers of the tables reach these files through a `Directory`, which resolves relative paths and keeps each result in the
+//! `FileCache`. `certificate`, `keys` and `program` each validate one kind of file.
+
+pub(crate) mod cache;
+pub(crate) mod certificate;
+pub(crate) mod directory;
+pub(crate) mod keys;
+pub(crate) mod program;
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use failover::Role;
-use failover::keys::{self, KeyRing, ReadError};
-use healthcheck::pem::Pem;
-use nix::unistd::geteuid;
-use rustls::RootCertStore;
-
-use crate::certificate::skipped_certificate;
-use crate::file_cache::{Entries, FileCache};
-use crate::report::{Problems, quoted};
-use crate::text;
-use crate::value::Fault;
+use crate::report::{Fault, quoted};
 
 /// The maximum size of a certificate or password file. The bundle of all public CAs takes 220 kB.
-pub(crate) const MAX_BYTES: usize = 4 * 1024 * 1024;
-
-/// The directory of the configuration file, to which paths in it are relative.
-#[derive(Clone, Copy)]
-pub(crate) struct Directory<'c> {
-    pub(crate) base: &'c Path,
-    /// Whether secret files must exist on this machine. If not, placeholders stand in for their content.
-    pub(crate) has_secrets: bool,
-    /// Whether this machine is a witness, on which programs, their users and CA files need not exist.
-    pub(crate) is_witness: bool,
-    pub(crate) cache: &'c Entries,
-    /// Receives the warnings about the content of files.
-    pub(crate) problems: &'c Problems,
-}
-
-impl Directory<'_> {
-    /// Reads a password: the only line of a file that only its owner can access. Blank lines do not count.
-    pub(crate) fn secret(self, text: &str, help: &'static str) -> Result<String, Fault> {
-        let path = self.path(text);
-        let (mode, bytes) = self.read(text, help)?;
-        if mode & 0o077 != 0 {
-            let what = format!("{} is open to others than its owner", quoted(text));
-            return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
-        }
-        let content = text::decode(&bytes);
-        let mut lines: Vec<_> = content.split(['\r', '\n']).filter(|line| !line.is_empty()).collect();
-        // A single line of spaces is a valid secret.
-        if lines.len() > 1 {
-            lines.retain(|line| !line.trim().is_empty());
-        }
-        let remedy = match lines.as_slice() {
-            [] => return Err(Fault::new(format!("{} is empty", quoted(text)), help)),
-            [line] if line.contains(text::is_raw) => "save the file as UTF-8",
-            [line] if line.contains(char::is_control) => "remove tabs and other control characters",
-            [line] => {
-                if line.starts_with(is_invisible) || line.ends_with(is_invisible) {
-                    let what = "the secret begins or ends with a space or another invisible character";
-                    self.problems.warn_of_file(
-                        &path,
-                        what,
-                        "remove that character, unless it belongs to the secret",
-                    );
-                }
-                return Ok((*line).to_owned());
-            }
-            _ => "keep only the line with the secret; the file cannot have comments",
-        };
-        Err(Fault::new(format!("{} is not one line of text", quoted(text)), remedy))
-    }
-
-    /// Checks that a PEM file contains a CA certificate, and returns the absolute path.
-    pub(crate) fn authorities(self, text: &str) -> Result<PathBuf, Fault> {
-        const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
-                            file is";
-        let path = self.path(text);
-        if self.is_witness {
-            return Ok(path);
-        }
-        let warning = self.cache.authorities.get_or_read(path.clone(), || {
-            let (_, bytes) = self.read(text, HELP)?;
-            let pem = Pem::decode(&bytes);
-            let (usable, unusable) =
-                RootCertStore::empty().add_parsable_certificates(pem.certificates().flatten());
-            if usable == 0 {
-                let help = skipped_certificate(&pem).map_or_else(|| HELP.into(), |fault| fault.help);
-                return Err(Fault::new(format!("{} holds no certificate", quoted(text)), help));
-            }
-            Ok(bundle_warning(&pem, unusable))
-        })?;
-        if let Some(Fault { what, help }) = warning {
-            self.problems.warn_of_file(&path, &what, help);
-        }
-        Ok(path)
-    }
-
-    /// Validates the cluster's key file. A missing or unreadable file, or a wrong owner or mode, is tolerated: the configuration may be
-    /// checked on another machine or by another user.
-    pub(crate) fn keys(self, text: &str, role: Role) -> Result<PathBuf, Fault> {
-        let path = self.path(text);
-        match self.cache.keys(&path, role).err().and_then(|error| error.fault()) {
-            None => Ok(path),
-            Some((what, help)) => Err(Fault::new(format!("{}: {what}", quoted(text)), help)),
-        }
-    }
-
-    /// Returns the permissions and the content of a regular file.
-    fn read(self, text: &str, help: &'static str) -> Result<(u32, Arc<[u8]>), Fault> {
-        let path = self.path(text);
-        let unreadable = |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(text)), help);
-        self.cache.contents.get_or_read(path.clone(), || {
-            Ok((mode(&path, text, "read", help)?, read_limited(&path, MAX_BYTES).map_err(unreadable)?.into()))
-        })
-    }
-
-    pub(crate) fn path(self, text: &str) -> PathBuf {
-        let path = self.base.join(text);
-        std::path::absolute(&path).unwrap_or(path)
-    }
-}
-
-/// Whether a character is white space, or one of the characters without width that text from a web page can have.
-fn is_invisible(character: char) -> bool {
-    character.is_whitespace() || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
-}
-
-/// Why checks cannot trust all certificates of a CA file. `unusable` of them are valid PEM, but not valid X.509.
-fn bundle_warning(pem: &Pem, unusable: usize) -> Option<Fault> {
-    const HELP: &str = "copy the certificates again";
-    if let Some(index) = pem.certificates().position(|certificate| certificate.is_err()) {
-        let what = format!("certificate {} is damaged, so all checks with this file fail", index + 1);
-        return Some(Fault::new(what, HELP));
-    }
-    if unusable > 0 {
-        return Some(Fault::new(
-            format!("lvsd cannot parse {unusable} of the certificates, and ignores them"),
-            HELP,
-        ));
-    }
-    skipped_certificate(pem)
-}
+const MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// Returns the permissions of a regular file.
-pub(crate) fn mode(path: &Path, text: &str, purpose: &str, help: &'static str) -> Result<u32, Fault> {
+fn mode(path: &Path, text: &str, purpose: &str, help: &'static str) -> Result<u32, Fault> {
     let metadata = fs::metadata(path)
         .map_err(|cause| Fault::new(format!("{} cannot be {purpose}: {cause}", quoted(text)), help))?;
     if !metadata.is_file() {
         return Err(Fault::new(format!("{} is not a file", quoted(text)), help));
     }
     Ok(metadata.permissions().mode())
+}
+
+fn absolute(path: PathBuf) -> PathBuf {
+    std::path::absolute(&path).unwrap_or(path)
 }
 
 /// Reads a file of at most `limit` bytes, a whole number of MiB. The limit guards against endless devices such as `/dev/zero`.
@@ -160,32 +43,4 @@ pub fn read_limited(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
         ));
     }
     Ok(content)
-}
-
-impl FileCache {
-    /// The keys of the cluster as they were when the configuration was loaded.
-    pub fn keys(&self, path: &Path, role: Role) -> Result<KeyRing, ReadError> {
-        self.0.keys(path, role)
-    }
-}
-
-impl Entries {
-    fn keys(&self, path: &Path, role: Role) -> Result<KeyRing, ReadError> {
-        self.keys.get_or_read((path.to_owned(), role == Role::Director), || read_keys(path, role))
-    }
-}
-
-/// Reads the cluster's key file. For a director running as root, root must own the file. A witness may use another user's file, since a
-/// witness can also run as that user. Other users need no owner check: the file must be private, so they can read only their own.
-pub fn read_keys(path: &Path, role: Role) -> Result<KeyRing, ReadError> {
-    let owner = if geteuid().is_root() && role == Role::Director { 0 } else { fs::metadata(path)?.uid() };
-    let bytes = keys::read(path, owner)?;
-    let text = text::decode(&bytes);
-    if text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(text::is_raw)) {
-        return Err(ReadError::Unsuitable(
-            "it is not UTF-8",
-            "write the secrets as text, for example in base64",
-        ));
-    }
-    Ok(KeyRing::parse(&text)?)
 }

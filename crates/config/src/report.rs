@@ -12,11 +12,22 @@ use std::sync::LazyLock;
 use healthcheck::Secret;
 use regex::Regex;
 
+use crate::diagnostic::{Diagnostic, Place, Span};
 use crate::text::{nearest, shell_word};
-use crate::{Diagnostic, Place};
 use excerpt::Source;
 
-pub(crate) use crate::diagnostic::Span;
+/// Why a configuration value is invalid, and how to correct it.
+#[derive(Clone, Debug)]
+pub(crate) struct Fault {
+    pub(crate) what: String,
+    pub(crate) help: Cow<'static, str>,
+}
+
+impl Fault {
+    pub(crate) fn new(what: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Self {
+        Self { what: what.into(), help: help.into() }
+    }
+}
 
 /// Proof that a problem was added to [`Problems`].
 ///

@@ -16,9 +16,9 @@ use ipvs::{
     Thresholds, Weight,
 };
 
-use crate::discovered::Source;
-use crate::event_kind::Kind;
-use crate::program::default_user;
+use crate::files::program::default_user;
+use crate::tables::alert::event_kind::Kind;
+use crate::tables::service::discovered::Source;
 use crate::{
     Action, After, Alert, Compare, Config, Interface, Name, Occasion, Preference, Program, Realserver,
     Server, VirtualService,
@@ -355,7 +355,7 @@ fn an_alert_can_run_a_program() {
     };
     let true_as = |arguments, user| Program { path: "/bin/true".into(), arguments, user };
     assert_eq!(program(0), true_as(vec![], default_user()));
-    let root = crate::program::users::find("root").unwrap().unwrap();
+    let root = crate::files::program::users::find("root").unwrap().unwrap();
     assert_eq!(program(1), true_as(vec!["--to".to_owned(), "oncall".to_owned()], Some(root)));
     assert_eq!(config.downtime_log, Some("/var/log/lvsd/downtime.log".into()));
 }

@@ -14,7 +14,7 @@ use healthcheck::{
 use ipvs::Forward;
 
 use super::{repository, service};
-use crate::program::default_user;
+use crate::files::program::default_user;
 use crate::{Config, Dependency, Name, VirtualService};
 
 /// Parses a service with two realservers and this value of `monitor`.
@@ -214,7 +214,7 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
     assert_eq!(exec(2), bare);
     let arguments = vec!["-p".to_owned(), "25".to_owned()];
     let environment = variables(&[("LANG", "C")]);
-    let user = crate::program::users::find("root").unwrap();
+    let user = crate::files::program::users::find("root").unwrap();
     assert_eq!(
         exec(3),
         Exec { program: program(), arguments, hosts: Hosts::None, environment, user, weight: None }

@@ -7,7 +7,11 @@ use failover::Role;
 use ipnet::IpNet;
 use ipvs::Forward;
 
-use crate::{Config, Diagnostic, Name, Vip, VirtualService};
+use crate::config::Config;
+use crate::diagnostic::Diagnostic;
+use crate::reading::name::Name;
+use crate::tables::service::VirtualService;
+use crate::tables::vip::Vip;
 
 /// The prefix lengths that are assumed for the network of a VIP with /32 or /128, which is keepalived's default.
 const USUAL_IPV4_PREFIX: u8 = 24;

@@ -7,7 +7,8 @@ use healthcheck::{Check, DatabaseRole, Exec, MinServing, Monitor, OnFailure};
 use ipvs::{Forward, Protocol};
 use regex::Regex;
 
-use crate::{Diagnostic, VirtualService};
+use crate::diagnostic::Diagnostic;
+use crate::tables::service::VirtualService;
 
 /// Programs that expand the variables in their arguments.
 const INTERPRETERS: [&str; 9] = ["sh", "bash", "dash", "ksh", "zsh", "ssh", "awk", "perl", "php"];

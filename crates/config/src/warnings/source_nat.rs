@@ -4,7 +4,11 @@ use failover::Role;
 use ipvs::{Family, Forward, ServiceId};
 
 use super::gateway::{SeparateGateway, leader};
-use crate::{Config, Diagnostic, DirectServers, Vip, VirtualService};
+use crate::config::Config;
+use crate::config::source_nat::DirectServers;
+use crate::diagnostic::Diagnostic;
+use crate::tables::service::VirtualService;
+use crate::tables::vip::Vip;
 
 impl Config {
     pub(crate) fn source_nat_warnings(&self) -> Vec<Diagnostic> {

@@ -1,0 +1,176 @@
+//! Changes the nodes and the tie-break in the text of `lvsd.toml`. The encoding, the comments and all other settings stay as they are.
+
+mod expected;
+#[cfg(test)]
+mod tests;
+mod tie_break;
+mod tokens;
+
+use std::fmt;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use failover::Role;
+use toml::de::DeTable;
+
+use crate::diagnostic::Span;
+use crate::files::cache::FileCache;
+use crate::files::directory::Directory;
+use crate::reading::section::{Section, Value, one_or_many};
+use crate::reading::source;
+use crate::report::Problems;
+use crate::tables::FILE;
+use crate::tables::cluster::CLUSTER;
+use crate::tables::node::{self, ClusterContext, Node};
+use crate::text;
+use tokens::{Tokens, usual_newline};
+
+pub use tie_break::{tie_break_host, with_tie_break, without_tie_break};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EditError {
+    #[error("the file has no valid list of nodes; `lvsd check` shows why")]
+    NoNodes,
+    #[error(
+        "the edit would change other values too; write `nodes` as a list with one node in each line, and try again"
+    )]
+    OtherValues,
+    #[error("[cluster] has other ping hosts; name one of those, or change `ping` in the file first")]
+    OtherPingHosts,
+    #[error(
+        "lvsd cannot add `tie_break` to the file; write the cluster's keys below a line [cluster], and try again"
+    )]
+    NoHeader,
+}
+
+/// A key of a node's table, with its value.
+struct Pair {
+    key: &'static str,
+    value: toml_edit::Value,
+}
+
+impl fmt::Display for Pair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} = {}", self.key, self.value)
+    }
+}
+
+/// Reads only the nodes of a file. Returns `None` if the file has no cluster, or invalid nodes.
+#[must_use]
+pub fn nodes(bytes: &[u8]) -> Option<Vec<Node>> {
+    let (text, problems, files) = (text::decode(bytes), Problems::default(), FileCache::default());
+    let file = source::document(&text, &problems).ok()?;
+    let directory = Directory {
+        base: "".as_ref(),
+        cache: &files.0,
+        has_secrets: false,
+        is_witness: true,
+        problems: &problems,
+    };
+    let root = Section::new(&FILE, Span { start: 0, end: 0 }, &file, &problems, directory);
+    node::nodes(&root.table("cluster", &CLUSTER).ok()??, &mut ClusterContext::without_cluster()).ok()
+}
+
+/// Appends a cluster of one node to a file without a cluster.
+pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Result<Vec<u8>, EditError> {
+    let original = text::decode(bytes);
+    let name = toml_edit::Value::from(name);
+    let cluster = format!("\n\n[cluster]\nname = {name}\nnodes = [\n  {},\n]\n", inline_table(node));
+    let edited = original.trim_end().to_owned() + &cluster.replace('\n', usual_newline(&original));
+    expected::verify(text::encode_like(bytes, &edited), &expected::with_text(bytes, &cluster))
+}
+
+/// Gives a file these nodes, with their ids and keys. A node that the file has keeps its place, links and role. The preferences of VIPs
+/// for other nodes are removed.
+pub fn with_nodes(bytes: &[u8], nodes: &[Node]) -> Result<Vec<u8>, EditError> {
+    let edited = edit(&text::decode(bytes), nodes).ok_or(EditError::NoNodes)?;
+    expected::verify(text::encode_like(bytes, &edited), &expected::with_nodes(bytes, nodes))
+}
+
+fn edit(text: &str, nodes: &[Node]) -> Option<String> {
+    let file = DeTable::parse(text).ok()?.into_inner();
+    let mut tokens = Tokens::new(text);
+    for vip in file.get("vip").into_iter().flat_map(one_or_many) {
+        remove_preferences(&mut tokens, vip, nodes);
+    }
+    let list = file.get("cluster")?.get_ref().get("nodes")?;
+    let tables = list.get_ref().as_array()?;
+    let end_of_tables =
+        tables.last().filter(|table| tokens.has_header(table)).map(|table| tokens.end_of_table(table));
+    let mut new: Vec<_> = nodes.iter().collect();
+    let mut staying = Vec::new();
+    for table in tables {
+        let name = table.get_ref().get("name")?.get_ref().as_str()?;
+        if let Some(node) = find(nodes, name) {
+            identify(&mut tokens, table, node);
+            new.retain(|other| other.name != node.name);
+            staying.push(table);
+        } else {
+            tokens.remove_element(table);
+        }
+    }
+    if let Some(end) = end_of_tables {
+        for node in new {
+            tokens.add_lines(end, &format!("[[cluster.nodes]]\n{}", pairs(node).join("\n")));
+        }
+    } else {
+        let new: Vec<_> = new.into_iter().map(inline_table).collect();
+        tokens.extend_array(list, &staying, &new);
+    }
+    Some(tokens.into_text())
+}
+
+fn remove_preferences(tokens: &mut Tokens<'_>, vip: &Value<'_>, nodes: &[Node]) {
+    let Some(prefer) = vip.get_ref().get("prefer") else { return };
+    let Some(scores) = prefer.get_ref().as_table() else { return };
+    for (name, score) in scores {
+        if find(nodes, name.get_ref()).is_none() {
+            tokens.remove_pair(score);
+        }
+    }
+    if scores.keys().all(|name| find(nodes, name.get_ref()).is_none()) {
+        tokens.remove_empty_table(prefer);
+    }
+}
+
+fn identify(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
+    let mut missing = Vec::new();
+    for pair in identity(node) {
+        match table.get_ref().get(pair.key) {
+            Some(value) => tokens.replace(value, &pair.value.to_string()),
+            None => missing.push(pair),
+        }
+    }
+    // A new pair joins the token of the last value, so no replacement may follow.
+    for pair in missing {
+        tokens.add_pair(table, &pair.to_string());
+    }
+}
+
+fn find<'a>(nodes: &'a [Node], name: &str) -> Option<&'a Node> {
+    nodes.iter().find(|node| node.name.as_str() == name)
+}
+
+fn identity(node: &Node) -> Vec<Pair> {
+    let mut pairs = vec![Pair { key: "id", value: i64::from(node.id.get()).into() }];
+    if let Some(key) = node.key {
+        pairs.push(Pair { key: "key", value: BASE64_STANDARD.encode(key).into() });
+    }
+    pairs
+}
+
+/// Each `key = value` of a new node.
+fn pairs(node: &Node) -> Vec<String> {
+    let mut pairs = vec![
+        Pair { key: "name", value: node.name.as_str().into() },
+        Pair { key: "links", value: node.links.iter().map(ToString::to_string).collect() },
+    ];
+    if node.role == Role::Witness {
+        pairs.push(Pair { key: "role", value: node.role.name().into() });
+    }
+    pairs.extend(identity(node));
+    pairs.iter().map(ToString::to_string).collect()
+}
+
+fn inline_table(node: &Node) -> String {
+    format!("{{ {} }}", pairs(node).join(", "))
+}

@@ -1,0 +1,80 @@
+//! Makes a change in the values of a file, independently of its text. The edited text must have the same values.
+
+use toml::de::DeTable;
+
+use super::{EditError, find, identity, pairs};
+use crate::changes::value::Value;
+use crate::tables::node::Node;
+use crate::text;
+
+/// Fails unless `edited` is valid TOML with exactly the `expected` values.
+pub(super) fn verify(edited: Vec<u8>, expected: &Value) -> Result<Vec<u8>, EditError> {
+    let is_valid = DeTable::parse(&text::decode(&edited)).is_ok();
+    if is_valid && Value::parse(&edited) == *expected { Ok(edited) } else { Err(EditError::OtherValues) }
+}
+
+/// The values of a file, together with those of further TOML.
+pub(super) fn with_text(original: &[u8], toml: &str) -> Value {
+    let mut file = Value::parse(original);
+    merge(&mut file, toml);
+    file
+}
+
+pub(super) fn with_cluster_keys(original: &[u8], toml: &str) -> Value {
+    let mut file = Value::parse(original);
+    if let Some(cluster) = entry(&mut file, "cluster") {
+        merge(cluster, toml);
+    }
+    file
+}
+
+pub(super) fn without_cluster_key(original: &[u8], key: &str) -> Value {
+    let mut file = Value::parse(original);
+    if let Some(Value::Table(entries)) = entry(&mut file, "cluster") {
+        entries.retain(|(name, _)| name != key);
+    }
+    file
+}
+
+pub(super) fn with_nodes(original: &[u8], nodes: &[Node]) -> Value {
+    let mut file = Value::parse(original);
+    if let Some(Value::List(list)) = entry(&mut file, "cluster").and_then(|cluster| entry(cluster, "nodes")) {
+        let mut new: Vec<_> = nodes.iter().collect();
+        list.retain_mut(|table| {
+            let Some(Value::Text(name)) = table.get("name") else { return false };
+            let Some(node) = find(nodes, name) else { return false };
+            new.retain(|other| other.name != node.name);
+            for pair in identity(node) {
+                merge(table, &pair.to_string());
+            }
+            true
+        });
+        list.extend(new.into_iter().map(|node| Value::parse(pairs(node).join("\n").as_bytes())));
+    }
+    if let Some(Value::List(vips)) = entry(&mut file, "vip") {
+        for vip in vips {
+            let Some(Value::Table(scores)) = entry(vip, "prefer") else { continue };
+            scores.retain(|(name, _)| find(nodes, name).is_some());
+            if scores.is_empty()
+                && let Value::Table(entries) = vip
+            {
+                entries.retain(|(key, _)| key != "prefer");
+            }
+        }
+    }
+    file
+}
+
+fn entry<'a>(table: &'a mut Value, key: &str) -> Option<&'a mut Value> {
+    let Value::Table(entries) = table else { return None };
+    entries.iter_mut().find(|(name, _)| name == key).map(|(_, value)| value)
+}
+
+/// Sets the keys of `toml` in a table.
+fn merge(table: &mut Value, toml: &str) {
+    let Value::Table(entries) = table else { return };
+    let Value::Table(new) = Value::parse(toml.as_bytes()) else { return };
+    entries.retain(|(key, _)| new.iter().all(|(other, _)| other != key));
+    entries.extend(new);
+    entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+}

@@ -1,0 +1,74 @@
+//! The `tie_break` of `lvsd cluster join`. A comment distinguishes it from an operator's `tie_break`, so earlier releases can read the file.
+
+use std::net::IpAddr;
+
+use toml::de::DeTable;
+
+use super::tokens::Tokens;
+use super::{EditError, expected};
+use crate::reading::section::one_or_many;
+use crate::reading::value;
+use crate::text;
+
+/// Existing files have this comment, so its words must not change.
+const MARK: &str = "# lvsd removes this line once three nodes vote";
+
+/// Adds what a file lacks for a tie-break by the ping host `host`.
+pub fn with_tie_break(bytes: &[u8], host: IpAddr) -> Result<Vec<u8>, EditError> {
+    let original = text::decode(bytes);
+    let file = DeTable::parse(&original).map_err(|_| EditError::NoNodes)?.into_inner();
+    let cluster = file.get("cluster").ok_or(EditError::NoNodes)?.get_ref();
+    let name = cluster.get("name").ok_or(EditError::NoNodes)?;
+    let mut lines = Vec::new();
+    if let Some(ping) = cluster.get("ping") {
+        // Any ping host breaks a tie, so a further host would not have the effect that the operator expects.
+        let mut hosts = ping.get_ref().get("hosts").into_iter().flat_map(one_or_many);
+        if !hosts.any(|listed| value::address(listed.get_ref()).is_ok_and(|address| address == host)) {
+            return Err(EditError::OtherPingHosts);
+        }
+    } else {
+        lines.push(format!("ping = {{ hosts = [\"{host}\"] }}"));
+    }
+    if cluster.get("tie_break").is_none() {
+        lines.push(format!("tie_break = \"ping\"  {MARK}"));
+    }
+    if lines.is_empty() {
+        return Ok(bytes.to_vec());
+    }
+    let mut tokens = Tokens::new(&original);
+    for line in &lines {
+        tokens.add_line_below(name, line);
+    }
+    let edited = text::encode_like(bytes, &tokens.into_text());
+    expected::verify(edited, &expected::with_cluster_keys(bytes, &lines.join("\n")))
+        .map_err(|_| EditError::NoHeader)
+}
+
+/// The first ping host of a file whose `tie_break` is that of [`with_tie_break`].
+#[must_use]
+pub fn tie_break_host(bytes: &[u8]) -> Option<IpAddr> {
+    without_tie_break(bytes)?;
+    let text = text::decode(bytes);
+    let file = DeTable::parse(&text).ok()?.into_inner();
+    let hosts = file.get("cluster")?.get_ref().get("ping")?.get_ref().get("hosts")?;
+    let first = one_or_many(hosts).first()?;
+    value::address(first.get_ref()).ok()
+}
+
+/// Removes the `tie_break` that [`with_tie_break`] has added. The ping hosts stay. Returns `None` if the file has no such line.
+#[must_use]
+pub fn without_tie_break(bytes: &[u8]) -> Option<Vec<u8>> {
+    let original = text::decode(bytes);
+    if !original.contains(MARK) {
+        return None;
+    }
+    let file = DeTable::parse(&original).ok()?.into_inner();
+    let tie_break = file.get("cluster")?.get_ref().get("tie_break")?;
+    let mut tokens = Tokens::new(&original);
+    if !tokens.has_comment(tie_break, MARK) {
+        return None;
+    }
+    tokens.remove_pair(tie_break);
+    let edited = text::encode_like(bytes, &tokens.into_text());
+    expected::verify(edited, &expected::without_cluster_key(bytes, "tie_break")).ok()
+}

@@ -1,0 +1,163 @@
+//! Programs that the configuration names (monitors, alerts and VIP hooks), and the users that run them.
+//!
+//! A program is validated when the configuration is loaded, and is not run here. The file must be executable by the selected user, and
+//! root never runs a file that other users could replace. Without `user`, the program runs as `_lvsd` or `nobody` if possible.
+//!
+//! `access` checks the owner and mode of every path component. `users` looks up users and groups on background threads, so that a directory
+//! service that hangs cannot block the load indefinitely. `format` finds files that would not start.
+
+mod access;
+pub(crate) mod format;
+pub(crate) mod users;
+
+use std::path::{Path, PathBuf};
+
+use healthcheck::User;
+use healthcheck::child::{LAUNCHERS, can_change_user};
+use nix::unistd::geteuid;
+
+use super::{absolute, mode};
+use crate::report::{Fault, quoted};
+use crate::text::operand;
+
+use access::{Access, Obstacle};
+use format::Defect;
+
+/// The users that run programs without a `user` key, in order of preference. The Debian package creates `_lvsd`.
+const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
+
+/// The user that runs programs without a `user` key. `None` if this process cannot switch users, or no default user exists.
+pub(crate) fn default_user() -> Option<User> {
+    let mut names = DEFAULT_USERS.iter().filter(|_| can_change_user());
+    names.find_map(|name| users::find(name).ok().flatten())
+}
+
+/// An external program whose path and user have been validated.
+#[derive(Clone, Debug)]
+pub(crate) struct Runnable {
+    pub(crate) path: PathBuf,
+    /// The user that runs the program; `None` means the user of this process.
+    pub(crate) user: Option<User>,
+    pub(crate) warning: Option<Fault>,
+    pub(crate) defect: Option<Defect>,
+}
+
+impl Runnable {
+    /// Checks that a program can be run, and selects its user. `text` is the path as the configuration has it.
+    ///
+    /// With an explicit `user`, a program that other users can replace is an error. Without `user` it is only a warning, for backward
+    /// compatibility, unless root would run the program.
+    pub(super) fn validate(
+        path: PathBuf,
+        text: &str,
+        named: Option<&User>,
+        help: &'static str,
+    ) -> Result<Self, Fault> {
+        let name = quoted(text);
+        let access = executable(&path, text, help)?;
+        if let Some(user) = named {
+            let warning =
+                no_capability(&format!("the user {} cannot run {name}", user.name)).filter(|_| user.uid != 0);
+            return fault(&name, &access, named)
+                .map_or_else(|| Ok(Self::examine(path, named.cloned(), warning)), Err);
+        }
+        let default = default_user();
+        if default.is_none() && can_change_user() {
+            let what = "there is no user to run programs: neither `_lvsd` nor `nobody` exists";
+            return Err(Fault::new(what, "create one with `useradd --system _lvsd`"));
+        }
+        let closed = default.as_ref().and_then(|user| closed(&name, &access, user));
+        let (user, warning) = match (replaceable(&name, &access), closed) {
+            (None, None) => (default, no_capability(&format!("root runs {name}"))),
+            (Some(fault), None) if !is_unprivileged_root() => (default, Some(fault)),
+            (None, Some(Fault { what, help })) if access.closed_to(&root()).is_none() => {
+                let help = format!("{help}, or write user = \"root\"");
+                (None, Some(Fault::new(format!("{what}, so root runs it"), help)))
+            }
+            (Some(fault), _) | (None, Some(fault)) => return Err(fault),
+        };
+        Ok(Self::examine(path, user, warning))
+    }
+
+    fn examine(path: PathBuf, user: Option<User>, warning: Option<Fault>) -> Self {
+        let defect = Defect::find(&path, user.as_ref());
+        Self { path, user, warning, defect }
+    }
+}
+
+/// Checks that a program is an executable file and, for root, that the util-linux launchers are installed.
+fn executable(path: &Path, text: &str, help: &'static str) -> Result<Access, Fault> {
+    let name = quoted(text);
+    if mode(path, text, "run", help)? & 0o111 == 0 {
+        return Err(Fault::new(format!("{name} is not executable"), format!("chmod +x {}", operand(&text))));
+    }
+    if geteuid().is_root()
+        && let Some(absent) = LAUNCHERS.iter().find(|launcher| !Path::new(launcher).exists())
+    {
+        return Err(Fault::new(format!("{name} cannot be run without {absent}"), "install util-linux"));
+    }
+    Access::follow(path).map_err(|cause| Fault::new(format!("{name} cannot be run: {cause}"), help))
+}
+
+/// Why a user must not run a program, or cannot.
+fn fault(name: &str, access: &Access, user: Option<&User>) -> Option<Fault> {
+    replaceable(name, access).or_else(|| closed(name, access, user?))
+}
+
+fn replaceable(name: &str, access: &Access) -> Option<Fault> {
+    let Obstacle { at, remedy } = access.replaceable()?;
+    Some(Fault::new(format!("other users can replace {name}, because they can change {at:?}"), remedy))
+}
+
+fn closed(name: &str, access: &Access, user: &User) -> Option<Fault> {
+    let Obstacle { at, remedy } = access.closed_to(user)?;
+    let what = format!("the user {} cannot run {name}, because {at:?} is closed to it", user.name);
+    Some(Fault::new(what, remedy))
+}
+
+/// Whether this process is root but lacks `CAP_SETUID` or `CAP_SETGID`, as under an outdated `lvsd.service`.
+fn is_unprivileged_root() -> bool {
+    geteuid().is_root() && !can_change_user()
+}
+
+/// Warns about a `consequence` if this process is root but cannot run programs as another user.
+fn no_capability(consequence: &str) -> Option<Fault> {
+    let what = format!("{consequence}, because lvsd has no CAP_SETUID or no CAP_SETGID");
+    is_unprivileged_root().then(|| Fault::new(what, "install the lvsd.service of this version"))
+}
+
+fn root() -> User {
+    User { name: "root".to_owned(), uid: 0, group: 0.into(), other_groups: Vec::new() }
+}
+
+/// Checks that lvsd would run a program as this user, or as the default user. Returns the reason if it would not.
+pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
+    let user = match user {
+        None => default_user(),
+        Some(name) => {
+            Some(users::find(name).ok().flatten().ok_or_else(|| format!("there is no user {name}"))?)
+        }
+    };
+    let text = path.to_string_lossy();
+    let path = absolute(PathBuf::from(&*text));
+    let fault = match executable(&path, &text, "") {
+        Ok(access) => fault(&quoted(&text), &access, user.as_ref()),
+        Err(fault) => Some(fault),
+    };
+    fault.map_or(Ok(()), |fault| Err(fault.what))
+}
+
+/// Checks that only root can change the files in the value of a loader variable.
+pub(super) fn check_libraries(value: &str) -> Result<(), Fault> {
+    for entry in value.split([':', ';', ' ']) {
+        // Programs start in the directory `/`.
+        let path = Path::new("/").join(entry);
+        let is_safe = Access::follow(&path).is_ok_and(|access| access.is_only_for_root());
+        if !is_safe {
+            let path = path.to_string_lossy();
+            let what = format!("root would load what other users can change: {path:?}");
+            return Err(Fault::new(what, "use files that only root can change, or another `user`"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,260 @@
+//! Monitors of the types `http`, `https`, `grpc` and `tls`.
+
+use std::ops::RangeInclusive;
+
+use healthcheck::{Check, Expected, Grpc, Http, HttpVersion, Statuses, Tls, Trust, UnpairedName};
+use reqwest::Method;
+use reqwest::header::HeaderName;
+use rustls::pki_types::DnsName;
+use toml::de::DeValue;
+
+use super::answer::{RegexCache, expected};
+use super::payload::hexadecimal;
+use crate::reading::credentials::credentials;
+use crate::reading::secret;
+use crate::reading::section::{At, Section, collect_all, one_or_many, read};
+use crate::reading::value::{self, wrong_type};
+use crate::report::{Fault, Reported, quoted};
+
+const VERSIONS: [(&str, HttpVersion); 2] = [("1.0", HttpVersion::Http10), ("1.1", HttpVersion::Http11)];
+
+const STATUS_HELP: &str = "write status = 200, status = \"200-399\", or status = [200, \"300-399\"]";
+
+/// The upper limit of `redirects`: as many redirects as browsers follow (Fetch standard, section 4.4).
+const MAX_REDIRECTS: u32 = 20;
+
+const DEFAULT_MAX_BODY: usize = 64 * 1024;
+const LARGEST_MAX_BODY: u32 = 1024 * 1024;
+
+/// The HTTP headers that a monitor generates itself, each with the advice shown if the configuration sets it.
+const OWN_HEADERS: [(&str, &str); 4] = [
+    ("host", "write host = \"www.example.com\" beside `headers`"),
+    ("connection", "take it out: every check has a connection of its own"),
+    ("content-length", "take it out: the request has no body"),
+    ("transfer-encoding", "take it out: the request has no body"),
+];
+
+/// Reads the keys of an HTTP monitor, except for the TLS keys.
+pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, Reported> {
+    let version = section.optional("version", value::word(&VERSIONS));
+    let method = section.optional_at("method", method);
+    let path = section.optional("path", path);
+    let host = section.optional("host", host);
+    let headers = secret::headers(section, "write headers = { Accept = \"text/plain\" }", check_header);
+    let credentials = credentials(section);
+    let statuses = statuses(section);
+    let body = expected(section, regexes).and_then(|body| {
+        section.exclusive("digest", "contains")?;
+        section.exclusive("digest", "matches")?;
+        Ok(body.or(section.optional("digest", digest)?))
+    });
+    let max_body = section.optional("max_body", size);
+    let redirects = section.optional_at("redirects", value::integer(0..=MAX_REDIRECTS))?;
+    if let Some(at) = redirects.filter(|at| at.value > 0 && section.raw_text("via") == Some("vip")) {
+        let what = "a check through the VIP cannot follow redirections";
+        return Err(section.problems.add(at.span, what, "take it out, and write the final `path`"));
+    }
+    let (method, body) = (method?, body?);
+    // A digest covers the whole body, so `max_body` then defaults to its maximum.
+    let default_max_body = match body {
+        Some(Expected::Digest(_)) => LARGEST_MAX_BODY as usize,
+        _ => DEFAULT_MAX_BODY,
+    };
+    if let Some(head) = method.as_ref().filter(|at| at.value == "HEAD" && body.is_some()) {
+        let what = "the answer to HEAD has no body";
+        return Err(section.problems.add(
+            head.span,
+            what,
+            "use GET, or take `contains`, `matches` or `digest` out",
+        ));
+    }
+    Ok(Http {
+        tls: None,
+        version: version?.unwrap_or(HttpVersion::Http11),
+        method: method.map_or_else(|| "GET".to_owned(), |at| at.value),
+        path: path?.unwrap_or_else(|| "/".to_owned()),
+        host: host?,
+        headers: headers?,
+        credentials: credentials?,
+        statuses: statuses?,
+        body,
+        max_body: max_body?.unwrap_or(default_max_body),
+        redirects: redirects.map_or(0, |at| at.value),
+    })
+}
+
+fn digest(value: &DeValue<'_>) -> Result<Expected, Fault> {
+    const HELP: &str =
+        "write the 32 hexadecimal digits that `curl URL | md5sum` prints, without the dash after them";
+    let bytes =
+        value.as_str().and_then(|text| hexadecimal(text).ok()).and_then(|bytes| bytes.try_into().ok());
+    bytes.map(Expected::Digest).ok_or_else(|| Fault::new("this is not an MD5 digest", HELP))
+}
+
+fn method(value: &DeValue<'_>) -> Result<String, Fault> {
+    const HELP: &str = "write a method like \"GET\" or \"HEAD\"";
+    value::text_if(value, "a method", HELP, |text| text.parse::<Method>().is_ok())
+}
+
+fn path(value: &DeValue<'_>) -> Result<String, Fault> {
+    const HELP: &str = "begin it with a slash, for example \"/health?full=1\", and write other characters than those \
+                        of ASCII, and blanks, as %20";
+    let allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'#';
+    value::text_if(value, "a path", HELP, |text| text.starts_with('/') && text.bytes().all(allowed))
+}
+
+fn host(value: &DeValue<'_>) -> Result<String, Fault> {
+    const HELP: &str = "write a host's name, with a port or without, for example \"www.example.com\"";
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%[]:".contains(&byte);
+    value::text_if(value, "a host", HELP, |text| !text.is_empty() && text.bytes().all(allowed))
+}
+
+fn check_header(name: &HeaderName) -> Result<(), Fault> {
+    match OWN_HEADERS.iter().find(|(own, _)| name == own) {
+        Some((name, help)) => {
+            Err(Fault::new(format!("the monitor itself writes the header `{name}`"), *help))
+        }
+        None => Ok(()),
+    }
+}
+
+fn statuses(section: &Section<'_>) -> Result<Statuses, Reported> {
+    let Some(value) = section.get("status") else {
+        return Ok(Statuses::default());
+    };
+    match one_or_many(value) {
+        [] => Err(section.problems.add(value.span().into(), "no status would pass", STATUS_HELP)),
+        all => collect_all(all.iter().map(|it| Ok(read(section.problems, it, status)?.value))).map(Statuses),
+    }
+}
+
+fn status(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
+    let text = match value {
+        DeValue::Integer(_) => {
+            let status = u16::try_from(value::integer(100..=599)(value)?).unwrap_or_default();
+            return Ok(status..=status);
+        }
+        DeValue::String(text) => text,
+        other => return Err(Fault::new(wrong_type("a number or a range", other), STATUS_HELP)),
+    };
+    let number = |text: &str| {
+        let digits = text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse().ok().filter(|status| digits && (100..=599).contains(status))
+    };
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (number(first), number(last)) {
+        (Some(first), Some(last)) if first <= last => Ok(first..=last),
+        _ => Err(Fault::new(format!("{} is not a range of statuses", quoted(text)), STATUS_HELP)),
+    }
+}
+
+/// Reads a number of bytes, or a string in KiB or MiB.
+fn size(value: &DeValue<'_>) -> Result<usize, Fault> {
+    const HELP: &str = "write 1 to 1048576, or \"1KiB\" to \"1024KiB\", or \"1MiB\"";
+    let bytes = match value {
+        DeValue::Integer(_) => Some(value::integer(1..=LARGEST_MAX_BODY)(value)?),
+        DeValue::String(text) => {
+            let (digits, unit) = match (text.strip_suffix("KiB"), text.strip_suffix("MiB")) {
+                (Some(digits), _) => (digits, 1024),
+                (_, Some(digits)) => (digits, 1024 * 1024),
+                (None, None) => ("", 0),
+            };
+            let number = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
+            number.and_then(|digits| digits.parse::<u32>().ok()?.checked_mul(unit))
+        }
+        other => return Err(Fault::new(wrong_type("a number or a string", other), HELP)),
+    };
+    match bytes.filter(|bytes| (1..=LARGEST_MAX_BODY).contains(bytes)) {
+        Some(bytes) => Ok(usize::try_from(bytes).unwrap_or(DEFAULT_MAX_BODY)),
+        None => Err(Fault::new("this is not a size that is read", HELP)),
+    }
+}
+
+pub(super) fn grpc(section: &Section<'_>) -> Result<Grpc, Reported> {
+    const HELP: &str = "write a name like \"shop.Orders\", or take `service` out to check the whole server";
+    let service = section.optional("service", |value| {
+        value::text_if(value, "the name of a gRPC service", HELP, |text| {
+            text.len() <= 255 && !text.contains(char::is_control)
+        })
+    });
+    let host = section.optional("host", host);
+    Ok(Grpc { tls: optional_tls(section)?, service: service?.unwrap_or_default(), host: host? })
+}
+
+/// Reads the TLS keys of a type that uses TLS only with `tls = true`.
+pub(super) fn optional_tls(section: &Section<'_>) -> Result<Option<Tls>, Reported> {
+    if section.optional("tls", value::boolean)? == Some(true) {
+        return tls(section).map(Some);
+    }
+    section.not_misspelt("tls")?;
+    match ["ca", "sni", "verify", "verify_name"]
+        .into_iter()
+        .find_map(|key| Some((key, section.key_span(key)?)))
+    {
+        Some((key, span)) => {
+            let what = format!("`{key}` has no effect without TLS");
+            Err(section.problems.add(span, what, "write tls = true, or take it out"))
+        }
+        None => Ok(None),
+    }
+}
+
+pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
+    const CA_HELP: &str = "write ca = \"/etc/ssl/certs/our-authority.pem\"";
+    let ca = section.optional_at("ca", |value| section.directory.authorities(value::text(value, CA_HELP)?));
+    let server_name = section.optional("sni", server_name);
+    let verify_name = section.optional_at("verify_name", value::boolean);
+    let verify = section.optional_at("verify", value::boolean)?;
+    let trust = match (ca?, verify.filter(|verify| !verify.value)) {
+        (Some(ca), Some(verify)) => {
+            let what = "no certificate is looked at, so `ca` means nothing";
+            let help = "take one of the two out";
+            return Err(section.problems.add_collision(ca.span, verify.span, what, help));
+        }
+        (Some(ca), None) => Trust::Authorities(ca.value),
+        (None, Some(_)) => Trust::Anybody,
+        (None, None) => Trust::System,
+    };
+    let trust = match verify_name? {
+        Some(verify_name) => with_verify_name(section, trust, verify_name)?,
+        None => trust,
+    };
+    Ok(Tls { server_name: server_name?, trust })
+}
+
+fn with_verify_name(section: &Section<'_>, trust: Trust, verify_name: At<bool>) -> Result<Trust, Reported> {
+    match trust {
+        Trust::Anybody => {
+            let what = "no certificate is looked at, so `verify_name` means nothing";
+            Err(section.problems.add(verify_name.span, what, "take `verify` or `verify_name` out"))
+        }
+        _ if verify_name.value => Ok(trust),
+        Trust::Authorities(file) | Trust::AnyNameFrom(file) => Ok(Trust::AnyNameFrom(file)),
+        Trust::System => {
+            section.not_misspelt("ca")?;
+            let what = "without `ca`, the certificate of any public site would pass";
+            Err(section.problems.add(
+                verify_name.span,
+                what,
+                "add `ca` with the certificate of your own authority",
+            ))
+        }
+    }
+}
+
+/// Warns if only one of `host` and `sni` names the site.
+pub(super) fn warn_of_unpaired_name(section: &Section<'_>, check: &Check) {
+    let Some(unpaired) = check.unpaired_name() else { return };
+    let what =
+        format!("{}, so the server may refuse the check, or answer for another site", unpaired.cause());
+    let help = match unpaired {
+        UnpairedName::Host(name) => format!("add sni = \"{name}\""),
+        UnpairedName::Sni(name) => format!("add host = \"{name}\""),
+    };
+    section.problems.advise(section.span, &what, help);
+}
+
+fn server_name(value: &DeValue<'_>) -> Result<String, Fault> {
+    const HELP: &str = "write the name that the certificate has, for example \"www.example.com\"";
+    value::text_if(value, "a host name", HELP, |text| DnsName::try_from(text).is_ok())
+}

@@ -1,0 +1,325 @@
+//! The nodes of a cluster.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use failover::{MAX_NODES, MemberId, NodeId, Role};
+use toml::de::{DeTable, DeValue};
+
+use crate::diagnostic::Span;
+use crate::reading::name::Name;
+use crate::reading::section::{At, Schema, Section, Unique, collect_all, read};
+use crate::reading::value;
+use crate::report::{Fault, Problems, Reported, listed, quoted};
+
+const NODE: Schema = Schema {
+    title: "a node",
+    help: "write { name = \"lb1\", links = [\"192.0.2.21\"] }",
+    keys: &["name", "links", "role", "id", "key"],
+};
+
+const ROLES: [(&str, Role); 2] =
+    [(Role::Director.name(), Role::Director), (Role::Witness.name(), Role::Witness)];
+
+/// The fewest nodes of a cluster without ids.
+const MIN_NODES: usize = 2;
+const MAX_LINKS: usize = 4;
+
+const NODES_HELP: &str = "add nodes = [{ name = \"lb1\", links = [\"192.0.2.21\"] }, { name = \"lb2\", \
+                          links = [\"192.0.2.22\"] }]";
+const LINKS_HELP: &str = "add links = [\"192.0.2.21\"], this node's addresses for heartbeats";
+
+/// A member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// The host name in lower case (RFC 1123), unique in the cluster.
+    pub name: Name,
+    /// The 1 to 4 addresses for heartbeats. Link `i` of all nodes is of one family, and all nodes have the same number
+    /// of links. No address belongs to two nodes.
+    pub links: Vec<IpAddr>,
+    pub role: Role,
+    /// The number that no other member ever had. In a file without ids, the position from 1. Each node has its own slot.
+    pub id: MemberId,
+    /// The node's public Ed25519 key, unique in the cluster.
+    pub key: Option<[u8; 32]>,
+}
+
+impl Node {
+    /// The public key as the file has it.
+    #[must_use]
+    pub fn key_text(&self) -> Option<String> {
+        self.key.map(|key| BASE64_STANDARD.encode(key))
+    }
+}
+
+/// A node with the spans of its values, for reporting mismatches between nodes.
+struct NodeSpec {
+    name: Name,
+    role: Role,
+    links: At<Vec<At<IpAddr>>>,
+    id: Option<At<MemberId>>,
+    key: Option<At<[u8; 32]>>,
+    span: Span,
+}
+
+/// The nodes, links and ping hosts against which VIPs are validated. Available even if other parts of `[cluster]` are invalid.
+pub(crate) struct ClusterContext {
+    /// The name and role of each cluster node; `None` in a file without a cluster.
+    nodes: Result<Option<Vec<(Name, Role)>>, Reported>,
+    links: Unique<IpAddr>,
+    ping_hosts: Unique<IpAddr>,
+    pub(crate) has_ids: bool,
+}
+
+impl ClusterContext {
+    pub(crate) fn without_cluster() -> Self {
+        Self { nodes: Ok(None), links: Unique::new(), ping_hosts: Unique::new(), has_ids: false }
+    }
+
+    pub(crate) fn invalid(reported: Reported) -> Self {
+        Self { nodes: Err(reported), ..Self::without_cluster() }
+    }
+
+    fn add_link(&mut self, problems: &Problems, link: At<IpAddr>) -> Result<(), Reported> {
+        self.links.claim(link.value, link.span).map_err(|earlier| {
+            let what = format!("{} is already a link", link.value);
+            problems.add_collision(link.span, earlier, what, "use each address once")
+        })
+    }
+
+    pub(crate) fn add_ping_host(&mut self, problems: &Problems, host: At<IpAddr>) -> Result<(), Reported> {
+        let At { value: address, span } = host;
+        if let Some(link) = self.links.get(&address) {
+            let what = format!("{address} is a link of a node");
+            let help = "ping what stands for the network, for example its router";
+            return Err(problems.add_collision(span, link, what, help));
+        }
+        self.ping_hosts.claim(address, span).map_err(|earlier| {
+            let what = format!("{address} is already a ping host");
+            problems.add_collision(span, earlier, what, "take one of the two out")
+        })
+    }
+
+    /// Checks that a VIP address is neither a heartbeat link nor a ping host, which must not move in a failover.
+    pub(crate) fn check_vip_address(&self, problems: &Problems, vip: At<IpAddr>) -> Result<(), Reported> {
+        for (addresses, kind) in [(&self.links, "a link of a node"), (&self.ping_hosts, "a ping host")] {
+            if let Some(earlier) = addresses.get(&vip.value) {
+                let what = format!("{} is {kind}, and would move with the vip", vip.value);
+                return Err(problems.add_collision(vip.span, earlier, what, "use an address of its own"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_cluster(&self) -> Result<bool, Reported> {
+        Ok(self.nodes.as_ref()?.is_some())
+    }
+
+    /// Finds the director called `name`. Reports an unknown name or a witness at `span`.
+    pub(crate) fn director(&self, problems: &Problems, name: &str, span: Span) -> Result<Name, Reported> {
+        let nodes = self.nodes.as_ref()?.as_deref().unwrap_or_default();
+        let what = match nodes.iter().find(|(node, _)| node.as_str() == name) {
+            Some((node, Role::Director)) => return Ok(node.clone()),
+            Some((node, Role::Witness)) => format!("{node} is a witness: it votes and owns nothing"),
+            None => format!("there is no node called {}", quoted(name)),
+        };
+        let directors = nodes.iter().filter(|(_, role)| *role == Role::Director);
+        let directors: Vec<&str> = directors.map(|(name, _)| name.as_str()).collect();
+        Err(problems.add(span, what, format!("the directors are {}", listed(&directors))))
+    }
+}
+
+/// Reads the `nodes` list of `[cluster]`, and records the nodes in `context` for validating VIPs.
+pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec<Node>, Reported> {
+    let nodes = node_specs(section, context);
+    context.nodes = match &nodes {
+        Ok(nodes) => Ok(Some(nodes.iter().map(|node| (node.name.clone(), node.role)).collect())),
+        Err(reported) => Err(*reported),
+    };
+    let nodes = nodes?;
+    context.has_ids = nodes.iter().any(|node| node.id.is_some());
+    let (ids, keys) = (check_ids(&nodes, section.problems), check_keys(&nodes, section.problems));
+    if let Some((first, others)) = nodes.split_first() {
+        collect_all::<_, ()>(others.iter().map(|other| first.check_links(other, section.problems)))?;
+    }
+    ids.and(keys)?;
+    let node = |(node, position): (NodeSpec, NodeId)| Node {
+        name: node.name,
+        links: node.links.value.iter().map(|link| link.value).collect(),
+        role: node.role,
+        id: node.id.map_or_else(|| MemberId::of_slot(position), |id| id.value),
+        key: node.key.map(|key| key.value),
+    };
+    let mut nodes: Vec<_> = nodes.into_iter().zip((0..).map_while(NodeId::new)).map(node).collect();
+    // With ids, the order in the file has no meaning.
+    nodes.sort_by_key(|it| it.id);
+    Ok(nodes)
+}
+
+/// Checks that all nodes or none have an id, and that each id has its own slot.
+fn check_ids(nodes: &[NodeSpec], problems: &Problems) -> Result<(), Reported> {
+    const HELP: &str = "copy `nodes` from a running director; `lvsd cluster join` gives a new node its id";
+    let Some(numbered) = nodes.iter().find(|node| node.id.is_some()) else { return Ok(()) };
+    let mut slots = BTreeMap::new();
+    collect_all(nodes.iter().map(|node| {
+        let Some(id) = node.id else {
+            let what = format!("{} has no `id`, but {} has one", node.name, numbered.name);
+            return Err(problems.add(node.span, what, HELP));
+        };
+        let Some(earlier) = slots.insert(id.value.slot(), id) else { return Ok(()) };
+        let what = if earlier.value == id.value {
+            format!("there is already a node with the id {}", id.value)
+        } else {
+            format!(
+                "the ids {} and {} differ by a multiple of {MAX_NODES}, so heartbeats cannot tell the nodes apart",
+                earlier.value, id.value
+            )
+        };
+        Err(problems.add_collision(id.span, earlier.span, what, HELP))
+    }))
+}
+
+fn check_keys(nodes: &[NodeSpec], problems: &Problems) -> Result<(), Reported> {
+    let mut keys = Unique::new();
+    collect_all(nodes.iter().filter_map(|node| node.key).map(|key| {
+        keys.claim(key.value, key.span).map_err(|earlier| {
+            let help = "each node needs its own key, so do not copy a state directory to another machine";
+            problems.add_collision(key.span, earlier, "there is already a node with this key", help)
+        })
+    }))
+}
+
+fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec<NodeSpec>, Reported> {
+    let values = section.list("nodes", NODES_HELP)?;
+    let mut names = Unique::new();
+    let nodes = collect_all(values.iter().map(|value| {
+        let section = section.open(&NODE, value)?;
+        node_spec(&section, &mut names, context)
+    }));
+    let span = section.key_or_table_span("nodes");
+    if values.len() < MIN_NODES && values.iter().all(|node| node.get_ref().get("id").is_none()) {
+        let what = format!("a cluster of {} is none", values.len());
+        return Err(section.problems.add(span, what, "add a node, or take [cluster] out"));
+    }
+    if values.len() > MAX_NODES {
+        let what = format!("{} nodes are too many", values.len());
+        return Err(section.problems.add(span, what, format!("use {MIN_NODES} to {MAX_NODES}")));
+    }
+    let nodes: Vec<NodeSpec> = nodes?;
+    if nodes.iter().all(|node| node.role == Role::Witness) {
+        let help = "take role = \"witness\" out of those that may own vips";
+        return Err(section.problems.add(span, "all nodes are witnesses: none may own a vip", help));
+    }
+    Ok(nodes)
+}
+
+fn node_spec(
+    section: &Section<'_>,
+    names: &mut Unique<Name>,
+    context: &mut ClusterContext,
+) -> Result<NodeSpec, Reported> {
+    let name = section.required_at("name", "add name = \"lb1\"", host_name).and_then(|name| {
+        names.claim(name.value.clone(), name.span).map_err(|earlier| {
+            let what = format!("there is already a node called {}", quoted(name.value.as_str()));
+            let help = "give each node the name of its own host";
+            section.problems.add_collision(name.span, earlier, what, help)
+        })?;
+        Ok(name.value)
+    });
+    let role = section.optional("role", value::word(&ROLES));
+    let links = links(section, context);
+    let (id, key) = (section.optional_at("id", member_id), section.optional_at("key", public_key));
+    Ok(NodeSpec {
+        name: name?,
+        role: role?.unwrap_or_default(),
+        links: links?,
+        id: id?,
+        key: key?,
+        span: section.span,
+    })
+}
+
+fn member_id(value: &DeValue<'_>) -> Result<MemberId, Fault> {
+    let id = value::integer(1..=u16::MAX.into())(value)?;
+    Ok(u16::try_from(id).ok().and_then(MemberId::new).unwrap_or(MemberId::FIRST))
+}
+
+/// Reads a public key. The error does not quote the value, which could be a secret by mistake.
+fn public_key(value: &DeValue<'_>) -> Result<[u8; 32], Fault> {
+    const HELP: &str = "copy `key` from the file of a running director";
+    let key = BASE64_STANDARD.decode(value::text(value, HELP)?).ok().and_then(|key| key.try_into().ok());
+    key.ok_or_else(|| Fault::new("the public key of a node must be 32 bytes in Base64", HELP))
+}
+
+/// Reads a host name in lower case, as `uname -n` prints it.
+fn host_name(value: &DeValue<'_>) -> Result<Name, Fault> {
+    const HELP: &str = "write what `uname -n` says on it, in lower case: letters, digits and hyphens, and dots between \
+                        parts";
+    let text = value::text(value, HELP)?;
+    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(allowed)
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+    };
+    Name::new(text)
+        .filter(|_| text.split('.').all(is_label))
+        .ok_or_else(|| Fault::new(format!("{} is not a host name", quoted(text)), HELP))
+}
+
+fn links(section: &Section<'_>, context: &mut ClusterContext) -> Result<At<Vec<At<IpAddr>>>, Reported> {
+    let problems = section.problems;
+    let values = section.list("links", LINKS_HELP)?;
+    let links = collect_all(values.iter().map(|value| {
+        let link = read(problems, value, value::address)?;
+        context.add_link(problems, link)?;
+        Ok(link)
+    }));
+    let span = section.key_or_table_span("links");
+    match values.len() {
+        0 => Err(problems.add(span, "the others could not hear this node", LINKS_HELP)),
+        1..=MAX_LINKS => Ok(At { value: links?, span }),
+        count => {
+            let what = format!("{count} links are too many");
+            Err(problems.add(span, what, format!("use 1 to {MAX_LINKS}")))
+        }
+    }
+}
+
+impl NodeSpec {
+    /// Checks that both nodes have equally many links, and that links with the same index have the same address family.
+    fn check_links(&self, other: &Self, problems: &Problems) -> Result<(), Reported> {
+        let count = |node: &Self| match node.links.value.len() {
+            1 => "one link".to_owned(),
+            count => format!("{count} links"),
+        };
+        if self.links.value.len() != other.links.value.len() {
+            let what = format!("{} has {}, {} has {}", other.name, count(other), self.name, count(self));
+            let help =
+                "give all nodes as many: the first link of one talks to the first of each other, and so on";
+            return Err(problems.add_collision(other.links.span, self.links.span, what, help));
+        }
+        let pairs = self.links.value.iter().zip(&other.links.value);
+        collect_all(pairs.map(|(link, peer)| {
+            if link.value.is_ipv4() == peer.value.is_ipv4() {
+                return Ok(());
+            }
+            let what = format!("{} cannot talk to {}, of the other family", peer.value, link.value);
+            let help = "at the same place in `links`, all nodes have IPv4 or all have IPv6";
+            Err(problems.add_collision(peer.span, link.span, what, help))
+        }))
+    }
+}
+
+/// The role of the node `name`, or `None` if the cluster has no such node. Looks at the raw TOML, because the role decides which files the
+/// readers open. The readers report invalid values later.
+pub(crate) fn role(file: &DeTable<'_>, name: &str) -> Option<Role> {
+    let Some(cluster) = file.get("cluster") else { return Some(Role::Director) };
+    cluster.get_ref().get("nodes")?.get_ref().as_array()?.iter().find_map(|node| {
+        let text = |key: &str| node.get_ref().get(key)?.get_ref().as_str();
+        let role = if text("role") == Some("witness") { Role::Witness } else { Role::Director };
+        text("name")?.eq_ignore_ascii_case(name).then_some(role)
+    })
+}

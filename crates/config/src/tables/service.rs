@@ -1,0 +1,469 @@
+//! `[[service]]`: virtual services.
+//!
+//! - `address` and `ports` read where clients reach a service, and `scheduling` how IPVS distributes them.
+//! - `pool` reads lists of realservers, from a `[[pool]]` or from the service, and expands them with those in `discovered`. `realservers`
+//!   validates such a list against the service and its `forwarding`.
+//! - `policy` reads how the service reacts to failed checks.
+//! - `ftp`, `one_packet` and `source_addresses` handle the keys that depend on the rest of the service.
+
+mod address;
+pub(crate) mod discovered;
+mod forwarding;
+mod ftp;
+mod one_packet;
+pub(crate) mod policy;
+pub(crate) mod pool;
+pub(crate) mod ports;
+pub(crate) mod realservers;
+mod scheduling;
+mod source_addresses;
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use healthcheck::{Check, MinServing, Monitor, OnFailure, Policy, Tls, Trust, Via};
+use ipvs::{Destination, Endpoint, Family, Flags, Protocol, Service, ServiceId};
+
+use super::monitor;
+use super::vip::Vip;
+use super::vip::routed::RoutedVip;
+use crate::diagnostic::{Diagnostic, Place};
+use crate::reading::name::Name;
+use crate::reading::section::{Schema, Section, Unique, collect_all};
+use crate::reading::value;
+use crate::report::{Reported, quoted};
+use address::{AddressReader, Addresses, NO_ADDRESS};
+use forwarding::{Forwarding, Method};
+use policy::{Dependencies, Dependency};
+use pool::{Pools, RealserverList, RealserverReader};
+use ports::{Marks, PortGroup, Ports};
+use realservers::{Fallback, Realserver, ServiceContext};
+use scheduling::scheduling;
+
+const SERVICE: Schema = Schema {
+    title: "[[service]]",
+    help: "write [[service]], with its keys on the lines below",
+    keys: &[
+        "name",
+        "vip",
+        "address",
+        "fwmark",
+        "family",
+        "port",
+        "protocol",
+        "scheduler",
+        "flags",
+        "forward",
+        "tunnel",
+        "pool",
+        "realservers",
+        "persistent",
+        "netmask",
+        "engine",
+        "one_packet",
+        "drain_timeout",
+        "monitor",
+        "on_failure",
+        "expire_after",
+        "expire_quiesced_after",
+        "min_serving",
+        "slow_start",
+        "fallback",
+        "depends",
+        "source_nat",
+        "source_addresses",
+        "ftp",
+    ],
+};
+
+const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A virtual service, which becomes one or more IPVS services.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VirtualService {
+    /// The service's name, unique in the file.
+    pub name: Name,
+    /// The hostgroup in mon's terms: the name of the pool or, without a pool, of the service.
+    pub group: Name,
+    /// The IPVS services: one for each address, port and protocol, or one for each mark. No id belongs to two virtual services. Empty if
+    /// lvsd only checks the realservers.
+    pub ids: Vec<ServiceId>,
+    /// Each address with the first port and protocol, or the `fwmark`. Equal to `ids` for a service with one port and protocol.
+    pub first_ids: Vec<ServiceId>,
+    pub ports: Ports,
+    /// The members of `ids` whose marks lvsd sets: one for each address, if the ports need marks.
+    pub marks: Marks,
+    pub definition: Service,
+    /// The service's realservers of both address families; see [`VirtualService::realservers_of`].
+    pub realservers: Vec<Realserver>,
+    /// Whether any realservers are discovered in DNS or in files, so that the list can change without a reload.
+    pub is_discovered: bool,
+    /// How long the connections to a removed realserver may continue; zero closes them at once.
+    pub drain_timeout: Duration,
+    /// The monitors for realservers that have no monitors of their own. All must pass. Without monitors, realservers count as up.
+    pub monitors: Vec<Arc<Monitor>>,
+    /// What happens to realservers when their checks fail or pass.
+    pub policy: Policy,
+    pub fallback: Option<Fallback>,
+    pub depends: Vec<Dependency>,
+    /// The NAT realserver or fallback that makes lvsd ignore `one_packet`. One-packet scheduling keeps no connection entry, so IPVS would
+    /// not translate the reply.
+    pub one_packet_obstacle: Option<Endpoint>,
+    /// Whether realservers see an address of the VIP or of this director instead of the client's. Requires NAT forwarding throughout.
+    pub source_nat: bool,
+    /// The VIP addresses over which source NAT spreads the clients. For a family without any, lvsd chooses one address.
+    pub source_addresses: Vec<IpAddr>,
+    /// Whether the kernel follows the commands of FTP, and translates its data connections.
+    pub ftp: bool,
+}
+
+impl VirtualService {
+    /// Returns the realservers of the IPVS service `id`: those of its address family, and all that are reached by a tunnel. There is at
+    /// least one, unless realservers are found by host name or in files.
+    pub fn realservers_of(&self, id: ServiceId) -> impl Iterator<Item = &Realserver> {
+        self.realservers.iter().filter(move |realserver| realserver.serves(id))
+    }
+
+    /// The IPVS destinations of the service: its realservers and its fallback server.
+    pub fn servers(&self) -> impl Iterator<Item = (Endpoint, Destination)> {
+        realservers::destinations(&self.realservers, self.fallback)
+    }
+
+    /// Whether packets keep their destination port. The endpoints of realservers and of the fallback then have the first port.
+    #[must_use]
+    pub fn keeps_ports(&self) -> bool {
+        keeps_ports(&self.ports, &self.marks)
+    }
+
+    /// The endpoint that a realserver or the fallback has in the IPVS service `id`. With `port = [80, 443]`, the server 10.0.0.1:80 is
+    /// 10.0.0.1:443 in the second IPVS service, or 10.0.0.1:0 in that of a mark.
+    #[must_use]
+    pub fn destination(&self, id: ServiceId, server: Endpoint) -> Endpoint {
+        let is_kept = self.keeps_ports() && server.port() == self.ports.first();
+        if is_kept { server.with_port(id.endpoint().map_or(0, Endpoint::port)) } else { server }
+    }
+
+    /// The [destination](Self::destination) of a server in each IPVS service.
+    pub fn destinations(&self, server: Endpoint) -> impl Iterator<Item = (ServiceId, Endpoint)> + Clone {
+        self.ids.iter().map(move |&id| (id, self.destination(id, server)))
+    }
+
+    /// The reverse of [`Self::destination`].
+    #[must_use]
+    pub fn server(&self, id: ServiceId, destination: Endpoint) -> Endpoint {
+        let server = destination.with_port(self.ports.first());
+        if self.destination(id, server) == destination { server } else { destination }
+    }
+
+    /// The settings of the IPVS service `id`. Only UDP can have `one_packet`.
+    #[must_use]
+    pub fn definition_of(&self, id: ServiceId) -> Service {
+        let mut definition = self.definition.clone();
+        definition.one_packet &=
+            !matches!(id, ServiceId::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. });
+        definition
+    }
+
+    /// Where clients reach the IPVS service `id`: at `id` itself or, if lvsd sets its mark, at the first port of each range.
+    pub fn entry_points(&self, id: ServiceId) -> impl Iterator<Item = ServiceId> {
+        let group = self.marks.get(&id);
+        group.into_iter().flat_map(PortGroup::starts).chain(group.is_none().then_some(id))
+    }
+
+    /// The addresses that clients use, with the first port.
+    pub fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+        self.first_ids.iter().filter_map(|id| id.endpoint())
+    }
+
+    /// Whether clients reach the service at `address`.
+    #[must_use]
+    pub fn has_address(&self, address: IpAddr) -> bool {
+        has_address(&self.first_ids, address)
+    }
+
+    /// Whether any monitor of the service or its realservers has the type `exec`.
+    #[must_use]
+    pub fn runs_programs(&self) -> bool {
+        self.all_monitors().any(|monitor| matches!(monitor.check, Check::Exec(_)))
+    }
+
+    /// Whether a monitor has `via = "vip"`.
+    #[must_use]
+    pub fn checks_via_vip(&self) -> bool {
+        self.all_monitors().any(|monitor| monitor.origin.via == Some(Via::Vip))
+    }
+
+    /// The monitors of the service, followed by the monitors of individual realservers.
+    pub fn all_monitors(&self) -> impl Iterator<Item = &Monitor> {
+        let own = self.realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
+        self.monitors.iter().chain(own).map(AsRef::as_ref)
+    }
+
+    pub(crate) fn warning(&self, what: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Diagnostic {
+        Diagnostic::warning(Place::Named(format!("service {}", self.name)), what, help)
+    }
+
+    /// Returns warnings about settings of the service that are valid but may be unintended.
+    pub(crate) fn warnings(&self) -> Vec<Diagnostic> {
+        let mut warnings = Vec::new();
+        if self.all_monitors().any(accepts_any_certificate) {
+            let what = "verify = false: whoever answers for a realserver is believed";
+            warnings.push(self.warning(what, "").into_advice());
+        }
+        let only_agents = |monitors: &[Arc<Monitor>]| {
+            !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
+        };
+        if self.realservers.iter().any(|it| only_agents(it.monitors.as_ref().unwrap_or(&self.monitors))) {
+            let what = "a realserver whose agent does not answer counts as up";
+            warnings.push(self.warning(what, "add another monitor, such as \"tcp\""));
+        }
+        // A backup realserver is quiesced after it has served. That is harmless with `mh`, which omits the backup from its lookup table.
+        let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
+        if (self.policy.on_failure == OnFailure::Quiesce || has_backups)
+            && policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str())
+            && !self.definition.flags.contains(Flags::FALLBACK)
+        {
+            let help =
+                format!("add the flag \"{}-fallback\" to give them another", self.definition.scheduler);
+            warnings
+                .push(self.warning("new clients of a quiesced realserver are refused", help).into_advice());
+        }
+        let count = self.realservers.len();
+        if let MinServing::Count(minimum) = self.policy.min_serving
+            && minimum as usize >= count.max(2)
+            && !self.is_discovered
+        {
+            let help = if minimum <= 100 { format!("did you mean \"{minimum}%\"?") } else { String::new() };
+            let what = format!(
+                "min_serving = {minimum} is not below the number of its realservers, {count}, so checks can remove none of them"
+            );
+            warnings.push(self.warning(what, help));
+        }
+        if let Some(endpoint) = self.one_packet_obstacle {
+            let what = format!(
+                "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers"
+            );
+            warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or write one_packet = \"always\" if realservers do not answer"));
+        }
+        warnings.extend(
+            self.first_ids.iter().filter_map(|&id| Some(self.warning(self.fallback?.warning(id)?, ""))),
+        );
+        warnings
+    }
+}
+
+impl Vip {
+    /// Whether clients can reach a service at this VIP. A firewall mark can stand for any address of its family.
+    #[must_use]
+    pub fn has_service(&self, service: &VirtualService) -> bool {
+        let is_at = |id: &ServiceId, address| {
+            id.endpoint().map_or_else(|| id.family() == Family::from(address), |it| it.address() == address)
+        };
+        service.first_ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
+    }
+}
+
+impl RoutedVip {
+    /// Whether the service has an address of this VIP.
+    #[must_use]
+    pub fn has_service(&self, service: &VirtualService) -> bool {
+        self.addresses.iter().any(|address| service.has_address(*address))
+    }
+
+    /// Warns about services for which directors may select different realservers.
+    pub(crate) fn warnings(&self, services: &[VirtualService]) -> Vec<Diagnostic> {
+        let services = services.iter().filter(|service| self.has_service(service));
+        let warning = |service: &VirtualService| {
+            let (scheduler, routed) = (&service.definition.scheduler, format!("vip {} is routed", self.name));
+            if scheduler.as_str() != "mh" {
+                let what = format!(
+                    "{routed}: connections break when routers choose another director, since only scheduler = \"mh\" selects \
+                     the same realserver on all of them, and this is {scheduler}"
+                );
+                return Some(service.warning(what, ""));
+            }
+            let what = format!("{routed}: each director remembers persistent clients for itself");
+            let help = "take `persistent` out, and write flags = [\"mh-fallback\"] to give all connections of a client the same \
+                        realserver";
+            service.definition.persistence.is_some().then(|| service.warning(what, help))
+        };
+        services.filter_map(warning).collect()
+    }
+}
+
+/// Whether clients use one of these services at this address.
+#[must_use]
+pub fn has_address(ids: &[ServiceId], address: IpAddr) -> bool {
+    ids.iter().filter_map(|id| id.endpoint()).any(|endpoint| endpoint.address() == address)
+}
+
+fn keeps_ports(ports: &Ports, marks: &Marks) -> bool {
+    ports.has_several() || !marks.is_empty()
+}
+
+fn accepts_any_certificate(monitor: &Monitor) -> bool {
+    matches!(monitor.check.tls(), Some(Tls { trust: Trust::Anybody, .. }))
+}
+
+/// Reads every `[[service]]`.
+pub(crate) fn services(
+    root: &Section<'_>,
+    shared: &RealserverReader<'_>,
+) -> Result<Vec<VirtualService>, Reported> {
+    let pools = pool::pools(root, shared);
+    let sections = root.tables("service", &SERVICE);
+    let mut reader = ServiceReader {
+        shared,
+        pools,
+        names: Unique::new(),
+        addresses: AddressReader::new(),
+        dependencies: Dependencies::new(&sections),
+    };
+    let services = collect_all(sections.iter().map(|section| reader.service(section)));
+    reader.dependencies.check_cycles(root.problems)?;
+    let mut services: Vec<_> = services?;
+    one_packet::ignore_where_answers_are_lost(&mut services, &sections);
+    Ok(services)
+}
+
+/// State shared while reading all `[[service]]` tables, for resolving references and detecting duplicates.
+struct ServiceReader<'a, 'v> {
+    shared: &'v RealserverReader<'v>,
+    pools: Pools<'a>,
+    names: Unique<Name>,
+    addresses: AddressReader,
+    dependencies: Dependencies<'a>,
+}
+
+/// The realservers and fallback of a service, with the settings that are validated against them.
+struct Servers {
+    realservers: Vec<Realserver>,
+    is_discovered: bool,
+    monitors: Vec<Arc<Monitor>>,
+    fallback: Option<Fallback>,
+    source_nat: bool,
+}
+
+impl ServiceReader<'_, '_> {
+    fn service(&mut self, section: &Section<'_>) -> Result<VirtualService, Reported> {
+        let name = self.names.name(section, "add name = \"http\"");
+        let protocols = ports::protocols(section);
+        // The rules for UDP are the stricter ones, and apply to the whole service.
+        let protocol = protocols
+            .clone()
+            .map(|all| if all.contains(&Protocol::Udp) { Protocol::Udp } else { Protocol::Tcp });
+        let addresses = self.addresses.read(section, self.shared.vips, protocols);
+        let ids = addresses.as_ref().map(|it| it.first_ids.clone()).map_err(|reported| *reported);
+        let is_routed = ids.iter().flatten().any(|id| self.is_routed(*id));
+        let definition = scheduling(section, &ids, protocol, is_routed);
+        let scheduler = definition.as_ref().map(|definition| &definition.scheduler);
+        let policy = policy::policy(section, protocol, scheduler, is_routed);
+        let depends = self.dependencies.read(section);
+        let servers = self.servers(section, &addresses);
+        let drain_timeout = section.optional("drain_timeout", value::duration);
+        let Servers { realservers, is_discovered, monitors, fallback, source_nat } = servers?;
+        let own = realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
+        let first_check_grace = policy::first_check_grace(monitors.iter().chain(own).map(AsRef::as_ref));
+        let name = name?;
+        let (Addresses { ids, first_ids, ports, marks }, definition) = (addresses?, definition?);
+        let has_engine = definition.persistence.as_ref().is_some_and(|it| it.engine.is_some());
+        if has_engine && ports.protocols.len() > 1 {
+            let (what, help) = (
+                "the engine `sip` works only with UDP",
+                "give the other protocols a [[service]] of their own",
+            );
+            return Err(section.problems.add(section.key_or_table_span("protocol"), what, help));
+        }
+        let service = VirtualService {
+            source_addresses: source_addresses::read(section, source_nat, &first_ids, self.shared.vips)?,
+            group: section.raw_text("pool").and_then(Name::new).unwrap_or_else(|| name.clone()),
+            name,
+            definition,
+            realservers,
+            is_discovered,
+            ids,
+            drain_timeout: drain_timeout?.unwrap_or(DEFAULT_DRAIN_TIMEOUT),
+            monitors,
+            policy: Policy { first_check_grace, has_fallback: fallback.is_some(), ..policy? },
+            fallback,
+            depends: depends?,
+            one_packet_obstacle: None,
+            source_nat,
+            first_ids,
+            ports,
+            marks,
+            ftp: false,
+        };
+        Ok(VirtualService { ftp: ftp::read(section, &service)?, ..service })
+    }
+
+    /// Whether the service address belongs to a routed VIP.
+    fn is_routed(&self, id: ServiceId) -> bool {
+        id.endpoint().is_some_and(|endpoint| self.shared.vips.is_routed(endpoint.address()))
+    }
+
+    fn servers(
+        &self,
+        section: &Section<'_>,
+        addresses: &Result<Addresses, Reported>,
+    ) -> Result<Servers, Reported> {
+        let forwarding = forwarding(section);
+        let monitors = monitor::required_monitors(section, self.shared.monitors);
+        let fallback = pool::fallback(section, self.shared.vips);
+        let list = self.realserver_list(section)?;
+        let label = match section.raw_text("name") {
+            Some(name) => format!("service {}", quoted(name)),
+            None => "the service".to_owned(),
+        };
+        let addresses = addresses.as_ref()?;
+        let context = ServiceContext {
+            section,
+            label,
+            ids: &addresses.first_ids,
+            keeps_ports: keeps_ports(&addresses.ports, &addresses.marks),
+            forwarding: forwarding?,
+            monitors: self.shared.monitors,
+        };
+        let realservers = context.realservers(&list)?;
+        let without_own = realservers.iter().filter(|realserver| realserver.monitors.is_none());
+        let monitors = context.monitors(&monitors?, &without_own.map(|realserver| realserver.endpoint));
+        let fallback = fallback?.map(|spec| context.fallback(&spec, &realservers)).transpose();
+        let (monitors, fallback) = (monitors?, fallback?);
+        let source_nat = context.source_nat(&realservers, fallback)?;
+        if context.ids.iter().any(|id| self.is_routed(*id)) {
+            context.check_answers_bypass_directors(&realservers, fallback)?;
+        }
+        Ok(Servers { realservers, is_discovered: list.is_discovered, monitors, fallback, source_nat })
+    }
+
+    fn realserver_list(&self, section: &Section<'_>) -> Result<Cow<'_, RealserverList>, Reported> {
+        section.exclusive("pool", "realservers")?;
+        if section.get("realservers").is_some() {
+            return pool::realservers(section, self.shared).map(Cow::Owned);
+        }
+        let name = |value| value::text(value, "write the name of a [[pool]]");
+        let Some(pool) = section.optional_at("pool", name)? else {
+            let what = "[[service]] has no realservers";
+            let help = "add pool = \"NAME\" with the name of a [[pool]], or realservers = [\"192.0.2.10\"]";
+            return Err(section.missing_one_of(&["pool", "realservers"], what, help));
+        };
+        self.pools.get(section, pool).map(Cow::Borrowed)
+    }
+}
+
+fn forwarding(section: &Section<'_>) -> Result<Forwarding, Reported> {
+    let mut forwarding = Forwarding::read(section)?;
+    if section.raw_text("address") == Some(NO_ADDRESS) {
+        // A check-only service forwards no packets. Default to NAT, which lets realservers have any port.
+        forwarding.method = forwarding.method.or(Some(Method::Nat));
+    }
+    match (forwarding.method, forwarding.tunnel) {
+        (Some(Method::Nat | Method::Dr) | None, Some(tunnel)) => {
+            let what = "`tunnel` means nothing without forward = \"tun\"";
+            Err(section.problems.add(tunnel.span, what, "add forward = \"tun\", or take `tunnel` out"))
+        }
+        _ => Ok(forwarding),
+    }
+}

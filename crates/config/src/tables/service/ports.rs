@@ -1,0 +1,255 @@
+//! `port` and `protocol` of a service: single values, lists and ranges.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use ipvs::{Endpoint, Protocol, ServiceId};
+use sha2::{Digest, Sha256};
+use toml::de::DeValue;
+
+use crate::diagnostic::Span;
+use crate::names;
+use crate::reading::section::{Section, collect_all, one_or_many, read};
+use crate::reading::value;
+use crate::report::{Fault, Reported};
+use crate::tables::nat::{self, port_text};
+
+/// Up to this number, each port of a service without persistence gets an IPVS service of its own.
+pub const MAX_UNMARKED_PORTS: usize = 16;
+
+/// The firewall marks that lvsd chooses for services. They are apart from the marks of checks, and from the small numbers of operators.
+const MARKS: RangeInclusive<u32> = 0x7000_0000..=0x7fff_ffff;
+
+/// The packets that each of lvsd's own firewall marks stands for.
+pub type Marks = BTreeMap<ServiceId, PortGroup>;
+
+/// The protocols and ports of a service. Both lists are empty for `fwmark` and for a service without address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ports {
+    /// TCP comes first, if the service has it.
+    pub protocols: Vec<Protocol>,
+    /// In the order of the file. The single port 0 stands for all ports.
+    pub ranges: Vec<RangeInclusive<u16>>,
+}
+
+impl Ports {
+    /// The port that monitors use by default.
+    #[must_use]
+    pub fn first(&self) -> u16 {
+        self.ranges.first().map_or(0, |it| *it.start())
+    }
+
+    pub fn each(&self) -> impl Iterator<Item = u16> {
+        self.ranges.iter().cloned().flatten()
+    }
+
+    pub(crate) fn has_several(&self) -> bool {
+        self.each().nth(1).is_some()
+    }
+
+    pub(crate) fn needs_mark(&self, is_persistent: bool) -> bool {
+        needs_mark(self.each().take(MAX_UNMARKED_PORTS + 1).count(), self.protocols.len(), is_persistent)
+    }
+}
+
+/// IPVS keeps persistence for each of its services, and only a firewall mark joins several ports or protocols in one service.
+const fn needs_mark(ports: usize, protocols: usize, is_persistent: bool) -> bool {
+    ports > MAX_UNMARKED_PORTS || is_persistent && ports * protocols > 1
+}
+
+/// The number of IPVS services that each address of a `[[service]]` gets, before the table is validated.
+pub(crate) fn services_per_address(service: &DeValue<'_>) -> usize {
+    let list = |key| service.get(key).map(one_or_many).unwrap_or_default();
+    let ports = list("port").iter().map(|it| range(it.get_ref()).map_or(1, |it| it.len())).sum();
+    let protocols = list("protocol").len().max(1);
+    if needs_mark(ports, protocols, service.get("persistent").is_some()) {
+        1
+    } else {
+        ports.max(1) * protocols
+    }
+}
+
+/// The ports of a service at one address. As text: `tcp,udp 192.0.2.1 80,8000-8099`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PortGroup {
+    pub address: IpAddr,
+    pub ports: Ports,
+}
+
+impl PortGroup {
+    /// The packets of an IPVS service. `None` for a firewall mark that an operator sets.
+    #[must_use]
+    pub fn of(id: ServiceId, marks: &Marks) -> Option<Self> {
+        let ServiceId::Address { protocol, endpoint } = id else { return marks.get(&id).cloned() };
+        Some(Self::single(protocol, endpoint))
+    }
+
+    #[must_use]
+    pub fn single(protocol: Protocol, endpoint: Endpoint) -> Self {
+        let ports = Ports { protocols: vec![protocol], ranges: vec![endpoint.port()..=endpoint.port()] };
+        Self { address: endpoint.address(), ports }
+    }
+
+    #[must_use]
+    pub fn contains(&self, protocol: Protocol, endpoint: Endpoint) -> bool {
+        self.address == endpoint.address()
+            && self.ports.protocols.contains(&protocol)
+            && self.ports.ranges.iter().any(|it| it.contains(&endpoint.port()) || *it.end() == 0)
+    }
+
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let starts_in = |a: &Self, b: &Self| {
+            a.starts().any(|id| matches!(id, ServiceId::Address { protocol, endpoint } if b.contains(protocol, endpoint)))
+        };
+        self.address == other.address && (starts_in(self, other) || starts_in(other, self))
+    }
+
+    /// The first port of each range, with each protocol.
+    pub fn starts(&self) -> impl Iterator<Item = ServiceId> {
+        self.at(self.ports.ranges.iter().map(|it| *it.start()))
+    }
+
+    pub(crate) fn at(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = ServiceId> {
+        let endpoints = ports.filter_map(|port| Endpoint::new(self.address, port).ok());
+        endpoints.flat_map(|endpoint| {
+            self.ports.protocols.iter().map(move |&protocol| ServiceId::Address { protocol, endpoint })
+        })
+    }
+
+    /// The candidates for the group's mark, best first. All directors and releases must choose alike, because synchronised connections
+    /// name the mark. A new name or a further port does not change it.
+    pub(crate) fn marks(&self) -> impl Iterator<Item = ServiceId> + use<> {
+        let protocol = self.ports.protocols.first().map_or("", |it| it.name());
+        let [a, b, c, d, ..]: [u8; 32] =
+            Sha256::digest(format!("{protocol} {} {}", self.address, self.ports.first())).into();
+        let (first, family) = (MARKS.start() | u32::from_be_bytes([a, b, c, d]) >> 4, self.address.into());
+        (first..=*MARKS.end())
+            .chain(MARKS)
+            .filter_map(NonZeroU32::new)
+            .map(move |mark| ServiceId::Mark { mark, family })
+    }
+}
+
+impl fmt::Display for PortGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let protocols: Vec<_> = self.ports.protocols.iter().map(|it| it.name()).collect();
+        let ranges: Vec<_> = self.ports.ranges.iter().map(port_text).collect();
+        write!(f, "{} {} {}", protocols.join(","), self.address, ranges.join(","))
+    }
+}
+
+impl FromStr for PortGroup {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = || {
+            let [protocols, address, ranges] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+            let protocols =
+                protocols.split(',').map(|name| Protocol::ALL.into_iter().find(|it| it.name() == name));
+            let ranges = ranges.split(',').map(|it| nat::port_range(&DeValue::String(it.into())).ok());
+            let ports = Ports {
+                protocols: protocols.collect::<Option<_>>()?,
+                ranges: ranges.collect::<Option<_>>()?,
+            };
+            Some(Self { address: address.parse().ok()?, ports })
+        };
+        parse().ok_or("not a group of ports")
+    }
+}
+
+/// The ports that services have taken: the last port and the place of each range, by its address, protocol and first port.
+#[derive(Default)]
+pub(crate) struct TakenPorts(BTreeMap<(IpAddr, Protocol, u16), (u16, Span)>);
+
+impl TakenPorts {
+    /// Takes the ports of a group, or returns a port that is taken, with the place of its service.
+    pub(crate) fn claim(&mut self, group: &PortGroup, span: Span) -> Result<(), (ServiceId, Span)> {
+        for &protocol in &group.ports.protocols {
+            let key = |port| (group.address, protocol, port);
+            for range in &group.ports.ranges {
+                if let Some((&(.., first), &(last, earlier))) =
+                    self.0.range(key(0)..=key(*range.end())).next_back()
+                    && last >= *range.start()
+                    && let Ok(endpoint) = Endpoint::new(group.address, first.max(*range.start()))
+                {
+                    return Err((ServiceId::Address { protocol, endpoint }, earlier));
+                }
+                self.0.insert(key(*range.start()), (*range.end(), span));
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn protocols(section: &Section<'_>) -> Result<Vec<Protocol>, Reported> {
+    let Some(value) = section.get("protocol") else { return Ok(vec![Protocol::Tcp]) };
+    let words = Protocol::ALL.map(|protocol| (protocol.name(), protocol));
+    let protocols =
+        one_or_many(value).iter().map(|it| Ok(read(section.problems, it, value::word(&words))?.value));
+    let mut protocols: Vec<_> = collect_all(protocols)?;
+    protocols.sort_unstable();
+    protocols.dedup();
+    let (what, help) = if section.key_span("fwmark").is_some() {
+        ("a service with `fwmark` takes every protocol", "take `protocol` out")
+    } else if protocols.is_empty() {
+        ("this list has no protocol", "write protocol = [\"tcp\", \"udp\"], or take it out")
+    } else {
+        return Ok(protocols);
+    };
+    Err(section.problems.add(value.span().into(), what, help))
+}
+
+/// Reads a service's ports. Port 0 matches all ports: it is allowed for persistent services, and implied by a firewall mark.
+pub(crate) fn ranges(section: &Section<'_>, has_address: bool) -> Result<Vec<RangeInclusive<u16>>, Reported> {
+    let by_mark = section.key_span("fwmark").is_some();
+    let may_take_all = by_mark || !has_address || section.get("persistent").is_some();
+    let Some(value) = section.get("port") else {
+        let help = "add port = 80; only a persistent service can take every port";
+        return if may_take_all { Ok(vec![0..=0]) } else { Err(section.missing("port", help)) };
+    };
+    let ranges: Vec<_> =
+        collect_all(one_or_many(value).iter().map(|it| Ok(read(section.problems, it, range)?.value)))?;
+    let takes_all = ranges.contains(&(0..=0));
+    let (what, help) = match ranges.len() {
+        _ if !has_address => {
+            ("a service without address has no port", "write it in `monitor`, or in each realserver")
+        }
+        _ if by_mark && !takes_all => ("a service with `fwmark` takes every port", "take `port` out"),
+        0 => ("this list has no port", "write port = [80, 443]"),
+        2.. if takes_all => ("0 stands for every port", "take it out of the list"),
+        _ if takes_all && !may_take_all => {
+            ("only a persistent service can take every port", "name the port, or add persistent = \"300s\"")
+        }
+        _ => {
+            let Some(port) = repeated(ranges.clone()) else { return Ok(ranges) };
+            return Err(section.problems.add(
+                value.span().into(),
+                format!("this list has port {port} twice"),
+                "take one out",
+            ));
+        }
+    };
+    Err(section.problems.add(value.span().into(), what, help))
+}
+
+fn repeated(mut ranges: Vec<RangeInclusive<u16>>) -> Option<u16> {
+    ranges.sort_by_key(|it| *it.start());
+    ranges.iter().zip(ranges.iter().skip(1)).find(|(a, b)| a.end() >= b.start()).map(|(_, b)| *b.start())
+}
+
+fn range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
+    // Names such as "ftp-data" also have a hyphen.
+    let is_range = |text: &str| text.contains(['-', ',', ':']) && names::port(text).is_none();
+    match value.as_str() {
+        Some(text) if is_range(text) => nat::port_range(&DeValue::String(text.replace(" - ", "-").into())),
+        _ => value::port_or_zero(value).map(|port| port..=port),
+    }
+}

@@ -1,0 +1,448 @@
+//! `[[vip]]`: virtual addresses.
+
+mod programs;
+pub(crate) mod routed;
+mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use failover::{MAX_VIPS, Role, Score, VipId};
+use ipnet::IpNet;
+use toml::de::DeValue;
+
+use super::director_monitor::{self, VipMonitor};
+use super::monitor::MonitorContext;
+use super::nat::{self, Snat};
+use super::node::{ClusterContext, Node};
+use crate::diagnostic::{Diagnostic, Place, Span};
+use crate::reading::name::{Interface, Name};
+use crate::reading::section::{At, Schema, Section, Unique, collect_all, read};
+use crate::reading::value::{self, MAX_DURATION, wrong_type};
+use crate::report::{Fault, Reported, quoted};
+use routed::{RoutedVip, routed_vip};
+
+use programs::Programs;
+
+pub use programs::{Verification, VipProgram};
+pub use routes::{VipRoute, VipRule, all_addresses};
+
+const VIP: Schema = Schema {
+    title: "[[vip]]",
+    help: "write [[vip]], with its keys on the lines below",
+    keys: &[
+        "name",
+        "addresses",
+        "interface",
+        "prefer",
+        "stickiness",
+        "preempt_delay",
+        "migration_threshold",
+        "failure_timeout",
+        "monitor",
+        "with",
+        "snat",
+        "on_acquire",
+        "on_release",
+        "routed",
+        "withdraw_delay",
+        "routes",
+        "rules",
+        "verify",
+        "arp_probe",
+    ],
+};
+
+/// The keys of `[[vip]]` that control placement, and so require a `[cluster]`.
+const PLACEMENT_KEYS: [&str; 6] =
+    ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout", "with"];
+
+/// The keys that a VIP with `with` leaves to the VIP that it names.
+const LEADER_KEYS: [&str; 4] = ["prefer", "stickiness", "preempt_delay", "monitor"];
+
+const DEFAULT_MIGRATION_THRESHOLD: u32 = 3;
+const DEFAULT_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A failover VIP: virtual addresses that move together and are active on one director at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Vip {
+    /// The VIP's name, unique among failover and routed VIPs.
+    pub name: Name,
+    /// The VIP's addresses with their prefix lengths; never empty. No address appears twice in a file.
+    pub addresses: Vec<IpNet>,
+    /// The value in the file, which is the same on all nodes. It can be an alternative name, or [`auto`](Interface::is_auto).
+    pub declared_interface: Interface,
+    /// The kernel's name of the interface on this machine. Equals `declared_interface` until that is resolved.
+    pub interface: Interface,
+    /// Each director's preference score for owning the VIP; 0 if not listed. Empty without a cluster.
+    pub prefer: BTreeMap<Name, Score>,
+    /// The score bonus of the current owner, like Pacemaker's resource stickiness; at least 0.
+    pub stickiness: Score,
+    /// After this number of failures on a director, the VIP moves away from it; at least 1.
+    pub migration_threshold: u32,
+    /// The time after which the failures on a director are forgotten.
+    pub failure_timeout: Duration,
+    /// How long another director must have the higher score before the VIP leaves a working owner.
+    pub preempt_delay: Duration,
+    /// The checks by which each director finds out whether it should own the VIP. A witness only declares them.
+    pub monitors: Vec<VipMonitor>,
+    /// The VIP on whose owner this VIP always is. That VIP has no `with` itself.
+    pub with: Option<Name>,
+    /// Source NAT rules for traffic that the owner sends from an address of the VIP.
+    pub snat: Vec<Snat>,
+    /// The program to run when this director has acquired the VIP.
+    pub on_acquire: Option<VipProgram>,
+    /// Whether `on_acquire` requests an assignment at a provider, and is repeated until it succeeds.
+    pub retry: bool,
+    pub verify: Option<Verification>,
+    /// The program to run when this director has released the VIP.
+    pub on_release: Option<VipProgram>,
+    pub routes: Vec<VipRoute>,
+    pub rules: Vec<VipRule>,
+    /// Whether an answer by ARP or neighbour discovery means that another host has an address of the VIP.
+    pub arp_probe: bool,
+    /// The keys in the file that nodes below format level 5 refuse, whatever their values.
+    pub new_keys: Vec<&'static str>,
+}
+
+impl Vip {
+    /// Whether two versions of a VIP mean the same interface.
+    #[must_use]
+    pub fn selects_same_interface(&self, other: &Self) -> bool {
+        let is_shared = |net: &IpNet| other.addresses.iter().any(|known| known.trunc() == net.trunc());
+        self.declared_interface == other.declared_interface
+            && (!self.declared_interface.is_auto() || self.addresses.iter().any(is_shared))
+    }
+
+    /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
+    #[must_use]
+    pub fn program_timeout(&self) -> Duration {
+        let on_acquire = if self.retry { None } else { self.on_acquire.as_ref() };
+        on_acquire.into_iter().chain(&self.on_release).map(|program| program.timeout).sum()
+    }
+
+    /// Warns if `prefer` rules out all directors.
+    pub(crate) fn warning(&self, nodes: &[Node]) -> Option<Diagnostic> {
+        let mut directors = nodes.iter().filter(|node| node.role == Role::Director);
+        let is_homeless = directors.all(|node| self.prefer.get(&node.name) == Some(&Score::NEG_INFINITY));
+        let what = "`prefer` says \"never\" of every director: nobody will own it";
+        is_homeless.then(|| Diagnostic::warning(Place::Named(format!("vip {}", self.name)), what, ""))
+    }
+}
+
+/// Finds VIPs by their names and addresses.
+pub(crate) struct VipIndex<'a> {
+    by_name: BTreeMap<&'a str, Result<Vec<IpAddr>, Reported>>,
+    addresses: Unique<IpAddr>,
+    routed: BTreeSet<IpAddr>,
+    /// For each address, the `with` of its VIP, or else the name of its VIP.
+    leaders: BTreeMap<IpAddr, &'a str>,
+}
+
+impl<'a> VipIndex<'a> {
+    fn add(&mut self, section: &Section<'a>, addresses: Result<Vec<IpAddr>, Reported>) {
+        if let Some(name) = section.raw_text("name") {
+            let leader = section.raw_text("with").unwrap_or(name);
+            self.leaders.extend(addresses.iter().flatten().map(|address| (*address, leader)));
+            self.by_name.entry(name).or_insert(addresses);
+        }
+    }
+
+    /// Returns the addresses of the VIP called `name`.
+    pub(crate) fn addresses_of(
+        &self,
+        section: &Section<'_>,
+        name: At<&str>,
+    ) -> Result<Vec<IpAddr>, Reported> {
+        self.by_name.get(name.value).ok_or_else(|| self.unknown(section, name))?.clone()
+    }
+
+    /// Reports a reference to a VIP that the file does not have. Often it is an address instead of a name.
+    fn unknown(&self, section: &Section<'_>, name: At<&str>) -> Reported {
+        let Ok(address) = name.value.split('/').next().unwrap_or_default().parse::<IpAddr>() else {
+            return section.unknown("vip", name, self.by_name.keys().copied());
+        };
+        let help = match self.by_name.iter().find(|(_, own)| own.iter().flatten().any(|it| *it == address)) {
+            Some((vip, _)) => format!("write vip = {}, which has this address", quoted(vip)),
+            None => format!("add a [[vip]] for it, or write address = \"{address}\" if the system adds it"),
+        };
+        section.problems.add(name.span, "`vip` takes the name of a [[vip]], not an address", help)
+    }
+
+    /// Returns the span at which a VIP declares `address`, if any VIP does.
+    pub(crate) fn span_of(&self, address: IpAddr) -> Option<Span> {
+        self.addresses.get(&address)
+    }
+
+    /// Whether two addresses belong to VIPs that are always on the same director.
+    pub(crate) fn are_together(&self, one: IpAddr, other: IpAddr) -> bool {
+        self.leaders.get(&one).is_some_and(|leader| self.leaders.get(&other) == Some(leader))
+    }
+
+    /// Whether `address` belongs to a routed VIP.
+    pub(crate) fn is_routed(&self, address: IpAddr) -> bool {
+        self.routed.contains(&address)
+    }
+}
+
+/// The failover and routed VIPs of the configuration file.
+#[derive(Default)]
+pub(crate) struct Vips {
+    pub(crate) owned: Vec<Vip>,
+    pub(crate) routed: Vec<RoutedVip>,
+}
+
+/// Reads every `[[vip]]`.
+pub(crate) fn vips<'a>(
+    root: &Section<'a>,
+    cluster: &ClusterContext,
+    monitors: &MonitorContext,
+) -> (Result<Vips, Reported>, VipIndex<'a>) {
+    let mut names = Unique::new();
+    let mut ids = Unique::new();
+    let mut index = VipIndex {
+        by_name: BTreeMap::new(),
+        addresses: Unique::new(),
+        routed: BTreeSet::new(),
+        leaders: BTreeMap::new(),
+    };
+    let mut vips = Vips::default();
+    let sections = root.tables("vip", &VIP);
+    let count = check_count(&sections, cluster);
+    let read: Result<(), Reported> = collect_all(sections.iter().map(|section| {
+        let name = names.name(section, "add name = \"web\"").and_then(|name| {
+            check_id(section, &name, &mut ids, cluster)?;
+            Ok(name)
+        });
+        let routed = section.optional("routed", value::boolean).inspect_err(|reported| {
+            index.add(section, Err(*reported));
+        });
+        if routed?.unwrap_or_default() {
+            let addresses = addresses(section, &mut index.addresses, cluster, routed::host_address);
+            index.routed.extend(addresses.iter().flatten());
+            index.add(section, addresses.clone());
+            vips.routed.push(routed_vip(section, name, addresses)?);
+        } else {
+            let addresses = addresses(section, &mut index.addresses, cluster, value::network_address);
+            let single = addresses.as_ref().map(|nets| nets.iter().map(IpNet::addr).collect());
+            index.add(section, single.map_err(Reported::from));
+            vips.owned.push(vip(section, name, addresses, cluster, monitors, &sections)?);
+        }
+        Ok(())
+    }));
+    (count.and(read).map(|()| vips), index)
+}
+
+/// Reads the keys of a failover VIP, except for `name` and `addresses`.
+fn vip(
+    section: &Section<'_>,
+    name: Result<Name, Reported>,
+    addresses: Result<Vec<IpNet>, Reported>,
+    cluster: &ClusterContext,
+    monitors: &MonitorContext,
+    all: &[Section<'_>],
+) -> Result<Vip, Reported> {
+    if let Some(span) = section.key_span("withdraw_delay") {
+        let what = "only a routed vip has a route to withdraw";
+        return Err(section.problems.add(span, what, "take it out, or add routed = true"));
+    }
+    let interface = section.required("interface", "add interface = \"eth0\"", value::interface);
+    let snat = nat::snat(section, &addresses);
+    let routes = routes::routes(section, &interface);
+    let rules = routes::rules(section, &addresses);
+    let arp_probe = section.optional("arp_probe", value::boolean);
+    let programs = programs::programs(section, cluster);
+    check_placement_keys(section, cluster)?;
+    let with = with(section, all);
+    let monitors =
+        director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), cluster, monitors);
+    let prefer = prefer(section, cluster);
+    let stickiness = section.optional("stickiness", stickiness);
+    let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));
+    let failure_timeout = section.optional("failure_timeout", value::duration_between("1s", MAX_DURATION));
+    let preempt_delay = section.optional("preempt_delay", value::duration);
+
+    let Programs { on_acquire, retry, verify, on_release } = programs?;
+    Ok(Vip {
+        name: name?,
+        addresses: addresses?,
+        declared_interface: interface.clone()?,
+        interface: interface?,
+        prefer: prefer?,
+        stickiness: stickiness?.unwrap_or_default(),
+        migration_threshold: migration_threshold?.unwrap_or(DEFAULT_MIGRATION_THRESHOLD),
+        failure_timeout: failure_timeout?.unwrap_or(DEFAULT_FAILURE_TIMEOUT),
+        preempt_delay: preempt_delay?.unwrap_or_default(),
+        monitors: monitors?,
+        with: with?,
+        snat: snat?,
+        on_acquire,
+        retry,
+        verify,
+        on_release,
+        routes: routes?,
+        rules: rules?,
+        arp_probe: arp_probe?.unwrap_or(true),
+        new_keys: new_keys(section),
+    })
+}
+
+fn new_keys(section: &Section<'_>) -> Vec<&'static str> {
+    let mut keys = vec!["routes", "rules", "verify", "arp_probe"];
+    keys.retain(|key| section.key_span(key).is_some());
+    if section.get("on_acquire").is_some_and(|program| program.get_ref().get("retry").is_some()) {
+        keys.push("retry");
+    }
+    keys
+}
+
+/// Reads `with`, which names one of `all` VIPs.
+fn with(section: &Section<'_>, all: &[Section<'_>]) -> Result<Option<Name>, Reported> {
+    let Some(At { value: name, span }) = section.optional_at("with", value::name)? else { return Ok(None) };
+    let problems = section.problems;
+    let Some(leader) = all.iter().find(|it| it.raw_text("name") == Some(name.as_str())) else {
+        let known = all.iter().filter_map(|it| it.raw_text("name"));
+        return Err(section.unknown("vip", At { value: name.as_str(), span }, known));
+    };
+    let own = section.raw_text("name");
+    if own == Some(name.as_str()) {
+        return Err(problems.add(span, "this is the vip's own name", "name another vip, or take `with` out"));
+    }
+    if leader.get("routed").is_some_and(|it| it.get_ref().as_bool() == Some(true)) {
+        let what = format!("{name} is routed, and has no owner to stay with");
+        return Err(problems.add(span, what, "name a vip that is not routed, or take `with` out"));
+    }
+    if let Some(next) = leader.raw_text("with").filter(|next| *next != name.as_str()) {
+        let help = if own == Some(next) {
+            "take `with` out of one of the two".to_owned()
+        } else {
+            format!("write with = {}", quoted(next))
+        };
+        return Err(problems.add(span, format!("{name} has `with` itself"), help));
+    }
+    let misplaced = LEADER_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
+    collect_all::<(), ()>(misplaced.map(|(key, span)| {
+        let what = format!("this vip stays with {name}, so it has no `{key}` of its own");
+        Err(problems.add(
+            span,
+            what,
+            format!("take it out, or move it to the vip {name}, where it applies to both"),
+        ))
+    }))?;
+    Ok(Some(name))
+}
+
+/// Refuses more VIPs in a cluster than fit into a heartbeat.
+fn check_count(vips: &[Section<'_>], cluster: &ClusterContext) -> Result<(), Reported> {
+    match vips.get(MAX_VIPS) {
+        Some(vip) if cluster.has_cluster()? => {
+            let what = format!("a cluster has {MAX_VIPS} vips at most, and here are {}", vips.len());
+            let help = "put addresses that move together into one vip, or make two clusters";
+            Err(vip.problems.add(vip.span, what, help))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses VIP names whose hashes collide, because heartbeats identify a VIP by the hash of its name.
+fn check_id(
+    section: &Section<'_>,
+    name: &Name,
+    ids: &mut Unique<VipId>,
+    cluster: &ClusterContext,
+) -> Result<(), Reported> {
+    match ids.claim(VipId::of(name.as_str()), section.span) {
+        Err(earlier) if cluster.has_cluster()? => {
+            let what = format!("directors could not tell {name} from another vip: the two names hash alike");
+            Err(section.problems.add_collision(section.span, earlier, what, "give one of them another name"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reads the `addresses` list of a VIP, parsing each element with `reader`.
+fn addresses<T: Copy + Into<IpNet>>(
+    section: &Section<'_>,
+    taken: &mut Unique<IpAddr>,
+    cluster: &ClusterContext,
+    reader: fn(&DeValue<'_>) -> Result<T, Fault>,
+) -> Result<Vec<T>, Reported> {
+    const HELP: &str = "add addresses = [\"192.0.2.1/24\"]";
+    let problems = section.problems;
+    let values = section.list("addresses", HELP)?;
+    if values.is_empty() {
+        return Err(problems.add(section.key_or_table_span("addresses"), "this vip has no address", HELP));
+    }
+    collect_all(values.iter().map(|value| {
+        let At { value, span } = read(problems, value, reader)?;
+        let address = value.into().addr();
+        cluster.check_vip_address(problems, At { value: address, span })?;
+        taken.claim(address, span).map_err(|earlier| {
+            let what = format!("{address} is already the address of a vip");
+            problems.add_collision(span, earlier, what, "take one of the two out")
+        })?;
+        Ok(value)
+    }))
+}
+
+/// Refuses the [`PLACEMENT_KEYS`] in a file without a cluster.
+fn check_placement_keys(section: &Section<'_>, cluster: &ClusterContext) -> Result<(), Reported> {
+    let spans = PLACEMENT_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
+    collect_all::<_, ()>(spans.map(|(key, span)| {
+        if cluster.has_cluster()? {
+            return Ok(());
+        }
+        let what = format!("without a [cluster] there is nothing to choose by `{key}`");
+        Err(section.problems.add(span, what, "take it out, or add [cluster]"))
+    }))
+}
+
+fn prefer(section: &Section<'_>, cluster: &ClusterContext) -> Result<BTreeMap<Name, Score>, Reported> {
+    let scores = section.entries("prefer", "write prefer = { lb1 = 200 }")?;
+    collect_all(scores.map(|(name, value)| {
+        if let Some(rest) = dotted_rest(value.get_ref()) {
+            let help = format!("put the name in quotes: {}", quoted(&format!("{}.{rest}", name.get_ref())));
+            return Err(section.problems.add(name.span().into(), "in TOML, a dot divides this name", help));
+        }
+        let node = cluster.director(section.problems, name.get_ref(), name.span().into());
+        let score = read(section.problems, value, score);
+        Ok((node?, score?.value))
+    }))
+}
+
+/// The parts of a dotted key after the first, which TOML has turned into nested tables.
+fn dotted_rest(value: &DeValue<'_>) -> Option<String> {
+    let (key, inner) = value.as_table()?.iter().next()?;
+    let key = key.get_ref();
+    Some(dotted_rest(inner.get_ref()).map_or_else(|| key.to_string(), |rest| format!("{key}.{rest}")))
+}
+
+fn score(value: &DeValue<'_>) -> Result<Score, Fault> {
+    const HELP: &str = "use a number from -1000000 to 1000000 without quotes, \"always\" or \"never\"";
+    let (min, max) = (Score::NEG_INFINITY.get(), Score::INFINITY.get());
+    match value {
+        DeValue::Integer(integer) => match i32::from_str_radix(integer.as_str(), integer.radix()) {
+            Ok(number) if (min..=max).contains(&number) => Ok(Score::new(number)),
+            _ => Err(Fault::new("this is out of range", HELP)),
+        },
+        DeValue::String(text) => match text.as_ref() {
+            "always" => Ok(Score::INFINITY),
+            "never" => Ok(Score::NEG_INFINITY),
+            other => Err(Fault::new(format!("{} is not known here", quoted(other)), HELP)),
+        },
+        other => Err(Fault::new(wrong_type("a score", other), HELP)),
+    }
+}
+
+/// Reads `stickiness`. A negative score is refused, because the VIP would keep leaving every new owner.
+fn stickiness(value: &DeValue<'_>) -> Result<Score, Fault> {
+    const HELP: &str = "use 0 to fail back, up to 1000000 or \"always\" to stay";
+    match score(value) {
+        Ok(score) if score < Score::default() => {
+            Err(Fault::new("the vip would leave each director that it comes to", HELP))
+        }
+        Ok(score) => Ok(score),
+        Err(fault) => Err(Fault::new(fault.what, HELP)),
+    }
+}

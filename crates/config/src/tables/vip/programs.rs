@@ -1,0 +1,108 @@
+//! `on_acquire`, `on_release` and `verify` of a `[[vip]]`.
+
+use std::time::Duration;
+
+use crate::reading::program::{Program, program};
+use crate::reading::section::{Schema, Section};
+use crate::reading::value;
+use crate::report::Reported;
+use crate::tables::node::ClusterContext;
+
+const ON_ACQUIRE: Schema = Schema {
+    title: "on_acquire",
+    help: "write on_acquire = { run = \"/usr/local/lib/lvsd/start\" }",
+    keys: &["run", "args", "user", "timeout", "retry"],
+};
+
+const ON_RELEASE: Schema = Schema {
+    title: "on_release",
+    help: "write on_release = { run = \"/usr/local/lib/lvsd/stop\" }",
+    keys: &["run", "args", "user", "timeout"],
+};
+
+const VERIFY: Schema = Schema {
+    title: "verify",
+    help: "write verify = { run = \"/usr/local/lib/lvsd/is-assigned\" }",
+    keys: &["run", "args", "user", "timeout", "interval"],
+};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A stopping daemon waits for `on_acquire` and `on_release`.
+const MAX_TIMEOUT: &str = "30s";
+/// A provider can take minutes. A stopping daemon ends the programs of an assignment instead of waiting.
+const DEFAULT_ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(300);
+const MAX_ASSIGNMENT_TIMEOUT: &str = "30m";
+const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VipProgram {
+    pub program: Program,
+    pub timeout: Duration,
+}
+
+/// The program that asks a provider whether it sends the VIP's packets to this director.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verification {
+    pub program: VipProgram,
+    pub interval: Duration,
+}
+
+pub(super) struct Programs {
+    pub(super) on_acquire: Option<VipProgram>,
+    pub(super) retry: bool,
+    pub(super) verify: Option<Verification>,
+    pub(super) on_release: Option<VipProgram>,
+}
+
+pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Result<Programs, Reported> {
+    let acquire = table(section, "on_acquire", &ON_ACQUIRE, cluster).and_then(|table| {
+        let Some(table) = table else { return Ok((None, false)) };
+        let retry = table.optional("retry", value::boolean)?.unwrap_or_default();
+        let program = if retry {
+            with_timeout(&table, DEFAULT_ASSIGNMENT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT)
+        } else {
+            with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)
+        };
+        Ok((Some(program?), retry))
+    });
+    let on_release = table(section, "on_release", &ON_RELEASE, cluster)
+        .and_then(|table| table.map(|table| with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)).transpose());
+    let verify = table(section, "verify", &VERIFY, cluster)
+        .and_then(|table| table.as_ref().map(verification).transpose());
+
+    let (on_acquire, retry) = acquire?;
+    let verify = verify?;
+    if verify.is_some() && !retry {
+        let what = "`verify` tests an assignment that `on_acquire` can request again";
+        let help = "add retry = true to `on_acquire`, or take `verify` out";
+        return Err(section.problems.add(section.key_or_table_span("verify"), what, help));
+    }
+    Ok(Programs { on_acquire, retry, verify, on_release: on_release? })
+}
+
+fn table<'a>(
+    section: &Section<'a>,
+    key: &'static str,
+    schema: &'static Schema,
+    cluster: &ClusterContext,
+) -> Result<Option<Section<'a>>, Reported> {
+    let Some(table) = section.table(key, schema)? else { return Ok(None) };
+    if !cluster.has_cluster()? {
+        let what = format!("without a [cluster], the vip never moves, and `{key}` has no use");
+        let help = "take it out, and start the program as a unit of systemd";
+        return Err(section.problems.add(table.span, what, help));
+    }
+    Ok(Some(table))
+}
+
+fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Result<VipProgram, Reported> {
+    let program = program(table);
+    let timeout = table.optional("timeout", value::duration_between("1s", max));
+    Ok(VipProgram { program: program?, timeout: timeout?.unwrap_or(default) })
+}
+
+fn verification(table: &Section<'_>) -> Result<Verification, Reported> {
+    let program = with_timeout(table, DEFAULT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT);
+    let interval = table.optional("interval", value::duration_between("1s", "24h"));
+    Ok(Verification { program: program?, interval: interval?.unwrap_or(DEFAULT_VERIFY_INTERVAL) })
+}

@@ -1,0 +1,240 @@
+//! `routes` and `rules` of a `[[vip]]`: the routes and policy rules that exist while the VIP is on this director.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::IpNet;
+use toml::de::DeValue;
+
+use crate::reading::name::Interface;
+use crate::reading::section::{At, Schema, Section, Unique};
+use crate::reading::value;
+use crate::report::{Fault, Reported};
+use crate::tables::nat::network;
+
+const ROUTE: Schema = Schema {
+    title: "a route",
+    help: "write routes = [{ to = \"default\", via = \"192.0.2.1\" }]",
+    keys: &["to", "via", "interface", "source", "metric", "table", "onlink"],
+};
+
+const RULE: Schema = Schema {
+    title: "a routing rule",
+    help: "write rules = [{ from = \"192.0.2.10\", table = 100 }]",
+    keys: &["from", "to", "fwmark", "table", "priority"],
+};
+
+/// `RT_TABLE_MAIN` and `RT_TABLE_LOCAL`
+const MAIN_TABLE: u32 = 254;
+const LOCAL_TABLE: u32 = 255;
+/// The metric that the kernel gives an IPv6 route without one: `IP6_RT_PRIO_USER`.
+const IPV6_METRIC: u32 = 1024;
+
+/// A unicast route. All values are explicit, so that a route equals what the kernel lists.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VipRoute {
+    /// The gateway. Routes without one sort first, since the kernel accepts a gateway only if it has a route to that gateway.
+    pub via: Option<IpAddr>,
+    pub to: IpNet,
+    pub interface: Interface,
+    /// The source address of this machine's own connections.
+    pub source: Option<IpAddr>,
+    pub metric: u32,
+    pub table: u32,
+    /// Whether the gateway is a neighbour although no route leads to it.
+    pub onlink: bool,
+}
+
+/// A policy rule that selects a routing table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VipRule {
+    pub priority: u32,
+    /// `from` and `to` have the same family. An omitted key is the network of all addresses.
+    pub from: IpNet,
+    pub to: IpNet,
+    pub fwmark: Option<u32>,
+    pub table: u32,
+}
+
+impl VipRule {
+    /// Midway between the kernel's rules for the tables `local` and `main`.
+    pub const DEFAULT_PRIORITY: u32 = 16_384;
+}
+
+/// The network of all addresses of a family.
+#[must_use]
+pub fn all_addresses(is_ipv4: bool) -> IpNet {
+    let address: IpAddr = if is_ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    IpNet::new_assert(address, 0)
+}
+
+/// The arguments of `ip route`.
+impl fmt::Display for VipRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.to)?;
+        if let Some(via) = self.via {
+            write!(f, " via {via}")?;
+        }
+        write!(f, " dev {}", self.interface)?;
+        if let Some(source) = self.source {
+            write!(f, " src {source}")?;
+        }
+        if self.metric != 0 {
+            write!(f, " metric {}", self.metric)?;
+        }
+        if self.table != MAIN_TABLE {
+            write!(f, " table {}", self.table)?;
+        }
+        if self.onlink {
+            f.write_str(" onlink")?;
+        }
+        Ok(())
+    }
+}
+
+/// The arguments of `ip rule`.
+impl fmt::Display for VipRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "from {}", self.from)?;
+        if self.to.prefix_len() > 0 {
+            write!(f, " to {}", self.to)?;
+        }
+        if let Some(mark) = self.fwmark {
+            write!(f, " fwmark {mark}")?;
+        }
+        write!(f, " table {} priority {}", self.table, self.priority)
+    }
+}
+
+pub(super) fn routes(
+    section: &Section<'_>,
+    interface: &Result<Interface, Reported>,
+) -> Result<Vec<VipRoute>, Reported> {
+    let routes = section
+        .each_table("routes", &ROUTE, |table| Ok(At { value: route(table, interface)?, span: table.span }))?;
+    let mut places = Unique::new();
+    for At { value: route, span } in &routes {
+        if let Err(earlier) = places.claim((route.to, route.table, route.metric), *span) {
+            let what = format!("the vip already has a route to {} with this table and metric", route.to);
+            let help = "take one of the two out, or give one a higher `metric`";
+            return Err(section.problems.add_collision(*span, earlier, what, help));
+        }
+    }
+    Ok(routes.into_iter().map(|route| route.value).collect())
+}
+
+fn route(section: &Section<'_>, of_vip: &Result<Interface, Reported>) -> Result<VipRoute, Reported> {
+    let to = section.required_at("to", "add to = \"default\", or a network", destination);
+    let via = section.optional_at("via", gateway);
+    let source = section.optional_at("source", value::address);
+    let interface = section.optional("interface", value::interface);
+    let metric = section.optional("metric", value::integer(0..=u32::MAX));
+    let table = section.optional("table", table);
+    let onlink = section.optional("onlink", value::boolean);
+
+    let to = to?;
+    let via = via?;
+    let source = source?;
+    let network = match (to.value, &via) {
+        (Some(network), _) => network,
+        (None, Some(via)) => all_addresses(via.value.is_ipv4()),
+        (None, None) => {
+            let what = "without `via`, the family of this default route is not known";
+            return Err(section.problems.add(to.span, what, "add `via`, or write \"0.0.0.0/0\" or \"::/0\""));
+        }
+    };
+    let is_ipv4 = network.addr().is_ipv4();
+    if let Some(other) = via.iter().chain(&source).find(|address| address.value.is_ipv4() != is_ipv4) {
+        let what = format!("a route to {network} cannot have the address {}", other.value);
+        return Err(section.problems.add(other.span, what, "use an address of the same family"));
+    }
+    let onlink = onlink?.unwrap_or_default();
+    if onlink && via.is_none() {
+        let span = section.key_or_table_span("onlink");
+        return Err(section.problems.add(
+            span,
+            "`onlink` describes a gateway",
+            "add `via`, or take `onlink` out",
+        ));
+    }
+    let metric = match metric?.unwrap_or_default() {
+        0 if !is_ipv4 => IPV6_METRIC,
+        metric => metric,
+    };
+    Ok(VipRoute {
+        via: via.map(|via| via.value),
+        to: network,
+        interface: interface?.map_or_else(|| of_vip.clone(), Ok)?,
+        source: source.map(|source| source.value),
+        metric,
+        table: table?.unwrap_or(MAIN_TABLE),
+        onlink,
+    })
+}
+
+/// A rule without addresses applies to each family of the VIP.
+pub(super) fn rules(
+    section: &Section<'_>,
+    addresses: &Result<Vec<IpNet>, Reported>,
+) -> Result<Vec<VipRule>, Reported> {
+    let rules = section.each_table("rules", &RULE, |rule| {
+        let from = rule.optional("from", network);
+        let to = rule.optional("to", network);
+        let fwmark = rule.optional("fwmark", value::integer(1..=u32::MAX));
+        let table = rule.required("table", "add table = 100, or the number of another routing table", table);
+        // The kernel's rule for the table `local` has the priority 0.
+        let priority = rule.optional("priority", value::integer(1..=u32::MAX));
+
+        let from = from?;
+        let to = to?;
+        let fwmark = fwmark?;
+        let table = table?;
+        let priority = priority?.unwrap_or(VipRule::DEFAULT_PRIORITY);
+        let mut families: Vec<bool> = from.iter().chain(&to).map(|net| net.addr().is_ipv4()).collect();
+        families.dedup();
+        if families.len() > 1 {
+            let what = "`from` and `to` have different address families";
+            return Err(rule.problems.add(rule.span, what, "write one rule for each family"));
+        }
+        if families.is_empty() {
+            let addresses = addresses.as_ref()?;
+            families = vec![true, false];
+            families.retain(|is_ipv4| addresses.iter().any(|net| net.addr().is_ipv4() == *is_ipv4));
+        }
+        let of_family = |is_ipv4| {
+            let all = all_addresses(is_ipv4);
+            VipRule { priority, from: from.unwrap_or(all), to: to.unwrap_or(all), fwmark, table }
+        };
+        Ok(families.into_iter().map(of_family).collect::<Vec<_>>())
+    })?;
+    Ok(rules.concat())
+}
+
+/// `None` stands for `"default"`.
+fn destination(value: &DeValue<'_>) -> Result<Option<IpNet>, Fault> {
+    if value.as_str() == Some("default") {
+        return Ok(None);
+    }
+    network(value).map(Some)
+}
+
+/// Unlike other addresses of the file, a gateway can be link-local.
+fn gateway(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
+    match value.as_str().map(str::parse::<Ipv6Addr>) {
+        Some(Ok(address)) if address.is_unicast_link_local() => Ok(address.into()),
+        _ => value::address(value),
+    }
+}
+
+fn table(value: &DeValue<'_>) -> Result<u32, Fault> {
+    const HELP: &str =
+        "write \"main\" or the table's number; /etc/iproute2/rt_tables has the numbers of names";
+    match value.as_str() {
+        Some("main") => Ok(MAIN_TABLE),
+        Some(_) => Err(Fault::new("the names of tables can differ between directors", HELP)),
+        None => match value::integer(1..=u32::MAX)(value)? {
+            LOCAL_TABLE => Err(Fault::new("the table `local` belongs to the kernel", HELP)),
+            table => Ok(table),
+        },
+    }
+}

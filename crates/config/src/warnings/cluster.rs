@@ -1,0 +1,164 @@
+//! Warnings about clusters that are valid, but unsafe or unreliable.
+
+use std::time::Duration;
+
+use failover::NoQuorumPolicy;
+use failover::cib::Time;
+
+use crate::diagnostic::{Diagnostic, Place};
+use crate::tables::cluster::Cluster;
+
+/// A quarter of the longest `deadtime`. Above this `keepalive`, no valid `deadtime` covers four heartbeats.
+const MAX_SAFE_KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// A weakness of a cluster's quorum. `lvsd check` and `lvsd cib verify` report the same risks, each in its own words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumRisk {
+    /// The number of voters is even, so a partition into halves leaves no majority.
+    EvenVoters(usize),
+    /// A director without a majority keeps its VIPs.
+    Freeze,
+    /// A director without a majority takes over VIPs.
+    Ignore,
+}
+
+impl QuorumRisk {
+    pub fn of(voters: usize, policy: NoQuorumPolicy) -> impl Iterator<Item = Self> {
+        let even = (voters > 0 && voters.is_multiple_of(2)).then_some(Self::EvenVoters(voters));
+        even.into_iter().chain(match policy {
+            NoQuorumPolicy::Stop => None,
+            NoQuorumPolicy::Freeze => Some(Self::Freeze),
+            NoQuorumPolicy::Ignore => Some(Self::Ignore),
+        })
+    }
+}
+
+impl Cluster {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Diagnostic> {
+        let quorum = self.quorum_risks().map(|risk| self.quorum_warning(risk));
+        let all =
+            self.single_link().into_iter().chain(self.loopback_link()).chain(quorum).chain(self.timing());
+        all.map(|warning| {
+            let place = Place::Named(format!("cluster {}", self.name));
+            Diagnostic::warning(place, warning.message, warning.help).into_advice()
+        })
+    }
+
+    /// Returns the settings with which two directors may own a VIP at once.
+    #[must_use]
+    pub fn risks(&self) -> Vec<String> {
+        let all = self.quorum_risks();
+        let risks = all.filter(|risk| self.tie_break.is_some() || !matches!(risk, QuorumRisk::EvenVoters(_)));
+        risks.map(|risk| self.quorum_warning(risk).to_string()).collect()
+    }
+
+    /// With ids, the DC keeps the number of voters odd, except for two nodes with a tie-break. The status reports too few voters.
+    fn quorum_risks(&self) -> impl Iterator<Item = QuorumRisk> {
+        let all_vote = !self.has_ids || (self.nodes.len() == 2 && self.tie_break.is_some());
+        QuorumRisk::of(self.nodes.len(), self.policy)
+            .filter(move |risk| all_vote || !matches!(risk, QuorumRisk::EvenVoters(_)))
+    }
+
+    fn single_link(&self) -> Option<Diagnostic> {
+        let what = "a single heartbeat link: when it fails, directors that live count as dead";
+        let help = "give each node a second link, through another network";
+        self.nodes
+            .iter()
+            .all(|node| node.links.len() == 1)
+            .then(|| Diagnostic::warning(Place::File, what, help))
+    }
+
+    fn loopback_link(&self) -> Option<Diagnostic> {
+        let link = self.nodes.iter().flat_map(|node| &node.links).find(|link| link.is_loopback())?;
+        Some(Diagnostic::warning(Place::File, format!("no other machine can reach the link {link}"), ""))
+    }
+
+    fn quorum_warning(&self, risk: QuorumRisk) -> Diagnostic {
+        let unsafe_policy = |action| {
+            let what = format!(
+                "no_quorum_policy = \"{}\" is unsafe: a director without a majority {action}: two may answer at once",
+                self.policy.name()
+            );
+            Diagnostic::warning(Place::File, what, "\"stop\" is safe")
+        };
+        match risk {
+            QuorumRisk::Freeze => {
+                unsafe_policy("keeps its vips, which the majority may have given to another")
+            }
+            QuorumRisk::Ignore => {
+                unsafe_policy("takes all vips that it misses, as do those that it does not hear")
+            }
+            QuorumRisk::EvenVoters(_) if self.tie_break.is_some() => {
+                let what = "tie_break = \"ping\": when both nodes reach the ping hosts and not each other, two directors may answer \
+                            at once";
+                Diagnostic::warning(Place::File, what, "a third node with role = \"witness\" is safe")
+            }
+            QuorumRisk::EvenVoters(2) => {
+                let action = match self.policy {
+                    NoQuorumPolicy::Stop => "gives up its vips",
+                    NoQuorumPolicy::Freeze => "takes none",
+                    NoQuorumPolicy::Ignore => "takes all, safe or not",
+                };
+                let what =
+                    format!("two voters: when one of them dies, the other has no majority and {action}");
+                Diagnostic::warning(Place::File, what, "add a third node with role = \"witness\"")
+            }
+            QuorumRisk::EvenVoters(even) => {
+                let what = format!(
+                    "{even} voters: split in halves, neither has a majority, and they survive no more deaths than {} would",
+                    even - 1
+                );
+                Diagnostic::warning(Place::File, what, "add a node with role = \"witness\"")
+            }
+        }
+    }
+
+    /// Returns warnings about cluster timers that cause false alarms or needless failovers.
+    #[must_use]
+    pub fn timing(&self) -> Vec<Diagnostic> {
+        let [keepalive, warntime, deadtime, initdead] =
+            [self.keepalive, self.warntime, self.deadtime, self.initdead].map(Time);
+        let mut warnings = Vec::new();
+        let mut warn = |key: &str, what: String, help: String| {
+            let warning = Diagnostic::warning(Place::Named(key.to_owned()), what, help);
+            warnings.push(Diagnostic { code: Some("timing"), ..warning });
+        };
+        if self.deadtime < self.keepalive * 4 {
+            let what = format!(
+                "a deadtime of {deadtime} is less than four times the keepalive of {keepalive}: after a few lost heartbeats a node \
+                 counts as dead"
+            );
+            if self.keepalive > MAX_SAFE_KEEPALIVE {
+                warn("keepalive", what, format!("use a keepalive of {} or less", Time(MAX_SAFE_KEEPALIVE)));
+            } else {
+                warn("deadtime", what, at_least(self.keepalive * 4));
+            }
+        }
+        if self.warntime < self.keepalive * 2 {
+            let what = format!(
+                "a warntime of {warntime} is less than twice the keepalive of {keepalive}: each lost heartbeat is reported"
+            );
+            warn("warntime", what, at_least(self.keepalive * 2));
+        }
+        // The margin of `initdead` is 2 %, because the clock of each node may drift by 1 %.
+        if self.initdead < self.deadtime + self.deadtime / 50 {
+            let what = format!(
+                "an initdead of {initdead} is hardly more than the deadtime of {deadtime}: clocks that differ use it up"
+            );
+            warn("initdead", what, at_least(self.deadtime * 2));
+        }
+        if let Some(ping) = self.ping.as_ref().filter(|ping| ping.dampen <= self.deadtime) {
+            let what = format!(
+                "a dampen of {} is not more than the deadtime of {deadtime}: VIPs move because of a ping host before a node \
+                 counts as dead",
+                Time(ping.dampen)
+            );
+            warn("ping", what, at_least(self.deadtime * 2));
+        }
+        warnings
+    }
+}
+
+fn at_least(min: Duration) -> String {
+    format!("use {} or more", Time(min))
+}
