@@ -67,7 +67,7 @@ use crate::types::{ClusterId, LinkId, MemberId, NodeId, NodeSet};
 use crate::wire::{self, Body, Header, Hello, Unverified};
 use boots::Boots;
 use rejection::Counters;
-use session::{Keys, Peer};
+use session::{Keys, PeerSessions};
 
 pub use rejection::Rejection;
 
@@ -84,7 +84,7 @@ pub struct Channel {
     hellos: u64,
     /// The HMAC keys for each peer.
     keys: BTreeMap<NodeId, Keys>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerSessions>,
     boots: Boots,
     rejections: Counters,
     /// The safeguard of the protocol that a test has disabled, to show that it is needed. `None` in production.
@@ -141,7 +141,7 @@ impl Channel {
             // Each epoch takes at least one hello, so a member that is listed again gets none of its former tokens.
             self.peers.entry(member.slot()).or_insert_with(|| {
                 self.boots.add(member.slot());
-                Peer::new(member, self.links, self.hellos)
+                PeerSessions::new(member, self.links, self.hellos)
             });
         }
         self.boots.retain(|node| self.peers.contains_key(node));
@@ -151,8 +151,9 @@ impl Channel {
     /// Replaces the keys that authenticate cluster datagrams. The sessions with peers and their tokens stay valid.
     pub fn set_keys(&mut self, ring: &KeyRing) {
         let me = self.peers.get(&self.me).map(|me| me.member);
-        let derive =
-            |peer: &Peer| Some((peer.member.slot(), Keys::derive(ring, self.cluster, me?, peer.member)));
+        let derive = |peer: &PeerSessions| {
+            Some((peer.member.slot(), Keys::derive(ring, self.cluster, me?, peer.member)))
+        };
         self.keys = self.peers.values().filter_map(derive).collect();
     }
 
@@ -190,7 +191,7 @@ impl Channel {
     /// `sequence` has to increase with each message, and to be the same for each link on which a message is sent.
     /// The result is empty if `to` is no member.
     pub fn seal(&mut self, to: NodeId, link: LinkId, sequence: u64, message: &Message) -> Vec<u8> {
-        match self.peers.get(&to).and_then(Peer::token) {
+        match self.peers.get(&to).and_then(PeerSessions::token) {
             Some(token) => self.encode(to, link, token, sequence, &Body::Message(message)),
             None => self.hello(to, link, Hello::Request),
         }
@@ -210,23 +211,26 @@ impl Channel {
         let verified = unverified.verify(self.key_for(unverified.header())?)?;
         let Header { sender: from, link, session, token, sequence, .. } = *verified.header();
         let body = verified.body()?;
+
         let checks_token = self.guards(Guard::SessionToken);
         let checks_replay = self.guards(Guard::ReplayWindow);
         let peer = self.peers.get_mut(&from).ok_or(Rejection::UnknownNode)?;
-        let issued = peer.issue_token(session, from, &self.secret);
+        let issued_token = peer.issue_token(session, from, &self.secret);
         let origin = Origin { from, link, session, sequence };
         let is_other_boot = self.boots.is_other(from, session);
+
         let responds = match body {
-            Body::Message(_) if token == issued && !self.boots.admits(now, origin) => {
+            Body::Message(_) if token == issued_token && !self.boots.admits(now, origin) => {
                 return self.refuse(now, origin);
             }
             // Only a heartbeat makes the core forget the acknowledgements that it owes to the former boot.
-            Body::Message(Message::Document(_)) if token == issued && is_other_boot => {
+            Body::Message(Message::Document(_)) if token == issued_token && is_other_boot => {
                 return Err(Rejection::OtherBoot);
             }
-            Body::Message(mut message) if token == issued || !checks_token => {
+            Body::Message(mut message) if token == issued_token || !checks_token => {
                 peer.accept_session(session, token, now);
-                if !peer.accept_message(link, sequence, now) && checks_replay {
+                let is_new = peer.accept_message(link, sequence, now);
+                if !is_new && checks_replay {
                     return Err(Rejection::Replayed);
                 }
                 if let Message::Heartbeat(heartbeat) = &mut message {
@@ -249,7 +253,8 @@ impl Channel {
             }
             Body::Hello(Hello::Response { .. } | Hello::Duplicate { .. }) => return Err(Rejection::Stale),
         };
-        let response = Hello::Response { echo: session, token: issued };
+
+        let response = Hello::Response { echo: session, token: issued_token };
         Ok(Received::Hello { from, link, reply: responds.then(|| self.hello(from, link, response)) })
     }
 
@@ -257,12 +262,17 @@ impl Channel {
     fn refuse(&mut self, now: BootTime, origin: Origin) -> Result<Received, Rejection> {
         let Origin { from, link, session, sequence } = origin;
         let peer = self.peers.get_mut(&from).ok_or(Rejection::UnknownNode)?;
-        if peer.is_accepted(session) && !peer.accept_message(link, sequence, now) {
-            return Err(Rejection::Replayed);
+        if peer.is_accepted(session) {
+            let is_new = peer.accept_message(link, sequence, now);
+            if !is_new {
+                return Err(Rejection::Replayed);
+            }
         }
-        if !(self.boots.refuse(now, origin) && peer.may_respond(link, session, now)) {
+        let is_duplicate = self.boots.refuse(now, origin);
+        if !is_duplicate || !peer.may_respond(link, session, now) {
             return Err(Rejection::OtherBoot);
         }
+
         self.rejections.count(Rejection::OtherBoot);
         Ok(Received::Hello {
             from,

@@ -14,6 +14,7 @@ pub(crate) mod arbitrary;
 mod document;
 mod duration;
 mod text;
+mod version;
 mod voters;
 
 use std::borrow::Cow;
@@ -21,15 +22,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::types::{NoQuorumPolicy, Role};
-use crate::verdicts::Verdicts;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use crate::score::Score;
 
-pub use document::{Digest, Document, DocumentId, InvalidVersion, Version};
+pub use document::{Digest, Document};
 pub use duration::Time;
 pub use text::{MAX_BYTES, Problems};
+pub use version::{DocumentId, InvalidVersion, Version};
 pub use voters::Voters;
 
 /// The lowest [format level](crate::wire) at which nodes know `with` and the monitors of VIPs.
@@ -152,13 +153,14 @@ impl Declaration {
     #[must_use]
     pub fn has_required_monitor(&self, vip: &str) -> bool {
         let leader = self.leader_of(vip);
-        self.vips.iter().any(|it| it.name == leader && it.has_required_monitor())
+        self.vips.iter().any(|resource| resource.name == leader && resource.has_required_monitor())
     }
 
     /// The VIP that `with` of this VIP names, or else the VIP itself.
     #[must_use]
     pub fn leader_of<'a>(&'a self, vip: &'a str) -> &'a str {
-        self.vips.iter().find(|it| it.name == vip).and_then(|it| it.with.as_deref()).unwrap_or(vip)
+        let resource = self.vips.iter().find(|resource| resource.name == vip);
+        resource.and_then(|resource| resource.with.as_deref()).unwrap_or(vip)
     }
 
     /// The VIPs that stay together with this VIP, and then the VIP itself, even if it is not declared.
@@ -166,8 +168,8 @@ impl Declaration {
         let leader = self.leader_of(vip);
         self.vips
             .iter()
-            .filter(move |it| it.name != vip && it.with.as_ref().unwrap_or(&it.name) == leader)
-            .map(|it| it.name.as_str())
+            .filter(move |other| other.name != vip && other.with.as_ref().unwrap_or(&other.name) == leader)
+            .map(|other| other.name.as_str())
             .chain([vip])
     }
 
@@ -220,13 +222,7 @@ pub struct Resource {
 impl Resource {
     #[must_use]
     pub fn has_required_monitor(&self) -> bool {
-        self.monitors.iter().any(|it| it.required)
-    }
-
-    /// Names the monitors in a set of [`Verdicts`]. A node with another file can report monitors that are not declared.
-    pub fn monitor_names(&self, set: u8) -> impl Iterator<Item = &str> {
-        Verdicts::positions(set)
-            .map(|position| self.monitors.get(position).map_or("of the vip", |it| &it.name))
+        self.monitors.iter().any(|monitor| monitor.required)
     }
 }
 

@@ -23,6 +23,7 @@
 
 mod coordinator;
 mod election;
+mod env;
 mod event;
 mod fail_counts;
 mod grace;
@@ -62,6 +63,7 @@ pub use view::{LeaseState, LinkView, NodeView, View, VipView};
 
 use coordinator::{Coordinator, Nodes};
 use election::{Election, ElectionContext, Leadership};
+use env::Env;
 use event::Outbox;
 use fail_counts::FailCounts;
 use heartbeat::{AckRequest, Heartbeats};
@@ -70,7 +72,6 @@ use membership::{Arrival, Membership};
 use placements::LatestPlacements;
 use quorum::{Electorate, Quorum};
 use replica::Replica;
-use settings::Env;
 use trust::FlapDamping;
 
 /// The failover state machine of one node. See the [module](self).
@@ -113,16 +114,20 @@ impl Core {
         documents: StoredDocuments,
         random: u64,
     ) -> Self {
-        let hold_off = match stored.filter(|_| documents.accepted.is_some()) {
-            Some(stored) => longest_grant(stored.lease.max(settings.deadtime)),
-            None => settings.initdead.max(longest_grant(settings.deadtime)),
+        let hold_off = match stored {
+            Some(stored) if documents.accepted.is_some() => {
+                longest_grant(stored.lease.max(settings.deadtime))
+            }
+            _ => settings.initdead.max(longest_grant(settings.deadtime)),
         };
+
         let replica = Replica::new(documents);
         let mut stored = stored.unwrap_or_default();
         // The accepted CIB document may have reached the disk before its election term did.
         if replica.accepted().term > stored.term {
             stored = HardState { term: replica.accepted().term, vote: None, ..stored };
         }
+
         let voters = Electorate::new(replica.accepted_cib(), &settings);
         let env = Env { now, started: now, settings, voters, disabled: None };
         let mut core = Self {
@@ -172,6 +177,7 @@ impl Core {
         }
         // End expired VIP leases and expired leadership first, so that they cannot influence how the event is handled.
         self.expire();
+
         match event {
             Event::Timeout => {}
             Event::Message(origin, _) if self.env.settings.others().all(|node| node != origin.from) => {}
@@ -183,7 +189,8 @@ impl Core {
                 }
             }
             Event::Message(origin, Message::Document(message)) => {
-                if self.membership.receive_document_message(origin) {
+                let is_new = self.membership.receive_document_message(origin);
+                if is_new {
                     let leadership = self.leadership();
                     self.replica.receive(&self.env, origin.from, &message, leadership, &mut self.out);
                 }
@@ -214,6 +221,7 @@ impl Core {
             }
             Event::Reconfigured(settings) => self.on_reconfigured(*settings),
         }
+
         self.update_membership();
         self.update_election();
         self.update_replica();
@@ -342,14 +350,16 @@ impl Core {
 
     fn on_heartbeat(&mut self, origin: Origin, heartbeat: Heartbeat) -> Arrival {
         let Origin { from, sequence, .. } = origin;
-        let earlier = self.membership.last_heartbeat(from).map(|it| &it.status.routed_vips[..]);
-        let has_other_routed_vips = earlier.unwrap_or_default() != heartbeat.status.routed_vips;
+        let former_routed_vips =
+            self.membership.last_heartbeat(from).map(|last| &last.status.routed_vips[..]);
+        let has_other_routed_vips = former_routed_vips.unwrap_or_default() != heartbeat.status.routed_vips;
         let arrival = self.membership.receive(&self.env, origin, &heartbeat, &mut self.out);
         match arrival {
             Arrival::Copy => return arrival,
             Arrival::Restarted => self.heartbeats.restarted(from),
             Arrival::Overtaken | Arrival::Unchanged | Arrival::Changed => {}
         }
+
         // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement that it carries counts.
         if heartbeat.wants_ack {
             // Delay the acknowledgement if the sender is a cluster leader (DC) without VIPs that is answering this node and has a majority
@@ -363,6 +373,7 @@ impl Core {
         if arrival == Arrival::Overtaken {
             return arrival;
         }
+
         if has_other_routed_vips {
             self.out.push(Output::RoutedVipsChanged);
         }
@@ -383,7 +394,8 @@ impl Core {
             self.out.urgent = true;
         }
         let leadership = self.leadership();
-        if self.replica.observe(&self.env, from, &heartbeat, leadership, &mut self.out) {
+        let has_committed = self.replica.observe(&self.env, from, &heartbeat, leadership, &mut self.out);
+        if has_committed {
             self.on_committed();
         }
         self.membership.record(from, heartbeat);
@@ -426,10 +438,10 @@ impl Core {
     }
 
     fn on_reconfigured(&mut self, settings: Settings) {
-        let before = std::mem::replace(&mut self.env.settings, settings);
+        let old_settings = std::mem::replace(&mut self.env.settings, settings);
         self.adopt_voters();
-        for node in before.others().chain(self.env.settings.others()) {
-            if before.member(node) != self.env.settings.member(node) {
+        for node in old_settings.others().chain(self.env.settings.others()) {
+            if old_settings.member(node) != self.env.settings.member(node) {
                 self.membership.forget(&self.env, node);
                 self.heartbeats.forget(node);
                 self.election.forget(node);
@@ -449,8 +461,8 @@ impl Core {
         if self.status == status {
             return;
         }
-        let before = std::mem::replace(&mut self.status, status);
-        if before.faults.keys().any(|vip| !self.status.faults.contains_key(vip)) {
+        let old_status = std::mem::replace(&mut self.status, status);
+        if old_status.faults.keys().any(|vip| !self.status.faults.contains_key(vip)) {
             self.membership.reconnected(self.env.now);
         }
         self.out.urgent = true;
@@ -463,10 +475,11 @@ impl Core {
                 self.out.push(Output::Probe(placement.vip));
             }
         }
-        let own = self.node_status();
+
+        let local_status = self.node_status();
         let can_blame = self.membership.can_blame_others(&self.env);
         for node in self.env.settings.nodes() {
-            if let Some(works) = self.membership.works(&self.env, node, &own) {
+            if let Some(works) = self.membership.works(&self.env, node, &local_status) {
                 let is_to_blame = can_blame || node == self.env.settings.me;
                 self.trust.update(self.env.now, node, works, is_to_blame);
             }
@@ -476,8 +489,8 @@ impl Core {
     fn update_election(&mut self) {
         let context = self.election_context();
         if self.election.tick(&self.env, &context, &mut self.out) {
-            let own = self.node_status();
-            let reports = self.membership.reports(&self.env, &own, None, &[]);
+            let local_status = self.node_status();
+            let reports = self.membership.reports(&self.env, &local_status, None, &[]);
             self.coordinator = Coordinator::new(&self.env, &reports, self.replica.has_uncommitted());
             self.replica.reaccept(&self.env, self.election.term(), &mut self.out);
             // A DC without a majority may not know the placements that are in force.
@@ -492,7 +505,7 @@ impl Core {
         let has_accepted = |node: &NodeId| {
             let heartbeat = self.membership.heartbeat(&self.env, *node);
             // A peer that has entered a later election term does not count: it may have accepted the CIB document too late.
-            let accepted = heartbeat.map(|it| (it.term, it.document.id));
+            let accepted = heartbeat.map(|last| (last.term, last.document.id));
             accepted == Some((self.election.term(), self.replica.accepted()))
         };
         self.env.settings.others().filter(has_accepted).chain([self.env.settings.me]).collect()
@@ -500,8 +513,10 @@ impl Core {
 
     fn update_replica(&mut self) {
         let leadership = self.leadership();
-        let votes = (self.env.voters.among(self.accepted_by()), self.quorum().acquire);
-        if self.replica.tick(&self.env, leadership, votes, &mut self.out) {
+        let accepted_by = self.env.voters.among(self.accepted_by());
+        let majority = self.quorum().acquire;
+        let has_committed = self.replica.tick(&self.env, leadership, accepted_by, majority, &mut self.out);
+        if has_committed {
             self.on_committed();
         }
     }
@@ -509,14 +524,14 @@ impl Core {
     /// Applies a newly committed CIB document to the constraints, flap damping and fail counts.
     fn on_committed(&mut self) {
         let constraints = constraints(&self.replica, &self.env.settings);
-        let before = std::mem::replace(&mut self.constraints, constraints);
-        self.constraints.begin_moves(&before);
+        let old_constraints = std::mem::replace(&mut self.constraints, constraints);
+        self.constraints.begin_moves(&old_constraints);
         for node in self.env.settings.nodes() {
-            if self.constraints.has_cleaned(node) && !before.has_cleaned(node) {
+            if self.constraints.has_cleaned(node) && !old_constraints.has_cleaned(node) {
                 self.trust.restore(node);
             }
             let is_standby = self.constraints.standby.contains(node);
-            if is_standby != before.standby.contains(node) {
+            if is_standby != old_constraints.standby.contains(node) {
                 self.out.notify(Notice::Standby(node, is_standby));
             }
         }
@@ -529,10 +544,11 @@ impl Core {
         if !leadership.is_dc {
             return;
         }
-        let own = self.node_status();
+        let local_status = self.node_status();
         let fail_count = self.fail_counts.report(&self.env, &self.constraints);
         let requests = self.leases.requests();
-        let reports = self.membership.reports(&self.env, &own, fail_count, &requests);
+        let reports = self.membership.reports(&self.env, &local_status, fail_count, &requests);
+
         if self.replica.is_writable(&self.env, leadership) {
             let committed = self.replica.committed().cib();
             let declaration = self.env.settings.declaration.at_level(self.membership.format_level(&self.env));
@@ -548,12 +564,14 @@ impl Core {
                 self.replica.write(&self.env, &document, leadership.term, &mut self.out);
             }
         }
+
         self.coordinator.grace.update(&self.env, &reports, &self.placements, &mut self.constraints);
         for vip in &mut self.constraints.vips {
             if self.leaving.is_some() && self.leases.is_sole(vip.id) {
                 vip.kept_by = Some(self.env.settings.me);
             }
         }
+
         let fenced = self.env.settings.others().filter(|node| self.is_fenced(*node)).collect();
         let majority = self.quorum().acquire;
         let has_uncommitted = self.replica.has_uncommitted();
@@ -577,18 +595,19 @@ impl Core {
                 && !self.status.faults.contains_key(vip)
                 && !self.fail_counts.blocks(&self.env, *vip)
         };
-        let placed = self.placements.vips.iter().filter(|it| it.owner == Some(me) && !self.abandons(it.vip));
-        let mut wanted: Vec<VipId> = placed.map(|placement| placement.vip).collect();
-        if self.placements.revision == PlacementRevision::default() {
+        let mut wanted: Vec<VipId> = if self.placements.revision == PlacementRevision::default() {
             // After a restart, keep the VIPs inherited from the previous process until this node knows the cluster's VIP placements.
-            wanted = self.leases.requests();
-        }
+            self.leases.requests()
+        } else {
+            let placed_here = self.placements.vips.iter().filter(|placement| placement.owner == Some(me));
+            placed_here.map(|placement| placement.vip).filter(|vip| !self.abandons(*vip)).collect()
+        };
         wanted.retain(is_wanted);
+
         let quorum = self.quorum();
-        self.leases.update_endless(self.env.now, quorum, self.is_sole_voter(), |vip| {
-            let vip = self.constraints.vip(vip).filter(|vip| vip.reserved_for == Some(me));
-            vip.is_some_and(|vip| vip.unmanaged)
-        });
+        let is_unmanaged_here =
+            |id| self.constraints.vip(id).is_some_and(|vip| vip.reserved_for == Some(me) && vip.unmanaged);
+        self.leases.update_endless(self.env.now, quorum, self.is_sole_voter(), is_unmanaged_here);
         // The lease on a VIP that is managed again may have ended long ago.
         self.leases.expire(&self.env, quorum, &mut self.out);
         wanted.extend(self.leases.requests().into_iter().filter(|vip| self.leases.is_unmanaged(*vip)));
@@ -612,22 +631,25 @@ impl Core {
         let is_urgent = std::mem::take(&mut self.out.urgent);
         let is_broadcast = is_urgent
             || self.next_broadcast().is_none_or(|at| at <= self.env.now)
-            || wants_ack && self.can_broadcast_with_ack();
+            || (wants_ack && self.can_broadcast_with_ack());
         let election = if is_broadcast { self.election.request(&self.env) } else { None };
         if is_broadcast {
             self.election.on_broadcast(&self.env);
             self.heartbeats.on_broadcast(&self.env);
         }
-        let mut state = None;
+
+        // The part that is equal for all peers is built at most once.
+        let mut template = None;
         for node in self.env.settings.others() {
             let is_addressed =
                 is_broadcast && (wants_ack || is_urgent || self.heartbeats.is_due(&self.env, node));
-            let request = self.heartbeats.requested_ack(node).filter(|it| is_addressed || !it.can_wait);
+            let request =
+                self.heartbeats.requested_ack(node).filter(|request| is_addressed || !request.can_wait);
             let ack = request.and_then(|request| self.acknowledge(node, request));
             if is_addressed || ack.is_some() {
                 let wants_ack = wants_ack && is_addressed;
-                let state = state.get_or_insert_with(|| self.heartbeat()).clone();
-                let heartbeat = Heartbeat { election, wants_ack, ack, ..state };
+                let common = template.get_or_insert_with(|| self.heartbeat()).clone();
+                let heartbeat = Heartbeat { election, wants_ack, ack, ..common };
                 self.heartbeats.send(&self.env, node, heartbeat, &mut self.out);
             }
         }
@@ -655,13 +677,13 @@ impl Core {
         vips.retain(|vip| self.replica.allows(&self.env, *vip, to) && !self.is_fenced(to));
         if to != self.env.settings.me && self.replica.accepted_cib().voters.is_some() {
             // The lease of a sole voter can outlast its grant to itself.
-            vips.retain(|vip| self.leases.state(*vip).is_none_or(|it| it == lease::State::Requested));
+            vips.retain(|vip| self.leases.state(*vip).is_none_or(|state| state == lease::State::Requested));
         }
         vips
     }
 
     fn is_fenced(&self, node: NodeId) -> bool {
-        self.membership.last_heartbeat(node).is_some_and(|it| self.replica.is_fenced(it.document.id))
+        self.membership.last_heartbeat(node).is_some_and(|last| self.replica.is_fenced(last.document.id))
     }
 
     /// Whether this node has leases or votes to renew.
@@ -681,14 +703,17 @@ impl Core {
         if !self.needs_acks() {
             return self.heartbeats.next_due(&self.env);
         }
+
         let last = self.heartbeats.last_broadcast()?;
         let quorum = self.quorum();
-        let renewed = last + lease::usable(&self.env, settings.deadtime);
-        let awaits_answers = self.leases.await_grants(renewed, self.election.has_quorum(), quorum)
+        let renewed_until = last + lease::usable(&self.env, settings.deadtime);
+        let awaits_answers = self.leases.await_grants(renewed_until, self.election.has_quorum(), quorum)
             || self.election.awaits_answers(&self.env, last, quorum.acquire);
         let interval = if awaits_answers {
             settings.keepalive / 4
-        } else if self.leases.is_empty() && self.placements.vips.iter().any(|it| it.owner.is_some()) {
+        } else if self.leases.is_empty()
+            && self.placements.vips.iter().any(|placement| placement.owner.is_some())
+        {
             // A cluster leader (DC) without VIPs waits longer, so that its heartbeat can be combined with the acknowledgement of an owner's
             // heartbeat.
             settings.keepalive * 5 / 4

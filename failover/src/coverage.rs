@@ -43,7 +43,7 @@ impl Coverage {
         reported
             .iter()
             .copied()
-            .find(|it| it.vip == vip)
+            .find(|coverage| coverage.vip == vip)
             .unwrap_or_else(|| Self::without_deficits(vip, realservers))
     }
 

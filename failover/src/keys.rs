@@ -109,7 +109,9 @@ impl KeyRing {
     /// Whether all keys of `other` are valid here, wherever they stand in the file.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
-        other.keys.iter().all(|key| self.keys.iter().any(|it| *it == Key { line: it.line, ..key.clone() }))
+        other.keys.iter().all(|key| {
+            self.keys.iter().any(|candidate| *candidate == Key { line: candidate.line, ..key.clone() })
+        })
     }
 
     /// The signing key and the key with this number.
@@ -120,21 +122,28 @@ impl KeyRing {
     }
 
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        // The position and the key numbers of the `auth` line. As in Heartbeat, the first key signs, and the others only have to exist.
-        let mut auth: Option<(usize, u8, Vec<u8>)> = None;
+        /// As in Heartbeat, the first key of the `auth` line signs, and the others only have to exist.
+        struct AuthLine {
+            line: usize,
+            signer: u8,
+            others: Vec<u8>,
+        }
+
+        let mut auth: Option<AuthLine> = None;
         let mut keys: Vec<Key> = Vec::new();
-        for (line, text) in (1..).zip(text.lines()).map(|(line, text)| (line, text.trim())) {
+        for (line, text) in (1..).zip(text.lines().map(str::trim)) {
             let error = |kind| KeyError { line, kind };
             match split_word(text) {
                 ("", _) => {}
                 (comment, _) if comment.starts_with('#') => {}
                 ("auth", numbers) => {
-                    if let Some((first, ..)) = auth {
-                        return Err(error(ErrorKind::DuplicateAuth(first)));
+                    if let Some(first) = &auth {
+                        return Err(error(ErrorKind::DuplicateAuth(first.line)));
                     }
                     let (signer, others) = split_word(numbers);
+                    let signer = parse_number(signer).map_err(error)?;
                     let others: Result<_, _> = others.split_whitespace().map(parse_number).collect();
-                    auth = Some((line, parse_number(signer).map_err(error)?, others.map_err(error)?));
+                    auth = Some(AuthLine { line, signer, others: others.map_err(error)? });
                 }
                 (number, rest) => {
                     let key = Key::parse(line, number, rest).map_err(error)?;
@@ -145,7 +154,8 @@ impl KeyRing {
                 }
             }
         }
-        let Some((line, signer, others)) = auth else {
+
+        let Some(AuthLine { line, signer, others }) = auth else {
             let line = keys.first().map_or(1, |key| key.line);
             return Err(KeyError { line, kind: ErrorKind::MissingAuth });
         };
@@ -154,7 +164,9 @@ impl KeyRing {
             key.ok_or(KeyError { line, kind: ErrorKind::UnknownKey(number) })
         };
         let signer = find(signer)?.clone();
-        others.into_iter().try_for_each(|number| find(number).map(drop))?;
+        for number in others {
+            find(number)?;
+        }
         Ok(Self { signer, keys })
     }
 
@@ -291,8 +303,10 @@ pub fn read(path: &std::path::Path, owner: u32) -> Result<Vec<u8>, ReadError> {
     if mode & 0o077 != 0 {
         return Err(ReadError::Mode(mode));
     }
+
     let mut bytes = Vec::new();
-    if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {
+    let size = file.take(MAX_SIZE + 1).read_to_end(&mut bytes)?;
+    if size as u64 > MAX_SIZE {
         return Err(ReadError::Unsuitable(
             "it is larger than 64 KiB, so it does not contain keys",
             "name another file",

@@ -69,8 +69,16 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// Whether this heartbeat has no new information about its sender, compared with `earlier`.
     pub(crate) fn repeats(&self, earlier: &Self) -> bool {
-        let state =
-            |it: &Self| (it.term, it.leader, it.lease, it.placements.revision, it.document, it.fail_count);
+        let state = |heartbeat: &Self| {
+            (
+                heartbeat.term,
+                heartbeat.leader,
+                heartbeat.lease,
+                heartbeat.placements.revision,
+                heartbeat.document,
+                heartbeat.fail_count,
+            )
+        };
         self.election.is_none()
             && state(self) == state(earlier)
             && self.status == earlier.status

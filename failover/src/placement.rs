@@ -61,10 +61,10 @@ impl Constraints {
         for &index in &self.sequence {
             let Some(vip) = self.vips.get(index) else { continue };
             let owner = owners.get(index).copied().flatten();
-            let nodes = nodes(owner);
-            let input = AllocationInput { nodes, owners, places: &places };
+            let input = AllocationInput { nodes: nodes(owner), owners, places: &places };
             candidates.clear();
             candidates.extend(self.priorities(index, vip, input, counts));
+
             let mut allocation = Allocation {
                 vip,
                 owner,
@@ -84,6 +84,7 @@ impl Constraints {
             {
                 allocation.node = owner;
             }
+
             let node = allocation.node;
             results.push((index, result(&allocation)));
             if let Some(place) = places.get_mut(index) {
@@ -93,6 +94,7 @@ impl Constraints {
                 *count += 1;
             }
         }
+
         results.sort_unstable_by_key(|(index, _)| *index);
         results.into_iter().map(|(_, result)| result).collect()
     }
@@ -106,19 +108,21 @@ impl Constraints {
         may_preempt: impl FnMut(&Vip, NodeId) -> bool,
     ) -> Vec<Placement> {
         let owners: Vec<Option<NodeId>> = self.vips.iter().map(|vip| current.owner(vip.id)).collect();
-        let mut placements =
-            self.allocate(nodes, &owners, starting, may_preempt, |it| match current.get(it.vip.id) {
-                Some(placement) if it.node.is_some() && it.node == it.owner => *placement,
-                _ => Placement { vip: it.vip.id, owner: it.node, reason: it.reason() },
-            });
+        let mut placements = self.allocate(nodes, &owners, starting, may_preempt, |allocation| match current
+            .get(allocation.vip.id)
+        {
+            Some(placement) if allocation.node.is_some() && allocation.node == allocation.owner => *placement,
+            _ => Placement { vip: allocation.vip.id, owner: allocation.node, reason: allocation.reason() },
+        });
+
         // A follower that moves with its leader has the same reason.
         for (index, (vip, owner)) in self.vips.iter().zip(&owners).enumerate() {
-            let leader = vip.leader.filter(|leader| owners.get(*leader) == Some(owner));
-            if let Some(leader) = leader.and_then(|leader| placements.get(leader).copied())
-                && let Some(own) =
-                    placements.get_mut(index).filter(|it| it.owner == leader.owner && it.owner != *owner)
-            {
-                own.reason = leader.reason;
+            let Some(leader_index) = vip.leader else { continue };
+            let Some(leader) = placements.get(leader_index).copied() else { continue };
+            let Some(follower) = placements.get_mut(index) else { continue };
+            let were_together = owners.get(leader_index) == Some(owner);
+            if were_together && follower.owner == leader.owner && follower.owner != *owner {
+                follower.reason = leader.reason;
             }
         }
         placements.sort_unstable_by_key(|placement| placement.vip);
@@ -133,26 +137,36 @@ impl<'a> Allocation<'a> {
     }
 
     fn choose(&mut self, starting: bool) {
-        let eligible = || self.candidates.iter().filter(|it| it.is_eligible());
+        let eligible = || self.candidates.iter().filter(|candidate| candidate.is_eligible());
         let Some(best) = eligible().max() else { return };
         if starting
             && self.owner.is_none()
-            && (eligible().any(|it| it.readiness < Readiness::Config) || self.awaits_monitors())
+            && (eligible().any(|candidate| candidate.readiness < Readiness::Config) || self.awaits_monitors())
         {
             return;
         }
-        let rank = |it: &Priority| {
-            (it.fitness, it.isolated_vips, it.is_assignable, it.failing_monitors, it.readiness)
+
+        let rank = |candidate: &Priority| {
+            (
+                candidate.fitness,
+                candidate.isolated_vips,
+                candidate.is_assignable,
+                candidate.failing_monitors,
+                candidate.readiness,
+            )
         };
-        let ready = || eligible().filter(|it| rank(it) == rank(best));
-        let pings = |it: &Priority| self.input.nodes.get(it.node.0.index()).and_then(|node| node.pings);
-        let unconnected = ready().all(|it| pings(it) == Some(0))
-            || ready().all(|it| it.connectivity.realservers == 0)
+        let best_ranked = || eligible().filter(|candidate| rank(candidate) == rank(best));
+        let pings =
+            |candidate: &Priority| self.input.nodes.get(candidate.node.0.index()).and_then(|node| node.pings);
+        let unconnected = best_ranked().all(|candidate| pings(candidate) == Some(0))
+            || best_ranked().all(|candidate| candidate.connectivity.realservers == 0)
             || self.owner.is_some_and(|owner| self.has_lost_network(owner));
-        let may_stay = |it: &&Priority| it.is_owner && (it.moved || self.vip.moved_to.is_none());
-        let owner = ready().find(may_stay).filter(|_| unconnected && !best.fitness.keeps);
-        self.node = Some(owner.unwrap_or(best).node.0);
-        self.unconnected = owner.is_some();
+        let may_stay =
+            |candidate: &&Priority| candidate.is_owner && (candidate.moved || self.vip.moved_to.is_none());
+        let staying_owner =
+            if unconnected && !best.fitness.keeps { best_ranked().find(may_stay) } else { None };
+        self.node = Some(staying_owner.unwrap_or(best).node.0);
+        self.unconnected = staying_owner.is_some();
     }
 
     fn has_lost_network(&self, node: NodeId) -> bool {
@@ -164,7 +178,7 @@ impl<'a> Allocation<'a> {
     fn awaits_monitors(&self) -> bool {
         self.candidates
             .iter()
-            .flat_map(|it| self.terms(it.node.0))
+            .flat_map(|candidate| self.terms(candidate.node.0))
             .any(|term| matches!(term.reason, Reason::NoResult { .. }))
     }
 
@@ -185,6 +199,7 @@ impl<'a> Allocation<'a> {
         if !self.input.nodes.get(from.index()).is_some_and(|node| node.state.is_heard()) {
             return PlacementReason::Dead(from);
         }
+
         let obstacles = self.terms(from).filter(|term| term.score == Score::NEG_INFINITY);
         let mut reasons = obstacles.filter_map(|term| match term.reason {
             Reason::Undeclared | Reason::Witness => Some(PlacementReason::NoCandidate),
@@ -197,30 +212,38 @@ impl<'a> Allocation<'a> {
             }
             _ => None,
         });
-        let priority = |node: NodeId| self.candidates.get(node.index());
-        let fault = priority(from).zip(priority(to)).and_then(|(from, to)| {
-            let follower =
-                (from.fitness.faulty_followers < to.fitness.faulty_followers).then_some(VipFault::Follower);
-            let assignment = (!from.is_assignable && to.is_assignable).then_some(VipFault::FailedTooOften);
-            let monitor = (from.failing_monitors < to.failing_monitors).then_some(VipFault::Monitor);
-            follower.or(assignment).or(monitor)
-        });
-        let connectivity = |node: NodeId| {
-            self.candidates
-                .get(node.index())
-                .map(|it| (it.serves, it.isolated_vips, it.services, it.connectivity))
-        };
-        reasons.next().unwrap_or_else(|| {
-            if self.vip.moved_to == Some(to) {
-                PlacementReason::Moved
-            } else if let Some(fault) = fault {
-                PlacementReason::Fault(from, fault)
-            } else if connectivity(from) < connectivity(to) {
-                PlacementReason::Connectivity(from)
-            } else {
-                PlacementReason::Preferred
+        if let Some(reason) = reasons.next() {
+            return reason;
+        }
+        if self.vip.moved_to == Some(to) {
+            return PlacementReason::Moved;
+        }
+
+        let old_priority = self.candidates.get(from.index());
+        let new_priority = self.candidates.get(to.index());
+        if let Some(old) = old_priority
+            && let Some(new) = new_priority
+        {
+            // The counts are wrapped in `Reverse`, so the lesser node has more faults.
+            if old.fitness.faulty_followers < new.fitness.faulty_followers {
+                return PlacementReason::Fault(from, VipFault::Follower);
             }
-        })
+            if !old.is_assignable && new.is_assignable {
+                return PlacementReason::Fault(from, VipFault::FailedTooOften);
+            }
+            if old.failing_monitors < new.failing_monitors {
+                return PlacementReason::Fault(from, VipFault::Monitor);
+            }
+        }
+
+        let connectivity = |priority: &Priority| {
+            (priority.serves, priority.isolated_vips, priority.services, priority.connectivity)
+        };
+        if old_priority.map(connectivity) < new_priority.map(connectivity) {
+            PlacementReason::Connectivity(from)
+        } else {
+            PlacementReason::Preferred
+        }
     }
 }
 
@@ -234,6 +257,9 @@ pub const fn file_digest(config: u64) -> u64 {
 /// the cluster leader's digest.
 #[must_use]
 pub fn majority_config(heard: &[u64], known: &[u64], of_dc: Option<u64>) -> Option<u64> {
-    let count = |digests: &[u64], digest: u64| digests.iter().filter(|known| **known == digest).count();
-    heard.iter().copied().max_by_key(|it| (count(heard, *it), count(known, *it), Some(*it) == of_dc, *it))
+    let count = |digests: &[u64], digest: u64| digests.iter().filter(|other| **other == digest).count();
+    heard
+        .iter()
+        .copied()
+        .max_by_key(|digest| (count(heard, *digest), count(known, *digest), Some(*digest) == of_dc, *digest))
 }

@@ -19,7 +19,7 @@ impl NodeId {
     /// Converts an index in the list of nodes to a node id. Returns `None` if `index` is [`MAX_NODES`] or greater.
     #[must_use]
     pub fn new(index: usize) -> Option<Self> {
-        u8::try_from(index).ok().filter(|_| index < MAX_NODES).map(Self)
+        if index < MAX_NODES { u8::try_from(index).ok().map(Self) } else { None }
     }
 
     #[must_use]

@@ -22,15 +22,18 @@ impl Verdicts {
     #[must_use]
     pub fn find(reported: &[Self], vip: VipId, declared: &Resource) -> Self {
         Self::complete(reported, vip, declared).unwrap_or_else(|| {
-            let required = Self::set(declared.monitors.iter().map(|it| it.required));
+            let required = Self::set(declared.monitors.iter().map(|monitor| monitor.required));
             Self { vip, required, failing: 0, unknown: Self::set(declared.monitors.iter().map(|_| true)) }
         })
     }
 
     /// What a node has reported about a VIP, unless its file requires fewer monitors than `declared`.
     pub(crate) fn complete(reported: &[Self], vip: VipId, declared: &Resource) -> Option<Self> {
-        let required = declared.monitors.iter().filter(|it| it.required).count();
-        reported.iter().copied().find(|it| it.vip == vip && Self::positions(it.required).count() >= required)
+        let required = declared.monitors.iter().filter(|monitor| monitor.required).count();
+        reported
+            .iter()
+            .copied()
+            .find(|verdicts| verdicts.vip == vip && Self::positions(verdicts.required).count() >= required)
     }
 
     /// Builds a set from one flag for each monitor.
@@ -47,5 +50,13 @@ impl Verdicts {
     #[must_use]
     pub const fn permit(&self, is_owner: bool) -> bool {
         self.failing & self.required == 0 && (is_owner || self.unknown == 0)
+    }
+}
+
+impl Resource {
+    /// Names the monitors in a set of [`Verdicts`]. A node with another file can report monitors that are not declared.
+    pub fn monitor_names(&self, set: u8) -> impl Iterator<Item = &str> {
+        Verdicts::positions(set)
+            .map(|position| self.monitors.get(position).map_or("of the vip", |monitor| &monitor.name))
     }
 }

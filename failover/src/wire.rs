@@ -160,6 +160,7 @@ impl<'a> Unverified<'a> {
             0 => return Err(WireError::Malformed),
             later => return Err(WireError::FutureVersion(later)),
         }
+
         let kind = reader.u8()?;
         let key = reader.u8()?;
         let sender = reader.node()?;
@@ -173,6 +174,7 @@ impl<'a> Unverified<'a> {
         if session == 0 {
             return Err(WireError::Malformed);
         }
+
         let (body, code) = reader.0.split_at_checked(length).ok_or(WireError::Short)?;
         let (signed, _) = datagram.split_at(datagram.len() - code.len());
         let header = Header { key, sender, receiver, link, cluster, session, token, sequence };

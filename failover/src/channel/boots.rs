@@ -119,23 +119,25 @@ impl Boots {
         // An old heartbeat must not contradict a boot that the other nodes have accepted since.
         let until =
             if now < self.backlog { now } else { now + grantor_lease(heartbeat.lease.max(self.lease)) };
+
         for (&id, node) in &mut self.nodes {
             node.was_heard |=
                 id == origin.from || heard.contains(id) || heartbeat.status.peers_heard.contains(id);
             if duplicates.contains(id) {
                 node.duplicate_reported = until;
             }
-            node.named.retain(|_, until| now < *until);
+            node.named.retain(|_, expiry| now < *expiry);
             if let Some((_, boot)) = boots.iter().find(|(named, _)| *named == id) {
                 node.named.insert((origin.from, *boot), until);
             }
         }
+
         let Some(node) = self.nodes.get_mut(&origin.from) else { return };
         node.refused.remove(&origin.session);
         // An owner that restarts for its upgrade needs its leases renewed at once.
         let settled = if node.is_earlier { now } else { now.max(self.backlog) + heartbeat.lease / 2 };
         node.accepted = boot(origin).map(|boot| match node.accepted {
-            Some(known) if known.boot == boot => Accepted { until: until.max(known.until), ..known },
+            Some(former) if former.boot == boot => Accepted { until: until.max(former.until), ..former },
             _ => Accepted { boot, settled, until },
         });
         node.is_earlier = node.accepted.is_none();
@@ -174,12 +176,16 @@ impl Boots {
         self.lease = heartbeat.lease;
         let Some(node) = self.nodes.get(&to) else { return };
         let Some(Accepted { boot, settled, until }) = node.accepted else { return };
+
         let mut others = self.nodes.iter().filter(|(id, other)| ![me, to].contains(id) && !other.is_earlier);
-        let is_settled = settled <= now || others.all(|(id, _)| node.named(now).any(|(by, _)| by == *id));
-        let is_agreed = is_settled && now < until && node.named(now).all(|(_, named)| named == boot);
-        if let Some(ack) = heartbeat.ack.as_mut().filter(|_| !is_agreed) {
+        let has_named_a_boot = |id: NodeId| node.named(now).any(|(reporter, _)| reporter == id);
+        let is_settled = settled <= now || others.all(|(id, _)| has_named_a_boot(*id));
+        let is_agreed =
+            is_settled && now < until && node.named(now).all(|(_, named_boot)| named_boot == boot);
+        if !is_agreed && let Some(ack) = &mut heartbeat.ack {
             ack.vips.clear();
         }
+
         let mut duplicates = self.select(|node| now < node.duplicate_seen);
         if now < node.duplicate_reported {
             duplicates.insert(to);

@@ -36,7 +36,8 @@ impl Keys {
     }
 
     pub(super) const fn signer(&self) -> (u8, &Mac) {
-        (self.signer.0, &self.signer.1)
+        let (number, mac) = &self.signer;
+        (*number, mac)
     }
 
     pub(super) fn accepted(&self, number: u8) -> Option<&Mac> {
@@ -45,7 +46,7 @@ impl Keys {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Peer {
+pub(super) struct PeerSessions {
     pub(super) member: MemberId,
     /// The anti-replay token that this node puts into its messages to the peer, with the peer's session that issued it.
     outgoing: Option<Outgoing>,
@@ -88,7 +89,7 @@ struct Response {
     at: Option<BootTime>,
 }
 
-impl Peer {
+impl PeerSessions {
     pub(super) fn new(member: MemberId, links: u8, epoch: u64) -> Self {
         let links = vec![Link::default(); links.into()];
         Self { member, outgoing: None, offered: None, incoming: None, epoch, links }
@@ -123,16 +124,18 @@ impl Peer {
         }
         self.incoming = Some(Incoming { session, token, last_message: now });
         self.epoch += 1;
-        self.outgoing.take_if(|outgoing| outgoing.session != session);
+        let outgoing = self.outgoing.take().filter(|outgoing| outgoing.session == session);
         let offered = self.offered.take_if(|offered| offered.session == session);
-        self.outgoing = self.outgoing.take().or(offered);
-        self.links.iter_mut().for_each(|link| link.window = ReplayWindow::default());
+        self.outgoing = outgoing.or(offered);
+        for link in &mut self.links {
+            link.window = ReplayWindow::default();
+        }
     }
 
     /// Enters a peer's message in the anti-replay window of its link. Returns whether the link delivers the message for the first time.
     pub(super) fn accept_message(&mut self, link: LinkId, sequence: u64, now: BootTime) -> bool {
         let is_new = self.link(link).is_some_and(|link| link.window.insert(sequence));
-        if let Some(incoming) = self.incoming.as_mut().filter(|_| is_new) {
+        if is_new && let Some(incoming) = &mut self.incoming {
             incoming.last_message = now;
         }
         is_new
@@ -152,9 +155,9 @@ impl Peer {
         let is_alive =
             |incoming: &Incoming| incoming.session != session && now.since(incoming.last_message) < ALIVE;
         let is_other_alive = self.incoming.as_ref().is_some_and(is_alive);
-        let known = if is_other_alive || is_other_boot { &mut self.offered } else { &mut self.outgoing };
-        if !known.as_ref().is_some_and(is_later) {
-            *known = Some(Outgoing { session, token, sequence });
+        let slot = if is_other_alive || is_other_boot { &mut self.offered } else { &mut self.outgoing };
+        if !slot.as_ref().is_some_and(is_later) {
+            *slot = Some(Outgoing { session, token, sequence });
         }
     }
 

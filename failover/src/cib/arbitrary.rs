@@ -42,7 +42,8 @@ fn expression() -> impl Strategy<Value = Expression> {
 
 fn rule() -> impl Strategy<Value = Rule> {
     let expressions = vec(expression(), 0..3);
-    (any::<bool>(), expressions).prop_map(|(all, it)| if all { Rule::All(it) } else { Rule::Any(it) })
+    (any::<bool>(), expressions)
+        .prop_map(|(all, operands)| if all { Rule::All(operands) } else { Rule::Any(operands) })
 }
 
 fn constraint() -> impl Strategy<Value = Constraint> {

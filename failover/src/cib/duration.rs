@@ -25,8 +25,10 @@ impl Display for Time {
 
 fn parse(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let (_, unit) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
-    Some(Duration::from_millis(number.parse::<u64>().ok()?.checked_mul(unit)?)).filter(|it| *it <= MAX)
+    let (_, millis_per_unit) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
+    let millis = number.parse::<u64>().ok()?.checked_mul(millis_per_unit)?;
+    let duration = Duration::from_millis(millis);
+    (duration <= MAX).then_some(duration)
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {

@@ -170,6 +170,7 @@ fn read<'a, T: DeserializeOwned, R>(
     }
     let text = std::str::from_utf8(bytes)
         .map_err(|_| Problems(vec!["this is not UTF-8; is it the right file?".to_owned()]))?;
+
     let mut reader = Reader { text, at: 0, keys: BTreeSet::new(), problems: Vec::new() };
     match toml::from_str(text) {
         Ok(parsed) => {
@@ -209,6 +210,7 @@ impl Reader<'_> {
         if !text.extensions.is_empty() {
             cib.extensions = Toml(text.extensions).to_string();
         }
+
         if text.node.len() > MAX_NODES || text.vip.len() > MAX_VIPS {
             let maximum = format!("the maximum is {MAX_NODES} nodes and {MAX_VIPS} vips");
             self.problem(format_args!("there are too many nodes or vips; {maximum}"));
@@ -225,8 +227,8 @@ impl Reader<'_> {
         for section in text.vip {
             let vip = self.enter(section);
             self.strings(NAME, vip.prefer.keys().chain([&vip.name]).chain(&vip.with));
-            self.strings(VALUE, vip.monitors.iter().map(|it| &it.name));
-            if vip.addresses.is_empty() || !vip.addresses.iter().all(|it| is_address(it)) {
+            self.strings(VALUE, vip.monitors.iter().map(|monitor| &monitor.name));
+            if vip.addresses.is_empty() || !vip.addresses.iter().all(|address| is_address(address)) {
                 let given = &vip.addresses;
                 self.problem(format_args!("{given:?} is not a list of addresses as in [\"192.0.2.1/24\"]"));
             }
@@ -235,9 +237,11 @@ impl Reader<'_> {
             self.unique(format!("a vip {:?}", vip.name));
             cib.declaration.vips.push(vip);
         }
+
         let constraints =
             ConstraintsText { location: text.location, colocation: text.colocation, order: text.order };
         cib.constraints = self.constraints(constraints);
+
         for section in text.r#move {
             let MoveText { vip, node } = self.enter(section);
             self.strings(NAME, [&vip, &node]);
@@ -280,9 +284,14 @@ impl Reader<'_> {
                     "a location has one of `score` and `score_attribute`, and one of `all` and `any` or none",
                 );
             }
-            let score = LocationScore::Score(score.unwrap_or_default());
-            let score = score_attribute.map_or(score, LocationScore::Attribute);
-            let rule = any.map_or_else(|| Rule::All(all.unwrap_or_default()), Rule::Any);
+            let score = match score_attribute {
+                Some(attribute) => LocationScore::Attribute(attribute),
+                None => LocationScore::Score(score.unwrap_or_default()),
+            };
+            let rule = match any {
+                Some(expressions) => Rule::Any(expressions),
+                None => Rule::All(all.unwrap_or_default()),
+            };
             let (Rule::All(expressions) | Rule::Any(expressions)) = &rule;
             for Expression { attribute, operation, value } in expressions {
                 self.strings(ATTRIBUTE, [attribute]);
@@ -294,6 +303,7 @@ impl Reader<'_> {
             }
             self.constraint(&mut constraints, id, Constraint::Location(Location { vip, score, rule }));
         }
+
         for section in text.colocation {
             let ColocationText { id, vip, with, score } = self.enter(section);
             self.strings(NAME, [&vip, &with]);
@@ -362,6 +372,7 @@ impl Display for Cib {
         } else if !self.extensions.is_empty() {
             writeln!(f, "extensions = {}", self.extensions)?;
         }
+
         writeln!(f, "\n[properties]")?;
         writeln!(f, "no_quorum_policy = \"{}\"\nping_multiplier = {multiplier}", policy.name())?;
         for (name, role) in nodes {
@@ -387,6 +398,7 @@ impl Display for Cib {
                 writeln!(f, "monitors = {}", Toml(&vip.monitors))?;
             }
         }
+
         for (id, Location { vip, score, rule }) in self.locations() {
             writeln!(f, "\n[[location]]\nid = {}\nvip = {}", Toml(id), Toml(vip))?;
             match score {
@@ -406,6 +418,7 @@ impl Display for Cib {
         for (id, Order { first, then }) in self.orders() {
             writeln!(f, "\n[[order]]\nid = {}\nfirst = {}\nthen = {}", Toml(id), Toml(first), Toml(then))?;
         }
+
         for (vip, node) in &self.moves {
             writeln!(f, "\n[[move]]\nvip = {}\nnode = {}", Toml(vip), Toml(node))?;
         }

@@ -65,15 +65,18 @@ impl Cib {
     pub fn recovered(&self, me: MemberId, name: &str) -> Self {
         let admin_epoch = self.version.admin_epoch.saturating_add(1);
         let version = Version { admin_epoch, ..self.version.next_epoch() };
+
         let last_position = u16::try_from(self.declaration.nodes.len()).ok().and_then(MemberId::new);
-        let before = self.voters.as_ref();
+        let former_generation = self.voters.as_ref().map_or(0, |voters| voters.generation);
+        let former_highest = self.voters.as_ref().map_or(me, |voters| voters.highest);
         let voters = Voters {
-            generation: before.map_or(0, |it| it.generation).saturating_add(1),
-            highest: before.map(|it| it.highest).into_iter().chain(last_position).fold(me, MemberId::max),
+            generation: former_generation.saturating_add(1),
+            highest: me.max(former_highest).max(last_position.unwrap_or(me)),
             ..Voters::new([(me, name.to_owned())].into())
         };
+
         let mut declaration = self.declaration.clone();
-        declaration.nodes.retain(|(known, _)| known == name);
+        declaration.nodes.retain(|(node, _)| node == name);
         let mut constraints = self.constraints.clone();
         constraints.retain(|_, constraint| match constraint {
             Constraint::Location(location) => location.score != LocationScore::Score(Score::NEG_INFINITY),

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::env::Env;
 use super::event::{Notice, Outbox};
 use super::grace::GracePeriods;
-use super::membership::Report;
+use super::membership::NodeReport;
 use super::reach::Reach;
-use super::settings::Env;
 use super::trust::FlapDamping;
 use super::voting::Preparation;
 use crate::boot_time::BootTime;
@@ -30,14 +30,22 @@ pub(super) struct Coordinator {
     failures: BTreeMap<(VipId, NodeId), (u32, BootTime)>,
     /// Since when the committed CIB document contains fail counts that an operator has reset to 0.
     reset_since: Option<BootTime>,
-    /// Pending preemptions by VIP: the node that is preferred to the working owner, and when its `preempt_delay` began.
-    preemptions: BTreeMap<VipId, (NodeId, BootTime)>,
+    /// Pending preemptions by VIP.
+    preemptions: BTreeMap<VipId, Preemption>,
+}
+
+#[derive(Debug)]
+struct Preemption {
+    /// The node that is preferred to the working owner.
+    node: NodeId,
+    /// When the `preempt_delay` began.
+    since: BootTime,
 }
 
 /// What the cluster leader (DC) knows about all nodes.
 #[derive(Debug)]
 pub(super) struct Nodes<'a> {
-    pub(super) reports: &'a [Report<'a>],
+    pub(super) reports: &'a [NodeReport<'a>],
     pub(super) trust: &'a FlapDamping,
     pub(super) majority: usize,
     /// The nodes that get no lease because their CIB document is too old.
@@ -50,35 +58,75 @@ impl Nodes<'_> {
         &self,
         env: &Env,
         reach: &Reach,
-        report: &Report<'_>,
+        report: &NodeReport<'_>,
         config: u64,
         owner: Option<NodeId>,
     ) -> Readiness {
-        let (node, Some(status)) = (report.node, report.connected()) else { return Readiness::Minority };
-        Readiness::of(status.not_ready, file_digest(status.config_digest) == config).limited(
-            !reach.is_minority(env, node, owner),
-            owner.is_none_or(|owner| status.peers_heard.contains(owner) && report.knows_owner(owner)),
-            self.trust.distrusted_until(env.now, node).is_none(),
-        )
+        let Some(status) = report.connected() else { return Readiness::Minority };
+        let has_majority_config = file_digest(status.config_digest) == config;
+        let hears_majority = !reach.is_minority(env, report.node, owner);
+        let hears_owner =
+            owner.is_none_or(|owner| status.peers_heard.contains(owner) && report.knows_owner(owner));
+        let is_trusted = self.trust.distrusted_until(env.now, report.node).is_none();
+        Readiness::of(status.not_ready, has_majority_config).limited(hears_majority, hears_owner, is_trusted)
+    }
+
+    /// Describes a node as a candidate for the VIPs of `owner`. `config` is the file digest of the majority's configuration.
+    fn facts<'a>(
+        &self,
+        env: &Env,
+        reach: &'a Reach,
+        report: &NodeReport<'a>,
+        config: u64,
+        owner: Option<NodeId>,
+    ) -> NodeFacts<'a> {
+        let status = report.connected();
+        let sample = reach.get(env, report.node, owner);
+        let connectivity = sample.map(|sample| sample.connectivity).unwrap_or_default();
+        let has_pings = status.is_some() && env.settings.pings;
+        NodeFacts {
+            state: match status {
+                None => NodeState::Dead,
+                Some(status) if status.leaving => NodeState::Leaving,
+                Some(_) => NodeState::Online,
+            },
+            pings: has_pings.then(|| connectivity.pings.into()),
+            realservers: connectivity.realservers,
+            coverage: match sample {
+                Some(sample) if env.guards(Guard::Coverage) => &sample.coverage,
+                _ => &[],
+            },
+            reachability: sample.map_or(Reachabilities::UNKNOWN, |sample| &sample.reachability),
+            is_dc: report.node == env.settings.me,
+            faults: status.map_or(&[], |status| &status.faults),
+            verdicts: status.map_or(&[], |status| &status.verdicts),
+            readiness: self.readiness(env, reach, report, config, owner),
+        }
     }
 }
 
-/// The digests of this node's configuration file and of the file that most voters have.
-fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
-    let own = reports.iter().find(|report| report.node == env.settings.me)?.status?.config_digest;
-    let own = file_digest(own);
-    let digests = |statuses: &mut dyn Iterator<Item = &NodeStatus>| -> Vec<u64> {
-        statuses.map(|status| file_digest(status.config_digest)).collect()
-    };
+struct ConfigDigests {
+    /// The digest of this node's configuration file.
+    local: u64,
+    /// The digest of the file that most voters have.
+    majority: u64,
+}
+
+fn config_digests(env: &Env, reports: &[NodeReport<'_>]) -> Option<ConfigDigests> {
+    let digest = |status: &NodeStatus| file_digest(status.config_digest);
+    let local_report = reports.iter().find(|report| report.node == env.settings.me)?;
+    let local = digest(local_report.status?);
+
     let voters = || reports.iter().filter(|report| env.voters.nodes.contains(report.node));
-    let connected = digests(&mut voters().filter_map(Report::connected));
-    let known = digests(&mut voters().filter_map(|report| report.status));
-    Some((own, majority_config(&connected, &known, Some(own)).unwrap_or(own)))
+    let connected_digests: Vec<u64> = voters().filter_map(NodeReport::connected).map(digest).collect();
+    let all_digests: Vec<u64> = voters().filter_map(|report| report.status).map(digest).collect();
+    let majority = majority_config(&connected_digests, &all_digests, Some(local)).unwrap_or(local);
+    Some(ConfigDigests { local, majority })
 }
 
 /// Adds the VIPs that no cluster leader (DC) has placed yet, but for which a node has resumed a lease from an earlier run. The lease holder
 /// counts as the owner, so that these VIPs do not move needlessly.
-fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placements {
+fn with_lease_holders(placements: &Placements, reports: &[NodeReport<'_>]) -> Placements {
     let mut placements = placements.clone();
     for report in reports.iter().filter(|report| report.is_connected) {
         for vip in report.lease_requests {
@@ -94,7 +142,7 @@ fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placem
 
 impl Coordinator {
     /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
-    pub(super) fn new(env: &Env, reports: &[Report<'_>], has_uncommitted: bool) -> Self {
+    pub(super) fn new(env: &Env, reports: &[NodeReport<'_>], has_uncommitted: bool) -> Self {
         let wait_for_document = has_uncommitted.then(|| env.now + env.settings.keepalive);
         Self { reach: Reach::new(reports), wait_for_document, ..Self::default() }
     }
@@ -103,7 +151,7 @@ impl Coordinator {
     pub(super) fn forget(&mut self, node: NodeId) {
         self.reach.forget(node);
         self.failures.retain(|(_, failed), _| *failed != node);
-        self.preemptions.retain(|_, (preferred, _)| *preferred != node);
+        self.preemptions.retain(|_, preemption| preemption.node != node);
     }
 
     /// Returns the placement of each VIP, or `None` while the cluster leader (DC) waits for a commit or for nodes to start.
@@ -123,57 +171,48 @@ impl Coordinator {
             });
             self.reach.update_majority(env, report.node, has_majority);
         }
+
         if has_uncommitted && self.wait_for_document.is_some_and(|until| env.now < until) {
             return None;
         }
         let is_starting = env.now < env.started + env.settings.initdead;
-        let is_incomplete = reports
+        let lacks_voter = reports
             .iter()
             .any(|report| env.voters.nodes.contains(report.node) && report.connected().is_none());
-        if is_starting && is_incomplete && placements.vips.iter().all(|vip| vip.owner.is_none()) {
+        if is_starting && lacks_voter && placements.vips.iter().all(|vip| vip.owner.is_none()) {
             return None;
         }
-        let (_, config) = config_digests(env, reports)?;
+
+        let config = config_digests(env, reports)?.majority;
         let last = reports.last()?.node;
-        let slots = || (0..=last.index()).filter_map(NodeId::new).map(|node| Report::find(reports, node));
-        let facts = |owner: Option<NodeId>| -> Vec<NodeFacts<'_>> {
-            let facts = slots().map(|report| {
-                let Some(report) = report else { return NodeFacts::VACANT };
-                let status = report.connected();
-                let reach = self.reach.get(env, report.node, owner);
-                let connectivity = reach.map(|it| it.connectivity).unwrap_or_default();
-                NodeFacts {
-                    state: match status {
-                        None => NodeState::Dead,
-                        Some(status) if status.leaving => NodeState::Leaving,
-                        Some(_) => NodeState::Online,
-                    },
-                    pings: status.filter(|_| env.settings.pings).map(|_| connectivity.pings.into()),
-                    realservers: connectivity.realservers,
-                    coverage: reach.filter(|_| env.guards(Guard::Coverage)).map_or(&[], |it| &it.coverage),
-                    reachability: reach.map_or(Reachabilities::UNKNOWN, |sample| &sample.reachability),
-                    is_dc: report.node == env.settings.me,
-                    faults: status.map_or(&[], |status| &status.faults),
-                    verdicts: status.map_or(&[], |status| &status.verdicts),
-                    readiness: nodes.readiness(env, &self.reach, report, config, owner),
-                }
+        let slots = || (0..=last.index()).filter_map(NodeId::new).map(|node| NodeReport::find(reports, node));
+        let describe_nodes = |owner: Option<NodeId>| -> Vec<NodeFacts<'_>> {
+            let facts = slots().map(|slot| match slot {
+                Some(report) => nodes.facts(env, &self.reach, report, config, owner),
+                None => NodeFacts::VACANT,
             });
             facts.collect()
         };
         // Describe the nodes once for each possible owner of a VIP, since their rank depends on the owner, and once more for VIPs without a
         // connected owner.
-        let owners = slots().map(|report| report.filter(|it| it.connected().is_some()).map(|it| it.node));
-        let facts: Vec<_> = owners.chain([None]).map(facts).collect();
-        let nodes = |owner: Option<NodeId>| {
-            let facts = owner.and_then(|owner| facts.get(owner.index())).or_else(|| facts.last());
-            facts.map_or(&[][..], Vec::as_slice)
+        let owners =
+            slots().map(|slot| slot.filter(|report| report.connected().is_some()).map(|report| report.node));
+        let facts_by_owner: Vec<_> = owners.map(describe_nodes).collect();
+        let facts_without_owner = describe_nodes(None);
+        let facts_for = |owner: Option<NodeId>| {
+            let facts = owner.and_then(|owner| facts_by_owner.get(owner.index()));
+            facts.unwrap_or(&facts_without_owner).as_slice()
         };
-        let before = std::mem::take(&mut self.preemptions);
+
+        // A preemption stays pending only while each run of the placement asks for it again.
+        let former_preemptions = std::mem::take(&mut self.preemptions);
         let placements = with_lease_holders(placements, reports);
-        Some(constraints.place(nodes, &placements, is_starting, |vip, node| {
-            let known = before.get(&vip.id).filter(|(known, _)| *known == node);
-            let since = known.map_or(env.now, |(_, since)| *since);
-            self.preemptions.insert(vip.id, (node, since));
+        Some(constraints.place(facts_for, &placements, is_starting, |vip, node| {
+            let since = match former_preemptions.get(&vip.id) {
+                Some(preemption) if preemption.node == node => preemption.since,
+                _ => env.now,
+            };
+            self.preemptions.insert(vip.id, Preemption { node, since });
             since + vip.declared.preempt_delay <= env.now
         }))
     }
@@ -183,31 +222,37 @@ impl Coordinator {
     pub(super) fn revise(
         &mut self,
         env: &Env,
-        reports: &[Report<'_>],
+        reports: &[NodeReport<'_>],
         constraints: &Constraints,
         committed: &Cib,
         declaration: &Declaration,
         out: &mut Outbox,
     ) -> Option<Document> {
-        let (own, majority) = config_digests(env, reports)?;
+        let digests = config_digests(env, reports)?;
         let failures = self.uncommitted_failures(env, reports, constraints);
-        let is_declared = committed.declaration == *declaration || majority != own;
+        let redeclares = committed.declaration != *declaration && digests.local == digests.majority;
         // Keep zeroed fail counts in the CIB document for `deadtime`, so that all nodes see the operator's reset.
         let is_reset = committed.failures.values().any(|count| *count == 0);
         self.reset_since = is_reset.then(|| self.reset_since.unwrap_or(env.now));
-        let has_cleaned = self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
+        let has_reset_expired =
+            self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
         // The move of a VIP with required monitors happens now or never. Later, it could lead back to a former primary.
         let is_spent = |vip: &String| committed.declaration.has_required_monitor(vip);
-        if is_declared && failures.is_empty() && !has_cleaned && !committed.moves.keys().any(is_spent) {
+        let has_changes =
+            redeclares || !failures.is_empty() || has_reset_expired || committed.moves.keys().any(is_spent);
+        if !has_changes {
             return None;
         }
+
         let mut cib = committed.clone();
         cib.moves.retain(|vip, _| !is_spent(vip));
         cib.failures.extend(failures);
         cib.failures.retain(|_, count| *count > 0);
-        cib.version = if is_declared { cib.version.next_update() } else { cib.version.next_epoch() };
-        if !is_declared {
+        if redeclares {
+            cib.version = cib.version.next_epoch();
             cib.declare(declaration.clone());
+        } else {
+            cib.version = cib.version.next_update();
         }
         self.document(cib, out)
     }
@@ -231,13 +276,13 @@ impl Coordinator {
     fn uncommitted_failures(
         &mut self,
         env: &Env,
-        reports: &[Report<'_>],
+        reports: &[NodeReport<'_>],
         constraints: &Constraints,
     ) -> Vec<((String, String), u32)> {
         let mut failures = BTreeMap::new();
         let mut uncommitted = Vec::new();
         for vip in &constraints.vips {
-            for Report { node, fail_count, .. } in reports {
+            for NodeReport { node, fail_count, .. } in reports {
                 let committed = vip.fail_count(*node);
                 let reported = fail_count.filter(|reported| reported.vip == vip.id);
                 let count = reported.map_or(0, |reported| reported.count.into()).max(committed);
@@ -262,7 +307,7 @@ impl Coordinator {
         let failures = self.failures.iter().map(|((vip, _), (_, last))| {
             *last + constraints.vip(*vip).map(|vip| vip.declared.failure_timeout).unwrap_or_default()
         });
-        let preemptions = self.preemptions.iter().map(|(vip, (_, since))| {
+        let preemptions = self.preemptions.iter().map(|(vip, Preemption { since, .. })| {
             *since + constraints.vip(*vip).map(|vip| vip.declared.preempt_delay).unwrap_or_default()
         });
         let reset = self.reset_since.map(|since| since + env.settings.deadtime);

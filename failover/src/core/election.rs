@@ -21,9 +21,9 @@
 
 use std::time::Duration;
 
+use super::env::Env;
 use super::event::{HardState, Notice, Outbox, Output};
 use super::quorum::{Grants, granted_by};
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::cib::DocumentId;
 use crate::guard::Guard;
@@ -218,11 +218,11 @@ impl Election {
         stored: HardState,
         out: &mut Outbox,
     ) -> Option<(NodeId, ElectionMessage)> {
-        let before = self.durable_vote(env);
+        let former_vote = self.durable_vote(env);
         if (stored.term, stored.lease) >= (self.stored.term, self.stored.lease) {
             self.stored = stored;
         }
-        let vote = self.durable_vote(env).filter(|vote| before != Some(*vote))?;
+        let vote = self.durable_vote(env).filter(|vote| former_vote != Some(*vote))?;
         if vote == env.settings.me {
             out.urgent = true;
             return None;
@@ -233,8 +233,8 @@ impl Election {
     /// This node's vote in this term, if it is on disk.
     fn durable_vote(&self, env: &Env) -> Option<NodeId> {
         let HardState { term, vote, .. } = self.hard_state;
-        let is_stored = (self.stored.term, self.stored.vote) == (term, vote);
-        vote.filter(|_| is_stored || !env.guards(Guard::DurableVote))
+        let is_stored = self.stored.term == term && self.stored.vote == vote;
+        if is_stored || !env.guards(Guard::DurableVote) { vote } else { None }
     }
 
     /// Steps down if no majority follows this node any more.
@@ -255,7 +255,9 @@ impl Election {
                 *votes = votes.iter().filter(|voter| *voter != node).collect();
             }
             State::Leader { followers } => {
-                followers.get_mut(node.index()).into_iter().for_each(|it| *it = None)
+                if let Some(grant) = followers.get_mut(node.index()) {
+                    *grant = None;
+                }
             }
         }
     }
@@ -480,9 +482,9 @@ impl Election {
 
     fn count_votes(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         let me = env.settings.me;
-        let own = self.durable_vote(env) == Some(me);
+        let has_own_vote = self.durable_vote(env) == Some(me);
         let State::Candidate { votes, until, .. } = &mut self.state else { return false };
-        if own {
+        if has_own_vote {
             votes.insert(me);
         }
         if env.voters.among(*votes) < context.majority {
@@ -491,6 +493,7 @@ impl Election {
             }
             return false;
         }
+
         self.state.advance(Input::Majority, env);
         self.leader = None;
         out.notify(Notice::Elected(me, self.term()));
@@ -530,13 +533,16 @@ impl Election {
     /// Reports quorum as gained when there is a cluster leader (DC), and as lost after `deadtime` without a DC.
     pub(super) fn update_quorum(&mut self, env: &Env, out: &mut Outbox) {
         let has_leader = self.leadership(env).leader.is_some();
-        if has_leader == self.leaderless_since.is_some() {
+        let was_led = self.leaderless_since.is_none();
+        if has_leader != was_led {
             self.leaderless_since = (!has_leader).then_some(env.now);
             out.urgent = true;
         }
+
         let is_election = self.quorum_timeout(env).is_none_or(|at| env.now < at);
-        let has_quorum = has_leader || self.has_quorum && is_election;
-        if std::mem::replace(&mut self.has_quorum, has_quorum) != has_quorum {
+        let has_quorum = has_leader || (self.has_quorum && is_election);
+        if self.has_quorum != has_quorum {
+            self.has_quorum = has_quorum;
             out.notify(Notice::Quorum(has_quorum));
         }
     }

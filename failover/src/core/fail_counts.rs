@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::env::Env;
 use super::event::Outbox;
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::message::FailCount;
 use crate::placement::Constraints;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::membership::Report;
-use super::settings::Env;
+use super::env::Env;
+use super::membership::NodeReport;
 use crate::boot_time::BootTime;
 use crate::placement::{Constraints, Vip};
 use crate::types::{NodeId, PlacementReason, Placements, VipId};
@@ -28,44 +28,50 @@ impl GracePeriods {
     pub(super) fn update(
         &mut self,
         env: &Env,
-        reports: &[Report<'_>],
+        reports: &[NodeReport<'_>],
         placements: &Placements,
         constraints: &mut Constraints,
     ) {
-        let before = std::mem::take(&mut self.0);
+        let former_ends = std::mem::take(&mut self.0);
         for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
             vip.awaits = None;
             vip.kept_by = None;
             vip.has_unchecked_owner = false;
-            let was_awaited = |node| before.contains_key(&(vip.id, Awaited::Restart(node)));
+
+            let was_awaited = |node| former_ends.contains_key(&(vip.id, Awaited::Restart(node)));
             let Some(awaited) = awaited(vip, reports, placements, was_awaited) else { continue };
             let period =
                 if matches!(awaited, Awaited::Restart(_)) { env.settings.initdead * 2 } else { RELOAD };
-            let mut end = before.get(&(vip.id, awaited)).copied().unwrap_or(env.now + period);
-            let verdicts = |report: &Report<'_>| {
-                Verdicts::complete(
-                    &report.connected().filter(|it| !it.leaving)?.verdicts,
-                    vip.id,
-                    &vip.declared,
-                )
+            let mut end = former_ends.get(&(vip.id, awaited)).copied().unwrap_or(env.now + period);
+            let verdicts_of = |report: &NodeReport<'_>| {
+                let status = report.connected().filter(|status| !status.leaving)?;
+                Verdicts::complete(&status.verdicts, vip.id, &vip.declared)
             };
+
             match awaited {
                 Awaited::Restart(node) => {
-                    let report = Report::find(reports, node);
-                    let keeps = |it: &Report<'_>| it.is_connected && it.lease_requests.contains(&vip.id);
-                    vip.kept_by = placements.owner(vip.id).filter(|_| report.is_some_and(keeps));
-                    let own = report.and_then(verdicts);
-                    if vip.kept_by.is_some() || own.is_some_and(|it| it.unknown != 0) {
+                    let report = NodeReport::find(reports, node);
+                    let requests_lease = report
+                        .is_some_and(|report| report.is_connected && report.lease_requests.contains(&vip.id));
+                    if requests_lease {
+                        vip.kept_by = placements.owner(vip.id);
+                    }
+                    let verdicts = report.and_then(verdicts_of);
+                    let awaits_results = verdicts.is_some_and(|verdicts| verdicts.unknown != 0);
+                    if vip.kept_by.is_some() || awaits_results {
                         // The node has not left yet, or is back. If its first result takes too long, it reports a failure.
                         end = env.now + period;
                     }
-                    let may_return =
-                        own.is_none_or(|it| it.permit(true)) && !constraints.standby.contains(node);
-                    vip.awaits = (may_return && env.now < end).then_some(node);
+                    let may_keep = verdicts.is_none_or(|verdicts| verdicts.permit(true));
+                    let may_return = may_keep && !constraints.standby.contains(node);
+                    if may_return && env.now < end {
+                        vip.awaits = Some(node);
+                    }
                 }
                 Awaited::Reload(_) => {
+                    let may_acquire = |verdicts: Verdicts| verdicts.permit(false);
                     vip.has_unchecked_owner =
-                        end <= env.now && reports.iter().filter_map(verdicts).any(|it| it.permit(false))
+                        end <= env.now && reports.iter().filter_map(verdicts_of).any(may_acquire);
                 }
             }
             self.0.insert((vip.id, awaited), end);
@@ -79,7 +85,7 @@ impl GracePeriods {
 
 fn awaited(
     vip: &Vip,
-    reports: &[Report<'_>],
+    reports: &[NodeReport<'_>],
     placements: &Placements,
     was_awaited: impl Fn(NodeId) -> bool,
 ) -> Option<Awaited> {
@@ -87,8 +93,9 @@ fn awaited(
     if let (None, PlacementReason::Left(node)) = (placement.owner, placement.reason) {
         return Some(Awaited::Restart(node));
     }
+
     let owner = placement.owner?;
-    let report = Report::find(reports, owner)?;
+    let report = NodeReport::find(reports, owner)?;
     let status = report.status?;
     let runs_monitors = Verdicts::complete(&status.verdicts, vip.id, &vip.declared).is_some();
     // The first heartbeats of the next process can arrive before that process hears the DC.

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::env::Env;
 use super::event::Outbox;
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::message::{Ack, Heartbeat};
 use crate::types::{MAX_NODES, NodeId, VipId};
@@ -15,14 +15,14 @@ const UNACKNOWLEDGED: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
     /// The heartbeat state of each peer, indexed by node id.
-    peers: [Peer; MAX_NODES],
+    peers: [PeerAcks; MAX_NODES],
     /// Number of heartbeats sent to all nodes.
     count: u64,
     last_broadcast: Option<BootTime>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Peer {
+struct PeerAcks {
     /// The most recent heartbeats sent to the peer, oldest first.
     sent: VecDeque<Sent>,
     /// The peer's latest heartbeat that requested an acknowledgement.
@@ -57,7 +57,7 @@ impl Heartbeats {
     /// Clears the slot of a former member.
     pub(super) fn forget(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node.index()) {
-            *peer = Peer::default();
+            *peer = PeerAcks::default();
         }
     }
 
@@ -74,10 +74,8 @@ impl Heartbeats {
         self.count += 1;
         let lease = heartbeat.lease;
         let is_ack = heartbeat.ack.is_some();
-        let (Some(peer), Some(sequence)) = (self.peers.get_mut(to.index()), out.transmit(to, heartbeat))
-        else {
-            return;
-        };
+        let Some(sequence) = out.transmit(to, heartbeat) else { return };
+        let Some(peer) = self.peers.get_mut(to.index()) else { return };
         if peer.sent.len() == UNACKNOWLEDGED {
             peer.sent.pop_front();
         }

@@ -39,9 +39,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::env::Env;
 use super::event::{Notice, Outbox, Output};
 use super::quorum::{Grants, Quorum, granted_by};
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::lease_duration::{address_lease, grantor_lease};
@@ -201,29 +201,34 @@ impl Leases {
         for vip in vips {
             let Some(lease) = self.0.get_mut(vip) else { continue };
             let is_current = heartbeat >= lease.epoch || !env.guards(Guard::LeaseEpoch);
-            if let Some(known) = lease.grants.get_mut(by.index()).filter(|_| is_current) {
-                *known = (*known).max(Some(until));
+            if is_current && let Some(grant_end) = lease.grants.get_mut(by.index()) {
+                *grant_end = (*grant_end).max(Some(until));
             }
         }
     }
 
     /// Drops the grants in a slot that has got another member.
     pub(super) fn forget(&mut self, node: NodeId) {
-        self.0.values_mut().filter_map(|lease| lease.grants.get_mut(node.index())).for_each(|it| *it = None);
+        for lease in self.0.values_mut() {
+            if let Some(grant_end) = lease.grants.get_mut(node.index()) {
+                *grant_end = None;
+            }
+        }
     }
 
     /// Acquires the wanted VIPs that a majority grants, and releases those that are not wanted any more.
     pub(super) fn update(&mut self, env: &Env, wanted: &[VipId], quorum: Quorum, out: &mut Outbox) {
         for vip in self.requests() {
             let Some(lease) = self.0.get_mut(&vip) else { continue };
-            match (lease.state, wanted.contains(&vip)) {
-                (State::Requested, true) if lease.end(quorum) > Some(env.now) => {
+            let is_wanted = wanted.contains(&vip);
+            match lease.state {
+                State::Requested if is_wanted && lease.end(quorum) > Some(env.now) => {
                     lease.state = State::Held { since: env.now };
                     out.push(Output::Acquire(vip));
                     out.notify(Notice::Acquired(vip));
                 }
-                (State::Requested, false) => self.remove(vip, out),
-                (State::Held { .. }, false) => self.release(env, vip, out),
+                State::Requested if !is_wanted => self.remove(vip, out),
+                State::Held { .. } if !is_wanted => self.release(env, vip, out),
                 _ => {}
             }
         }

@@ -32,7 +32,8 @@ impl Core {
 
     /// The verdicts for heartbeats. The DC waits only for an owner that reports its required monitors to the end.
     pub(super) fn reported_verdicts(&self) -> Vec<Verdicts> {
-        let is_reported = |it: &Verdicts| it.required == 0 || self.leaving != Some(Shutdown::Stop);
+        let is_reported =
+            |verdicts: &Verdicts| verdicts.required == 0 || self.leaving != Some(Shutdown::Stop);
         self.status.verdicts.iter().copied().filter(is_reported).collect()
     }
 
@@ -41,10 +42,14 @@ impl Core {
         let me = self.env.settings.me;
         let knows = |node: NodeId| {
             let heartbeat = self.membership.heartbeat(&self.env, node);
-            heartbeat.is_none_or(|it| it.placements.revision >= self.placements.revision)
+            heartbeat.is_none_or(|last| last.placements.revision >= self.placements.revision)
         };
         self.has_released()
-            && self.placements.vips.iter().all(|it| it.owner != Some(me) || self.stays(it.vip))
+            && self
+                .placements
+                .vips
+                .iter()
+                .all(|placement| placement.owner != Some(me) || self.stays(placement.vip))
             && self.env.settings.others().all(knows)
     }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::env::Env;
 use super::event::{Notice, Outbox};
 use super::quorum::Quorum;
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::lease_duration::{longest_grant, release_deadline};
@@ -17,7 +17,7 @@ use crate::wire::{FORMAT_LEVEL, format_level};
 #[derive(Debug)]
 pub(super) struct Membership {
     /// The state of each peer, indexed by node id. This node's own entry stays empty.
-    peers: Vec<Peer>,
+    peers: Vec<PeerLiveness>,
     /// When this node started, or last recovered from a fault that may have kept it from hearing its peers.
     connected_since: BootTime,
     /// Whether a majority of the voters is connected; `None` until the first time that a majority is.
@@ -28,7 +28,7 @@ pub(super) struct Membership {
 
 /// What this node knows about a peer from its heartbeats: its state, its links, and when it was last heard.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Peer {
+pub(super) struct PeerLiveness {
     session: u64,
     /// When the peer's present process was first heard.
     started: BootTime,
@@ -77,7 +77,7 @@ pub(super) struct Link {
 
 /// The state of one cluster node, from which the cluster leader (DC) places VIPs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Report<'a> {
+pub(super) struct NodeReport<'a> {
     pub(super) node: NodeId,
     /// The status in the node's last heartbeat, however old.
     pub(super) status: Option<&'a NodeStatus>,
@@ -91,19 +91,19 @@ pub(super) struct Report<'a> {
     placements: Option<&'a Placements>,
 }
 
-impl<'a> Report<'a> {
+impl<'a> NodeReport<'a> {
     pub(super) fn find(reports: &[Self], node: NodeId) -> Option<&Self> {
         reports.iter().find(|report| report.node == node)
     }
 
     /// Whether the node knew that `owner` has VIPs. Otherwise it can report to be ready without the connections of that owner.
     pub(super) fn knows_owner(&self, owner: NodeId) -> bool {
-        self.placements.is_none_or(|it| it.vips.iter().any(|vip| vip.owner == Some(owner)))
+        self.placements.is_none_or(|placements| placements.vips.iter().any(|vip| vip.owner == Some(owner)))
     }
 
     /// The node's status, if the node is connected.
     pub(super) fn connected(&self) -> Option<&'a NodeStatus> {
-        self.status.filter(|_| self.is_connected)
+        if self.is_connected { self.status } else { None }
     }
 }
 
@@ -124,7 +124,7 @@ pub(super) enum Arrival {
 impl Membership {
     pub(super) fn new(env: &Env) -> Self {
         Self {
-            peers: vec![Peer::new(env); MAX_NODES],
+            peers: vec![PeerLiveness::new(env); MAX_NODES],
             connected_since: env.now,
             has_majority: None,
             resumed: None,
@@ -134,7 +134,7 @@ impl Membership {
     /// Clears the slot of a former member.
     pub(super) fn forget(&mut self, env: &Env, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node.index()) {
-            *peer = Peer::new(env);
+            *peer = PeerLiveness::new(env);
         }
     }
 
@@ -210,9 +210,11 @@ impl Membership {
     /// message does not update the state of its sender.
     pub(super) fn receive_document_message(&mut self, origin: Origin) -> bool {
         let Origin { from, link, session, sequence } = origin;
-        let known = self.peers.get_mut(from.index()).filter(|peer| peer.session == session);
-        let Some(peer) = known else { return false };
-        peer.links.get_mut(usize::from(link.0)).into_iter().for_each(|link| link.count(sequence));
+        let sender = self.peers.get_mut(from.index()).filter(|peer| peer.session == session);
+        let Some(peer) = sender else { return false };
+        if let Some(link) = peer.links.get_mut(usize::from(link.0)) {
+            link.count(sequence);
+        }
         let is_later = sequence > peer.document_sequence;
         peer.document_sequence = peer.document_sequence.max(sequence);
         is_later
@@ -254,6 +256,7 @@ impl Membership {
                 silent.insert(node);
             }
             peer.is_silent = is_silent;
+
             let is_connected = peer.is_connected(env);
             if is_connected && peer.connection != Connection::Established {
                 peer.connected_since = Some(env.now);
@@ -265,23 +268,28 @@ impl Membership {
                 Connection::Starting => Connection::Starting,
                 Connection::Lost | Connection::Established => Connection::Lost,
             };
+
             for (id, link) in (0..).map(LinkId).zip(&mut peer.links) {
                 let is_up = link.is_up(env.now, deadtime);
-                if std::mem::replace(&mut link.is_up, is_up) != is_up {
+                if link.is_up != is_up {
+                    link.is_up = is_up;
                     out.notify(if is_up { Notice::LinkUp(node, id) } else { Notice::LinkDown(node, id) });
                 }
             }
+
             let is_alive = peer.is_heard(env.now, deadtime);
-            if std::mem::replace(&mut peer.is_alive, is_alive) != is_alive {
+            if peer.is_alive != is_alive {
+                peer.is_alive = is_alive;
                 let has_left = peer.heartbeat.as_ref().is_some_and(|last| last.status.leaving);
-                match (is_alive, has_left) {
-                    (true, _) => out.notify(Notice::NodeUp(node)),
-                    (false, false) => out.notify(Notice::NodeDead(node)),
-                    (false, true) => {}
+                if is_alive {
+                    out.notify(Notice::NodeUp(node));
+                } else if !has_left {
+                    out.notify(Notice::NodeDead(node));
                 }
                 out.urgent = true;
             }
         }
+
         let has_majority = env.voters.is_majority(self.connected(env));
         // A node that starts later than the others may have been disconnected until now.
         let is_late = env.started + deadtime < env.now;
@@ -335,11 +343,13 @@ impl Membership {
             let is_connected = self.has_majority? || env.voters.count == 2 || ignores_quorum(env);
             return Some(is_connected && is_well(own));
         }
+
         let peer = self.peer(node)?;
         let status = &self.last_heartbeat(node)?.status;
-        let is_starting = peer.connection == Connection::Starting;
-        (!status.leaving && !is_starting)
-            .then_some(peer.connection == Connection::Established && is_well(status))
+        if status.leaving || peer.connection == Connection::Starting {
+            return None;
+        }
+        Some(peer.connection == Connection::Established && is_well(status))
     }
 
     /// Whether a peer's silence counts as a failure of the peer, rather than as isolation of this node.
@@ -347,7 +357,7 @@ impl Membership {
         self.has_majority == Some(true) || env.voters.count == 2
     }
 
-    pub(super) fn peer(&self, node: NodeId) -> Option<&Peer> {
+    pub(super) fn peer(&self, node: NodeId) -> Option<&PeerLiveness> {
         self.peers.get(node.index())
     }
 
@@ -375,9 +385,9 @@ impl Membership {
         own: &'a NodeStatus,
         own_fail_count: Option<FailCount>,
         own_requests: &'a [VipId],
-    ) -> Vec<Report<'a>> {
+    ) -> Vec<NodeReport<'a>> {
         let me = env.settings.me;
-        let other = |node: NodeId| Report {
+        let other = |node: NodeId| NodeReport {
             node,
             status: self.last_heartbeat(node).map(|heartbeat| &heartbeat.status),
             is_connected: self.peer(node).is_some_and(|peer| peer.is_connected(env)),
@@ -387,7 +397,7 @@ impl Membership {
                 .map_or(&[], |heartbeat| heartbeat.lease_requests.as_slice()),
             placements: self.last_heartbeat(node).map(|heartbeat| &heartbeat.placements),
         };
-        let this = Report {
+        let this = NodeReport {
             node: me,
             status: Some(own),
             is_connected: true,
@@ -442,7 +452,7 @@ impl Membership {
     }
 }
 
-impl Peer {
+impl PeerLiveness {
     fn new(env: &Env) -> Self {
         Self { links: vec![Link::default(); env.settings.links], ..Self::default() }
     }
@@ -469,7 +479,7 @@ impl Peer {
     fn silent_from(&self, deadtime: Duration) -> Option<BootTime> {
         let heard = self.heard?;
         let has_leases = self.heartbeat.as_ref().is_some_and(|last| !last.lease_requests.is_empty());
-        let renewed = self.requested.filter(|_| has_leases).unwrap_or(heard);
+        let renewed = if has_leases { self.requested.unwrap_or(heard) } else { heard };
         Some((renewed + release_deadline(deadtime)).max(heard + deadtime * 2 / 3))
     }
 

@@ -24,7 +24,7 @@ impl LatestPlacements {
         }
         // Without a majority, two cluster leaders (DCs) can write the same revision; see `NoQuorumPolicy`. A new revision supersedes both.
         let is_ambiguous = other.revision == self.revision && other.vips != self.vips;
-        if let Some(term) = dc_term.filter(|_| is_ambiguous) {
+        if is_ambiguous && let Some(term) = dc_term {
             self.write(self.vips.clone(), term, out);
         }
     }
@@ -51,17 +51,19 @@ impl LatestPlacements {
     }
 
     fn replace(&mut self, placements: Placements, out: &mut Outbox) {
-        let before = std::mem::replace(&mut self.0, placements);
+        let old_placements = std::mem::replace(&mut self.0, placements);
         for placement in &self.vips {
             let vip = placement.vip;
-            let from = before.owner(placement.vip);
+            let from = old_placements.owner(placement.vip);
             let to = placement.owner;
             if from != to {
                 out.notify(Notice::Placed { vip, from, to, reason: placement.reason });
             }
         }
-        for placement in before.vips.iter().filter(|before| self.get(before.vip).is_none()) {
-            if placement.owner.is_some() {
+
+        for placement in &old_placements.vips {
+            let is_removed = self.get(placement.vip).is_none();
+            if is_removed && placement.owner.is_some() {
                 let vip = placement.vip;
                 let from = placement.owner;
                 let reason = PlacementReason::NoCandidate;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use super::env::Env;
 use super::event::{Outbox, Output, ProposalError};
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::cib::{Digest, Document, Version};
 use crate::message::{DocumentMessage, ProposalOutcome};

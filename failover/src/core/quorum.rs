@@ -21,15 +21,15 @@ impl Electorate {
         let Some(voters) = &cib.voters else {
             // New nodes wait for the document, since several of them could otherwise form a majority of their own.
             let all_vote = settings.ids.len() <= 1;
-            let nodes: NodeSet = settings.nodes().filter(|_| all_vote).collect();
+            let nodes = if all_vote { settings.nodes().collect() } else { NodeSet::default() };
             return Self { nodes, count: nodes.len(), retiring: NodeSet::default() };
         };
-        let known = settings
+        let voting_members = settings
             .members()
             .filter(|id| voters.nodes.get(id).is_some_and(|name| name == settings.name(id.slot())));
         let retiring = settings.members().filter(|id| voters.retiring.contains(id));
         Self {
-            nodes: known.map(MemberId::slot).collect(),
+            nodes: voting_members.map(MemberId::slot).collect(),
             count: voters.nodes.len(),
             retiring: retiring.map(MemberId::slot).collect(),
         }

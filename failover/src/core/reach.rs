@@ -8,12 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::membership::Report;
-use super::settings::Env;
+use super::env::Env;
+use super::membership::NodeReport;
 use crate::boot_time::BootTime;
 use crate::coverage::{Coverage, Deficit};
 use crate::guard::Guard;
-use crate::message::NodeStatus;
 use crate::reachability::{Reachabilities, Reachability};
 use crate::types::{Connectivity, NodeId};
 
@@ -52,28 +51,27 @@ const BEST: Choice = Choice { count: u8::max, deficit: Deficit::min, reachabilit
 const WORST: Choice = Choice { count: u8::min, deficit: Deficit::max, reachability: Reachability::worst };
 
 impl Sample {
-    fn of(report: &Report<'_>) -> Self {
-        let of = |it: &NodeStatus| Self {
-            connectivity: it.connectivity,
-            coverage: it.coverage.clone(),
-            reachability: it.reachability.clone(),
-        };
-        report.status.map(of).unwrap_or_default()
+    fn of(report: &NodeReport<'_>) -> Self {
+        let Some(status) = report.status else { return Self::default() };
+        Self {
+            connectivity: status.connectivity,
+            coverage: status.coverage.clone(),
+            reachability: status.reachability.clone(),
+        }
     }
 
     /// Combines two samples value by value.
     fn merge(&self, other: &Self, choice: &Choice) -> Self {
         let Choice { count, deficit, reachability } = *choice;
-        let vips: BTreeSet<_> = self.coverage.iter().chain(&other.coverage).map(|it| it.vip).collect();
+        let vips: BTreeSet<_> =
+            self.coverage.iter().chain(&other.coverage).map(|coverage| coverage.vip).collect();
         let coverage = vips.into_iter().map(|vip| {
-            let [mut merged, other] =
-                [self, other].map(|it| Coverage::find(&it.coverage, vip, it.connectivity.realservers));
-            merged.realservers = count(merged.realservers, other.realservers);
-            merged
-                .deficits
-                .iter_mut()
-                .zip(other.deficits)
-                .for_each(|(own, other)| *own = deficit(*own, other));
+            let mut merged = Coverage::find(&self.coverage, vip, self.connectivity.realservers);
+            let other_coverage = Coverage::find(&other.coverage, vip, other.connectivity.realservers);
+            merged.realservers = count(merged.realservers, other_coverage.realservers);
+            for (merged_deficit, other_deficit) in merged.deficits.iter_mut().zip(other_coverage.deficits) {
+                *merged_deficit = deficit(*merged_deficit, other_deficit);
+            }
             merged
         });
         let connectivity = Connectivity {
@@ -87,7 +85,7 @@ impl Sample {
 
 impl Reach {
     /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
-    pub(super) fn new(reports: &[Report<'_>]) -> Self {
+    pub(super) fn new(reports: &[NodeReport<'_>]) -> Self {
         let node = |latest: Sample| NodeReach {
             best: latest.clone(),
             worst: latest.clone(),
@@ -97,7 +95,7 @@ impl Reach {
         Self(reports.iter().map(|report| (report.node, node(Sample::of(report)))).collect())
     }
 
-    pub(super) fn update(&mut self, env: &Env, reports: &[Report<'_>]) {
+    pub(super) fn update(&mut self, env: &Env, reports: &[NodeReport<'_>]) {
         for report in reports {
             let node = self.0.entry(report.node).or_default();
             let before = std::mem::replace(&mut node.latest, Sample::of(report));

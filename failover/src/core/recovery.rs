@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use super::env::Env;
 use super::event::Recovery;
 use super::membership::Membership;
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::coverage::Deficit;
 use crate::guard::Guard;
@@ -40,26 +40,30 @@ impl Missing {
                 ..Self::default()
             };
         }
+
         // Synchronised connections or check results from before the reconnection at `since` do not count. `since` is `None` until then: a
         // peer that is heard may not hear this node yet.
-        let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
-            since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
+        let lacks = |since: Option<BootTime>, received: Option<BootTime>| {
+            since.is_none_or(|since| received < Some(since) && env.now < since + LIMIT)
         };
         // Readiness holds for all VIPs, so the copy from one owner would also delay the relief of another.
-        let is_needed = owners.iter().any(|owner| needs_relief(env, membership, owner));
+        let must_relieve = owners.iter().any(|owner| needs_relief(env, membership, owner));
         let is_catching_up = |owner: NodeId| {
             let is_advancing =
                 recovery.advanced.get(&owner).is_some_and(|advanced| env.now < *advanced + LIMIT);
-            is_advancing && !is_needed
+            is_advancing && !must_relieve
         };
-        let connections = recovery.synced.iter().flat_map(|synced| {
-            let owners = owners.iter();
-            owners.filter(|node| {
-                lacks(membership.connected_since(*node), synced.get(node).copied()) || is_catching_up(*node)
-            })
-        });
+        let mut connections = NodeSet::default();
+        if let Some(synced) = &recovery.synced {
+            for owner in owners.iter() {
+                let synced_at = synced.get(&owner).copied();
+                if lacks(membership.connected_since(owner), synced_at) || is_catching_up(owner) {
+                    connections.insert(owner);
+                }
+            }
+        }
         Self {
-            connections: connections.collect(),
+            connections,
             checks: recovery.checked.is_some_and(|checked| lacks(membership.returned(env), Some(checked))),
             packets: recovery.is_untested,
         }

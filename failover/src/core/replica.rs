@@ -6,9 +6,9 @@
 //! replaces what an earlier DC left unfinished.
 
 use super::election::Leadership;
+use super::env::Env;
 use super::event::{Notice, Outbox, Output};
 use super::proposals::Proposals;
-use super::settings::Env;
 use super::transfer::{Download, Purpose, chunk};
 use super::voting::may_propose;
 use crate::boot_time::BootTime;
@@ -61,7 +61,7 @@ impl Replica {
 
     /// A committed CIB document that is later than [`Self::committed`], but not on this node's disk.
     pub(super) fn unstored(&self) -> Option<&Document> {
-        self.unstored.as_ref().filter(|it| it.id() > self.committed.id())
+        self.unstored.as_ref().filter(|document| document.id() > self.committed.id())
     }
 
     pub(super) const fn accepted(&self) -> DocumentId {
@@ -82,7 +82,7 @@ impl Replica {
     pub(super) fn allows(&self, env: &Env, vip: VipId, node: NodeId) -> bool {
         let mut reservations = self.accepted.cib().reservations.iter();
         let reservation = reservations.find(|(name, _)| VipId::of(name) == vip);
-        reservation.is_none_or(|(_, it)| env.settings.node(&it.node) == Some(node))
+        reservation.is_none_or(|(_, reserved)| env.settings.node(&reserved.node) == Some(node))
     }
 
     pub(super) fn status(&self) -> ReplicaStatus {
@@ -157,24 +157,24 @@ impl Replica {
         leadership: Leadership,
         out: &mut Outbox,
     ) -> bool {
-        let other = heartbeat.document;
-        let accepted = &self.accepted;
-        let is_same = (other.id, other.digest) == (accepted.id(), accepted.digest());
-        let has_committed = other.committed && is_same && self.commit(out);
-        let is_writing =
-            self.writing.as_ref().is_some_and(|it| (other.id, other.digest) == (it.id(), it.digest()));
-        if other.committed && is_writing {
+        let announced = heartbeat.document;
+        let is_announced =
+            |document: &Document| announced.id == document.id() && announced.digest == document.digest();
+        let has_committed =
+            if announced.committed && is_announced(&self.accepted) { self.commit(out) } else { false };
+        let is_writing = self.writing.as_ref().is_some_and(is_announced);
+        if announced.committed && is_writing {
             self.unstored.clone_from(&self.writing);
         }
 
         let is_from_dc = heartbeat.leader == Some(from) && heartbeat.term == leadership.term;
-        let is_replicated = is_from_dc && !leadership.is_dc && is_current(env, other.id, leadership.term);
-        if is_replicated && other.id > self.latest().id() {
+        let is_replicated = is_from_dc && !leadership.is_dc && is_current(env, announced.id, leadership.term);
+        if is_replicated && announced.id > self.latest().id() {
             let accepted = &self.accepted;
-            if (other.digest, other.id.version) == (accepted.digest(), accepted.version()) {
-                self.store(env, accepted.with_term(other.id.term), out);
-            } else if self.rejected != Some(other.id) {
-                self.fetch(env, from, other.digest, Purpose::Replicate(other.id), out);
+            if announced.digest == accepted.digest() && announced.id.version == accepted.version() {
+                self.store(env, accepted.with_term(announced.id.term), out);
+            } else if self.rejected != Some(announced.id) {
+                self.fetch(env, from, announced.digest, Purpose::Replicate(announced.id), out);
             }
         }
         has_committed
@@ -185,16 +185,20 @@ impl Replica {
         if self.accepted.id() <= self.committed.id() {
             return false;
         }
-        let before = std::mem::replace(&mut self.committed, self.accepted.clone());
+        let old_document = std::mem::replace(&mut self.committed, self.accepted.clone());
         out.push(Output::Committed(self.committed.clone()));
         let id = self.committed.id();
         let digest = self.committed.digest();
-        if before.version() != id.version {
+        if old_document.version() != id.version {
             out.notify(Notice::Committed(id, digest));
         }
+
         self.proposals.finish(digest, ProposalOutcome::Committed, out);
         self.proposals.send_again();
-        if let Some((node, _)) = self.proposer.take().filter(|(_, proposed)| *proposed == digest) {
+        let proposer = self.proposer.take();
+        if let Some((node, proposed_digest)) = proposer
+            && proposed_digest == digest
+        {
             answer(node, digest, ProposalOutcome::Committed, out);
         }
         true
@@ -221,11 +225,14 @@ impl Replica {
             }
             DocumentMessage::FetchChunk { digest, offset } => self.send_chunk(from, digest, offset, out),
             DocumentMessage::Chunk { digest, length, offset, ref bytes } => {
-                let is_expected = |it: &&mut Download| (it.from, it.digest) == (from, digest);
-                let Some(download) = self.download.as_mut().filter(is_expected) else { return };
-                let Some(text) = download.receive(env, (length, offset), bytes, out) else { return };
+                let Some(download) = &mut self.download else { return };
+                if download.from != from || download.digest != digest {
+                    return;
+                }
+                let Some(text) = download.receive(env, length, offset, bytes, out) else { return };
                 let purpose = download.purpose;
                 self.download = None;
+
                 // A corrupt document is fetched again when the sender next announces its digest.
                 if std::str::from_utf8(&text).map(Digest::of) != Ok(digest) {
                     return;
@@ -263,9 +270,9 @@ impl Replica {
     /// Starts to download a CIB document from a peer, unless that download is running. A proposed change does not interrupt another
     /// download.
     fn fetch(&mut self, env: &Env, from: NodeId, digest: Digest, purpose: Purpose, out: &mut Outbox) {
-        let is_busy = self.download.as_ref().is_some_and(|it| {
-            (it.from, it.digest, it.purpose) == (from, digest, purpose)
-                || matches!(purpose, Purpose::Propose(_))
+        let is_busy = self.download.as_ref().is_some_and(|download| {
+            let is_same = download.from == from && download.digest == digest && download.purpose == purpose;
+            is_same || matches!(purpose, Purpose::Propose(_))
         });
         if !is_busy {
             self.download = Some(Download::start(env, from, digest, purpose, out));
@@ -319,10 +326,15 @@ impl Replica {
         if outcome.is_some() || !self.is_writable(env, leadership) {
             return outcome;
         }
-        let [before, after] = [&self.committed, document].map(|it| it.cib().voters.as_ref());
-        if document.version() <= self.committed.version() || !may_propose(&env.settings, before, after) {
+
+        let former_voters = self.committed.cib().voters.as_ref();
+        let proposed_voters = document.cib().voters.as_ref();
+        if document.version() <= self.committed.version()
+            || !may_propose(&env.settings, former_voters, proposed_voters)
+        {
             return Some(ProposalOutcome::Invalid);
         }
+
         self.proposer = proposer.map(|node| (node, digest));
         self.proposals.fetched(digest);
         self.write(env, document, leadership.term, out);
@@ -335,18 +347,24 @@ impl Replica {
         &mut self,
         env: &Env,
         leadership: Leadership,
-        (accepted_by, majority): (usize, usize),
+        accepted_by: usize,
+        majority: usize,
         out: &mut Outbox,
     ) -> bool {
         let may_commit = leadership.is_dc && is_current(env, self.accepted.id(), leadership.term);
-        let has_committed = may_commit && accepted_by >= majority && self.commit(out);
+        let has_committed = if may_commit && accepted_by >= majority { self.commit(out) } else { false };
         out.urgent |= has_committed;
 
-        self.download.take_if(|download| match download.purpose {
+        let is_obsolete = self.download.as_ref().is_some_and(|download| match download.purpose {
             Purpose::Replicate(id) => leadership.is_dc || !is_current(env, id, leadership.term),
             Purpose::Propose(_) => !leadership.is_dc || env.now >= download.started + env.settings.deadtime,
         });
-        self.download.iter_mut().for_each(|download| download.tick(env, out));
+        if is_obsolete {
+            self.download = None;
+        }
+        if let Some(download) = &mut self.download {
+            download.tick(env, out);
+        }
 
         self.proposals.expire(env, out);
         self.continue_proposals(env, leadership, out);

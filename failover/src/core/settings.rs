@@ -1,11 +1,8 @@
-//! The settings of the failover state machine, and the values that all its components read.
+//! The settings of the failover state machine.
 
 use std::time::Duration;
 
-use super::quorum::Electorate;
-use crate::boot_time::BootTime;
 use crate::cib::Declaration;
-use crate::guard::Guard;
 use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
 
 /// The cluster's settings, which are meant to be equal on all nodes except for `me`.
@@ -89,24 +86,5 @@ impl Settings {
     /// All nodes but this one.
     pub(super) fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.slots().without(self.me).iter()
-    }
-}
-
-/// The current time and the cluster's settings, which all parts of the failover state machine read.
-#[derive(Debug)]
-pub(super) struct Env {
-    pub(super) now: BootTime,
-    /// When this node's failover state machine started.
-    pub(super) started: BootTime,
-    pub(super) settings: Settings,
-    /// The voters of the accepted CIB document.
-    pub(super) voters: Electorate,
-    /// The safeguard of the protocol that the simulation has disabled, to show that it is needed. `None` in production.
-    pub(super) disabled: Option<Guard>,
-}
-
-impl Env {
-    pub(super) fn guards(&self, guard: Guard) -> bool {
-        self.disabled != Some(guard)
     }
 }

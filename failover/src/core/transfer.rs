@@ -1,7 +1,7 @@
 //! Transfer of a CIB document in chunks. The receiver requests each chunk, which provides both retransmission and flow control.
 
+use super::env::Env;
 use super::event::Outbox;
-use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::cib::{Digest, Document, DocumentId, MAX_BYTES, Version};
 use crate::message::{CHUNK_BYTES, DocumentMessage};
@@ -74,7 +74,8 @@ impl Download {
     pub(super) fn receive(
         &mut self,
         env: &Env,
-        (length, offset): (u32, u32),
+        length: u32,
+        offset: u32,
         bytes: &[u8],
         out: &mut Outbox,
     ) -> Option<Vec<u8>> {
@@ -85,8 +86,9 @@ impl Download {
             self.last_request = env.now;
         }
         self.request(requests, out);
+
         let is_complete = !self.received.is_empty() && self.received.iter().all(|received| *received);
-        is_complete.then(|| std::mem::take(&mut self.text))
+        if is_complete { Some(std::mem::take(&mut self.text)) } else { None }
     }
 
     /// Stores a downloaded chunk of a CIB document if it is valid and new. Returns the indices of the chunks to request next.
@@ -97,6 +99,7 @@ impl Download {
             self.received = vec![false; length.div_ceil(CHUNK_BYTES)];
             self.next = 1;
         }
+
         let is_whole = offset.is_multiple_of(CHUNK_BYTES)
             && bytes.len() == CHUNK_BYTES.min(length.saturating_sub(offset));
         let known_length = self.text.len();
@@ -104,12 +107,15 @@ impl Download {
         let (Some(target), Some(received)) = (target, self.received.get_mut(offset / CHUNK_BYTES)) else {
             return 0..0;
         };
-        if known_length != length || !is_whole || std::mem::replace(received, true) {
+        if known_length != length || !is_whole || *received {
             return 0..0;
         }
+        *received = true;
         target.copy_from_slice(bytes);
+
+        let request_count = if is_first { WINDOW } else { 1 };
         let begin = self.next.min(self.received.len());
-        self.next = (begin + if is_first { WINDOW } else { 1 }).min(self.received.len());
+        self.next = (begin + request_count).min(self.received.len());
         begin..self.next
     }
 }

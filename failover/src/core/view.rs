@@ -63,7 +63,7 @@ impl View {
     /// Whether this node hears more than half of the voters. A quorum by `tie_break` or by the policy `ignore` needs fewer voters.
     #[must_use]
     pub fn hears_majority(&self) -> bool {
-        self.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count() * 2 > self.voters
+        self.nodes.iter().filter(|node| node.is_voter && node.state.is_heard()).count() * 2 > self.voters
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
@@ -78,7 +78,10 @@ impl View {
     /// Resolves the names in a CIB document to the slots of these nodes.
     #[must_use]
     pub fn constraints(&self, cib: &Cib) -> Constraints {
-        Constraints::of_members(cib, self.nodes.iter().map(|it| (it.member, it.name.as_str(), it.role)))
+        Constraints::of_members(
+            cib,
+            self.nodes.iter().map(|node| (node.member, node.name.as_str(), node.role)),
+        )
     }
 
     #[must_use]
@@ -185,11 +188,14 @@ impl Core {
     fn node_view(&self, node: NodeId, now: BootTime) -> NodeView {
         let settings = &self.env.settings;
         let is_me = node == settings.me;
-        let peer = self.membership.peer(node).filter(|_| !is_me);
-        let own = is_me.then(|| (self.node_status(), settings.deadtime, self.replica.status()));
-        let reported = own.or_else(|| {
-            self.membership.last_heartbeat(node).map(|it| (it.status.clone(), it.lease, it.document))
-        });
+        let peer = if is_me { None } else { self.membership.peer(node) };
+        let (status, lease, document) = if is_me {
+            (Some(self.node_status()), Some(settings.deadtime), Some(self.replica.status()))
+        } else if let Some(heartbeat) = self.membership.last_heartbeat(node) {
+            (Some(heartbeat.status.clone()), Some(heartbeat.lease), Some(heartbeat.document))
+        } else {
+            (None, None, None)
+        };
         let heard = if is_me { Some(now) } else { peer.and_then(|peer| peer.heard) };
         let silence = heard.map(|heard| now.since(heard));
         let links = peer.map(|peer| &peer.links[..]).unwrap_or_default().iter();
@@ -198,33 +204,36 @@ impl Core {
             received: link.received,
             lost: link.lost,
         });
+
         NodeView {
             member: settings.member(node).unwrap_or_else(|| MemberId::of_slot(node)),
             is_voter: self.env.voters.nodes.contains(node),
             name: settings.name(node).to_owned(),
             role: settings.role(node),
-            state: self.node_state(node, reported.as_ref().map(|(status, ..)| status), silence),
+            state: self.node_state(node, status.as_ref(), silence),
             silence,
             connected_since: self.connected_since(node),
             distrusted_until: self.trust.distrusted_until(now, node),
             late: peer.map_or(0, |peer| peer.late),
-            lease: reported.as_ref().map(|(_, lease, _)| *lease),
-            document: reported.as_ref().map(|(.., document)| *document),
-            status: reported.map(|(status, ..)| status).unwrap_or_default(),
+            lease,
+            document,
+            status: status.unwrap_or_default(),
             links: links.collect(),
         }
     }
 
     fn node_state(&self, node: NodeId, status: Option<&NodeStatus>, silence: Option<Duration>) -> NodeState {
         let (Some(status), Some(silence)) = (status, silence) else { return NodeState::Unknown };
-        let is_dead = silence >= self.env.settings.deadtime;
-        match status.leaving {
-            true if is_dead => NodeState::Left,
-            false if is_dead => NodeState::Dead,
-            _ if silence > self.env.settings.warntime => NodeState::Suspect,
-            true => NodeState::Leaving,
-            false if self.constraints.standby.contains(node) => NodeState::Standby,
-            false => NodeState::Online,
+        if silence >= self.env.settings.deadtime {
+            if status.leaving { NodeState::Left } else { NodeState::Dead }
+        } else if silence > self.env.settings.warntime {
+            NodeState::Suspect
+        } else if status.leaving {
+            NodeState::Leaving
+        } else if self.constraints.standby.contains(node) {
+            NodeState::Standby
+        } else {
+            NodeState::Online
         }
     }
 
@@ -271,7 +280,8 @@ impl Core {
     pub(super) fn node_status(&self) -> NodeStatus {
         let faults = self.faults();
         // A node cannot own a VIP with a fault, and the datagram has no room for both.
-        let coverage = self.status.coverage.iter().filter(|it| faults.iter().all(|(vip, _)| *vip != it.vip));
+        let coverage =
+            self.status.coverage.iter().filter(|entry| faults.iter().all(|(vip, _)| *vip != entry.vip));
         NodeStatus {
             leaving: self.leaving.is_some(),
             not_ready: match self.status.not_ready {
@@ -311,12 +321,13 @@ impl Core {
 
     /// The VIPs that this node cannot own, each with the reason.
     fn faults(&self) -> Vec<(VipId, VipFault)> {
-        let known = self.constraints.vips.iter().map(|vip| vip.id);
-        let known = known.chain(self.placements.vips.iter().map(|placement| placement.vip));
+        let declared_vips = self.constraints.vips.iter().map(|vip| vip.id);
+        let placed_vips = self.placements.vips.iter().map(|placement| placement.vip);
         let mut faults: Vec<_> = self.status.faults.iter().map(|(vip, fault)| (*vip, *fault)).collect();
         faults.extend(self.fail_counts.exceeded().map(|vip| (vip, VipFault::FailedTooOften)));
-        let unknown = known.filter(|vip| !self.configured.contains(vip));
-        faults.extend(unknown.map(|vip| (vip, VipFault::NotConfigured)));
+        let unconfigured = declared_vips.chain(placed_vips).filter(|vip| !self.configured.contains(vip));
+        faults.extend(unconfigured.map(|vip| (vip, VipFault::NotConfigured)));
+
         if self.membership.format_level(&self.env) < MONITORS_LEVEL {
             // A DC with an earlier release reads no verdicts.
             faults.extend(self.barred_by_monitors().map(|vip| (vip, VipFault::Monitor)));
@@ -326,6 +337,8 @@ impl Core {
                 *fault = VipFault::LinkDown;
             }
         }
+
+        // The sort is stable, so each VIP keeps the fault that was added first.
         faults.sort_by_key(|(vip, _)| *vip);
         faults.dedup_by_key(|(vip, _)| *vip);
         faults.truncate(MAX_VIPS);

@@ -92,9 +92,8 @@ impl Core {
     /// As the DC, takes the next step towards the voters that the policy wants.
     pub(super) fn revise_voters(&mut self) {
         let settings = &self.env.settings;
-        if settings.ids.is_empty() && self.replica.accepted_cib().voters.is_none()
-            || !self.may_revise_voters()
-        {
+        let has_no_member_ids = settings.ids.is_empty() && self.replica.accepted_cib().voters.is_none();
+        if has_no_member_ids || !self.may_revise_voters() {
             return;
         }
         let Some(voters) = self.replica.accepted_cib().voters.clone() else {
@@ -104,6 +103,7 @@ impl Core {
         if highest != voters.highest {
             return self.write_voters(Voters { highest, ..voters });
         }
+
         let me = settings.me;
         let now = self.env.now;
         let facts = self.facts(&voters);
@@ -112,6 +112,7 @@ impl Core {
         if is_retired || !facts.voters.nodes.contains(me) {
             return self.resign();
         }
+
         let protects_owners = |change: &Change| self.protects_owners(&facts, *change);
         let since = match self.coordinator.preparation {
             Preparation::None => {
@@ -124,12 +125,14 @@ impl Core {
             Preparation::Fencing => now,
             Preparation::Fenced(since) => since,
         };
+
         let due = if self.env.guards(Guard::FormerLeases) { since + self.longest_grant() } else { since };
         // A node that lags for a moment delays the change, but does not cause another one.
         let recent = self.membership.heard_within(&self.env, settings.keepalive * 3 / 2);
         let ready = facts.ready.intersection(self.accepted_by()).intersection(recent);
         let is_certain = Facts { ready, ..facts }.next_change() == change;
-        match change.filter(|_| due <= now && is_certain).filter(protects_owners) {
+        let safe_change = if due <= now && is_certain { change.filter(protects_owners) } else { None };
+        match safe_change {
             Some(change) if change == Change::Demote(me) => self.resign(),
             Some(change) => self.change_voters(voters, change),
             // The next attempt gets a new fence, which shows whose disks still work.
@@ -151,14 +154,16 @@ impl Core {
     /// How long a grant of any node can last.
     fn longest_grant(&self) -> Duration {
         let heartbeats = self.env.settings.others().filter_map(|node| self.membership.last_heartbeat(node));
-        longest_grant(heartbeats.map(|it| it.lease).fold(self.election.longest_lease(), Duration::max))
+        longest_grant(
+            heartbeats.map(|heartbeat| heartbeat.lease).fold(self.election.longest_lease(), Duration::max),
+        )
     }
 
     /// The connected peers whose last heartbeat meets a condition.
     fn peers_with(&self, condition: impl Fn(NodeId, &Heartbeat) -> bool) -> NodeSet {
         let peers = self.membership.connected(&self.env).iter();
         peers
-            .filter(|node| self.membership.last_heartbeat(*node).is_some_and(|it| condition(*node, it)))
+            .filter(|node| self.membership.last_heartbeat(*node).is_some_and(|last| condition(*node, last)))
             .collect()
     }
 
@@ -172,7 +177,7 @@ impl Core {
                 || self
                     .membership
                     .last_heartbeat(listener)
-                    .is_some_and(|it| it.status.peers_heard.contains(sender))
+                    .is_some_and(|last| last.status.peers_heard.contains(sender))
         };
         let live_voters = self.env.voters.nodes.intersection(self.membership.connected(&self.env));
         settings.member(node).zip(voters.as_ref()).is_some_and(|(id, voters)| voters.admits(id))
@@ -192,13 +197,17 @@ impl Core {
         let hold_off = longest_grant(settings.initdead.max(self.longest_grant()));
         let starting =
             self.peers_with(|node, _| self.membership.has_started_within(&self.env, node, hold_off));
-        let ready = self.peers_with(|node, it| {
-            it.document.id > voters.fence && !it.status.leaving && !starting.contains(node)
+        let ready = self.peers_with(|node, heartbeat| {
+            heartbeat.document.id > voters.fence && !heartbeat.status.leaving && !starting.contains(node)
         });
-        let holders = self.peers_with(|_, it| !it.lease_requests.is_empty()).iter();
-        let placed = self.placements.vips.iter().filter_map(|it| it.owner);
-        let owners: NodeSet =
-            holders.chain(placed).chain((!self.leases.is_empty()).then_some(settings.me)).collect();
+
+        let holders = self.peers_with(|_, heartbeat| !heartbeat.lease_requests.is_empty()).iter();
+        let placed = self.placements.vips.iter().filter_map(|placement| placement.owner);
+        let mut owners: NodeSet = holders.chain(placed).collect();
+        if !self.leases.is_empty() {
+            owners.insert(settings.me);
+        }
+
         let mut heard = [NodeSet::default(); MAX_NODES];
         for node in settings.others() {
             if let Some(heartbeat) = self.membership.last_heartbeat(node)
@@ -207,6 +216,7 @@ impl Core {
                 *peers = heartbeat.status.peers_heard;
             }
         }
+
         Facts {
             heard,
             voters: self.env.voters,
@@ -222,8 +232,8 @@ impl Core {
             ready: ready.with(settings.me),
             spares: self.peers_with(|node, _| self.can_vote(node)),
             directors: settings.nodes().filter(|node| settings.role(*node) == Role::Director).collect(),
-            successors: self.peers_with(|node, it| {
-                it.status.not_ready.is_none() && !self.constraints.standby.contains(node)
+            successors: self.peers_with(|node, heartbeat| {
+                heartbeat.status.not_ready.is_none() && !self.constraints.standby.contains(node)
             }),
             owners: owners.intersection(connected),
         }
@@ -232,9 +242,9 @@ impl Core {
     /// Whether all connected owners can renew their leases after a fence and after a change.
     fn protects_owners(&self, facts: &Facts, change: Change) -> bool {
         let voters = change.applied_to(facts.voters);
-        let at_risk = self.peers_with(|_, it| {
-            it.document.id != self.replica.accepted()
-                || !voters.is_majority(it.status.peers_heard.intersection(facts.ready))
+        let at_risk = self.peers_with(|_, heartbeat| {
+            heartbeat.document.id != self.replica.accepted()
+                || !voters.is_majority(heartbeat.status.peers_heard.intersection(facts.ready))
         });
         facts.owners.intersection(at_risk).is_empty()
     }
@@ -249,7 +259,9 @@ impl Core {
                 voters.nodes.insert(id, settings.name(node).to_owned());
                 voters.retiring.retain(|former| former.slot() != node);
                 let is_pair = voters.nodes.len() == 2 && settings.tie_break;
-                voters.provisional = (voters.nodes.len().is_multiple_of(2) && !is_pair).then_some(id);
+                if voters.nodes.len().is_multiple_of(2) && !is_pair {
+                    voters.provisional = Some(id);
+                }
             }
             Change::Demote(node) => voters.nodes.retain(|id, _| id.slot() != node),
         }

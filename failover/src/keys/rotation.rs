@@ -36,7 +36,7 @@ impl Rotation {
         let key = self.key();
         let mut ring = ring.clone();
         let is_newest =
-            ring.keys.last().is_some_and(|it| (it.number, &it.secret) == (key.number, &key.secret));
+            ring.keys.last().is_some_and(|last| last.number == key.number && last.secret == key.secret);
         match step {
             RotationStep::Accept => ring.keys.push(key),
             RotationStep::Sign if is_newest => ring.signer = key,
@@ -89,7 +89,8 @@ mod tests {
             for which in (0..12).map(|bit| usize::from(order >> bit & 1 == 1)) {
                 let Some(done) = progress[which].take() else { continue };
                 let Some(ring) = rotations[which].apply(steps[done / 2], &nodes[done % 2]) else { continue };
-                (nodes[done % 2], progress[which]) = (ring, Some(done + 1));
+                nodes[done % 2] = ring;
+                progress[which] = Some(done + 1);
                 for [from, to] in [[0, 1], [1, 0]] {
                     assert!(
                         nodes[to].keys.iter().any(|it| it.secret == nodes[from].signer.secret),

@@ -75,12 +75,13 @@ impl Constraints {
     #[must_use]
     pub fn new(cib: &Cib, nodes: &[(String, Role)]) -> Self {
         let declared = &cib.declaration;
-        let node_id = |name: &String| nodes.iter().position(|(known, _)| known == name).and_then(NodeId::new);
-        let role = |(name, role): &(String, Role)| {
-            let (_, declared) = declared.nodes.iter().find(|(known, _)| known == name)?;
+        let node_id = |name: &String| nodes.iter().position(|(node, _)| node == name).and_then(NodeId::new);
+        let effective_role = |name: &String, role: Role| {
+            let (_, declared_role) = declared.nodes.iter().find(|(node, _)| node == name)?;
             // While the configuration file and the CIB document disagree, a node that is a witness in either owns no VIP.
-            Some(if *role == Role::Witness { *role } else { *declared })
+            Some(if role == Role::Witness { role } else { *declared_role })
         };
+
         let vips: Vec<Vip> = declared.vips.iter().map(|vip| Vip::new(cib, vip, node_id)).collect();
         let mut visited = BTreeSet::new();
         let mut sequence = Vec::with_capacity(vips.len());
@@ -91,7 +92,7 @@ impl Constraints {
             standby: cib.standby.iter().filter_map(node_id).collect(),
             sole_voter: None,
             vips,
-            nodes: nodes.iter().map(|node| (node.0.clone(), role(node))).collect(),
+            nodes: nodes.iter().map(|(name, role)| (name.clone(), effective_role(name, *role))).collect(),
             pingd_multiplier: declared.multiplier,
             sequence,
         }
@@ -105,17 +106,23 @@ impl Constraints {
         let mut retiring = NodeSet::default();
         let mut sole_voter = None;
         for (id, name, role) in members {
-            slots.resize(slots.len().max(id.slot().index() + 1), Default::default());
-            if let Some(slot) = slots.get_mut(id.slot().index()) {
+            let index = id.slot().index();
+            if slots.len() <= index {
+                slots.resize(index + 1, Default::default());
+            }
+            if let Some(slot) = slots.get_mut(index) {
                 *slot = (name.to_owned(), role);
             }
+
             let Some(voters) = &cib.voters else { continue };
-            if voters.nodes.keys().eq([&id]) && role == Role::Director && !cib.standby.contains(name) {
+            let is_sole_voter = voters.nodes.keys().eq([&id]);
+            if is_sole_voter && role == Role::Director && !cib.standby.contains(name) {
                 sole_voter = Some(id.slot());
             } else if voters.retiring.contains(&id) {
                 retiring.insert(id.slot());
             }
         }
+
         let constraints = Self::new(cib, &slots);
         Self {
             standby: constraints.standby.iter().chain(retiring.iter()).collect(),
@@ -190,13 +197,15 @@ impl Vip {
         let name = &vip.name;
         let index = |name: &String| cib.declaration.vips.iter().position(|vip| vip.name == *name);
         let failures = cib.failures.iter().filter(|((vip, _), _)| vip == name);
-        let locations = cib.locations().filter(|(_, it)| it.vip == *name);
-        let followers = || cib.declaration.vips.iter().filter(|it| it.with.as_ref() == Some(name));
+        let locations = cib.locations().filter(|(_, location)| location.vip == *name);
+        let followers = || cib.declaration.vips.iter().filter(|other| other.with.as_ref() == Some(name));
         // A VIP that waited for itself or for one of its followers would never get an owner.
-        let is_other = |other: &String| other != name && followers().all(|it| it.name != *other);
-        let colocations = cib.colocations().filter(|(_, it)| it.vip == *name && is_other(&it.with));
-        let orders = cib.orders().filter(|(_, it)| it.then == *name && is_other(&it.first));
+        let is_other = |other: &String| other != name && followers().all(|follower| follower.name != *other);
+        let colocations =
+            cib.colocations().filter(|(_, colocation)| colocation.vip == *name && is_other(&colocation.with));
+        let orders = cib.orders().filter(|(_, order)| order.then == *name && is_other(&order.first));
         let reservation = cib.reservations.get(name);
+
         Self {
             id: VipId::of(name),
             declared: vip.clone(),
@@ -206,18 +215,22 @@ impl Vip {
             kept_by: None,
             has_unchecked_owner: false,
             leader: vip.with.as_ref().and_then(index),
-            followers: followers().filter_map(|it| index(&it.name)).collect(),
-            reserved_for: reservation.and_then(|it| node_id(&it.node)),
-            unmanaged: reservation.is_some_and(|it| it.unmanaged),
+            followers: followers().filter_map(|follower| index(&follower.name)).collect(),
+            reserved_for: reservation.and_then(|reserved| node_id(&reserved.node)),
+            unmanaged: reservation.is_some_and(|reserved| reserved.unmanaged),
             fail_counts: failures.filter_map(|((_, node), count)| Some((node_id(node)?, *count))).collect(),
-            locations: locations.map(|(id, it)| (id.to_owned(), it.clone())).collect(),
+            locations: locations.map(|(id, location)| (id.to_owned(), location.clone())).collect(),
             colocations: colocations
-                .filter_map(|(id, it)| {
-                    Some(Colocation { id: id.to_owned(), with: index(&it.with)?, score: it.score })
+                .filter_map(|(id, colocation)| {
+                    Some(Colocation {
+                        id: id.to_owned(),
+                        with: index(&colocation.with)?,
+                        score: colocation.score,
+                    })
                 })
                 .collect(),
             orders: orders
-                .filter_map(|(id, it)| Some(Order { id: id.to_owned(), first: index(&it.first)? }))
+                .filter_map(|(id, order)| Some(Order { id: id.to_owned(), first: index(&order.first)? }))
                 .collect(),
         }
     }
@@ -239,14 +252,18 @@ impl Vip {
 }
 
 /// A step of a topological sort: appends a VIP after the VIPs that its constraints refer to. A cycle is cut where it is entered.
-fn visit(vip: usize, vips: &[Vip], visited: &mut BTreeSet<usize>, sequence: &mut Vec<usize>) {
-    let Some(it) = vips.get(vip).filter(|_| visited.insert(vip)) else { return };
-    let colocated = it.colocations.iter().map(|colocation| colocation.with).chain(it.leader);
-    let references: BTreeSet<usize> = colocated.chain(it.orders.iter().map(|order| order.first)).collect();
+fn visit(index: usize, vips: &[Vip], visited: &mut BTreeSet<usize>, sequence: &mut Vec<usize>) {
+    let Some(vip) = vips.get(index) else { return };
+    let is_first_visit = visited.insert(index);
+    if !is_first_visit {
+        return;
+    }
+    let colocated = vip.colocations.iter().map(|colocation| colocation.with).chain(vip.leader);
+    let references: BTreeSet<usize> = colocated.chain(vip.orders.iter().map(|order| order.first)).collect();
     for reference in references {
         visit(reference, vips, visited, sequence);
     }
-    sequence.push(vip);
+    sequence.push(index);
 }
 
 const PINGD: &str = "pingd";

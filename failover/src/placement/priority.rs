@@ -78,14 +78,16 @@ impl Constraints {
     /// Whether a follower cannot be on a node. Its other faults move no group: an address is in use for all nodes, and files differ during
     /// each reload.
     fn bars_follower(&self, follower: usize, node: NodeId, input: &AllocationInput<'_>) -> bool {
-        let mut vetoes = self.terms(follower, node, input).filter(|it| it.score == Score::NEG_INFINITY);
-        vetoes.any(|it| {
+        let mut vetoes = self.terms(follower, node, input).filter(|term| term.score == Score::NEG_INFINITY);
+        let is_vetoed = vetoes.any(|term| {
             matches!(
-                it.reason,
+                term.reason,
                 Reason::Location { .. }
                     | Reason::Fault(VipFault::LinkDown | VipFault::NoInterface | VipFault::FailedTooOften)
             )
-        }) || self.vips.get(follower).and_then(|it| it.reserved_for).is_some_and(|it| it != node)
+        });
+        let reserved_for = self.vips.get(follower).and_then(|vip| vip.reserved_for);
+        is_vetoed || reserved_for.is_some_and(|holder| holder != node)
     }
 
     /// A VIP and its followers.
@@ -122,7 +124,9 @@ impl Constraints {
                 } else {
                     network(node) < Network::Unknown
                 };
-                *count += usize::from(is_worse);
+                if is_worse {
+                    *count += 1;
+                }
             }
         }
         counts
@@ -138,18 +142,21 @@ impl Constraints {
     ) -> impl Iterator<Item = Priority> {
         let nodes = move || (0..).map_while(NodeId::new).zip(input.nodes);
         let mut scores = [Score::NEG_INFINITY; MAX_NODES];
-        scores
-            .iter_mut()
-            .zip(nodes())
-            .for_each(|(score, (node, _))| *score = self.score(index, node, &input));
-        let eligible = nodes().zip(scores).filter(|(_, score)| *score > Score::NEG_INFINITY);
-        let eligible: NodeSet = eligible.map(|((node, _), _)| node).collect();
+        let mut eligible = NodeSet::default();
+        for (score, (node, _)) in scores.iter_mut().zip(nodes()) {
+            *score = self.score(index, node, &input);
+            if *score > Score::NEG_INFINITY {
+                eligible.insert(node);
+            }
+        }
+
         let owner = input.owners.get(index).copied().flatten();
         let eligible_owner = nodes().find(|(node, _)| owner == Some(*node) && eligible.contains(*node));
         let eligible_owner = eligible_owner.map(|(node, facts)| (node, facts.coverage_of(vip.id)));
         let isolated_vips =
             self.isolated_vips(vip, input.nodes, eligible, eligible_owner.map(|(node, _)| node));
         let uses_pingd = self.uses_pingd(index);
+
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
             let is_owner = owner == Some(node);
             let coverage = facts.coverage_of(vip.id);
@@ -160,9 +167,12 @@ impl Constraints {
             };
             let services = match eligible_owner {
                 _ if deficit >= Deficit::Service => Ordering::Less,
-                Some((_, owner)) if owner.deficit(node) == Deficit::ConfirmedService => Ordering::Greater,
+                Some((_, owner_coverage)) if owner_coverage.deficit(node) == Deficit::ConfirmedService => {
+                    Ordering::Greater
+                }
                 _ => Ordering::Equal,
             };
+
             let readiness = match facts.readiness {
                 Readiness::Hung if is_owner => Readiness::HungOwner,
                 // A node in a minority gets no lease, so it cannot serve even as the owner.
@@ -173,18 +183,23 @@ impl Constraints {
                 Readiness::Distrusted if services.is_gt() => Readiness::Ready,
                 readiness => readiness,
             };
+
             // An operator's move proceeds if the node reaches any realserver. A later return waits like any other return.
             let moved = vip.moved_to == Some(node) && (is_owner || vip.is_moving || deficit == Deficit::None);
-            let reaches_realservers = coverage.realservers > 0 || moved && facts.realservers > 0;
-            let pings = facts.pings.filter(|_| !uses_pingd).map_or(0, |it| it.try_into().unwrap_or(u8::MAX));
+            let reaches_realservers = coverage.realservers > 0 || (moved && facts.realservers > 0);
+            let pings = match facts.pings {
+                Some(pings) if !uses_pingd => pings.try_into().unwrap_or(u8::MAX),
+                _ => 0,
+            };
             let verdicts = facts.verdicts_of(vip);
-            let faulty = vip.followers.iter().filter(|it| self.bars_follower(**it, node, &input));
+            let faulty = vip.followers.iter().filter(|follower| self.bars_follower(**follower, node, &input));
             let fitness = Fitness {
                 works: readiness > Readiness::Ipvs,
                 faulty_followers: Reverse(faulty.count()),
                 keeps: verdicts.required != 0 && (is_owner || vip.is_moving_to(node)),
                 receives: verdicts.required != 0 && vip.is_moving_to(node),
             };
+
             Priority {
                 serves: fitness.works && facts.pings != Some(0) && reaches_realservers,
                 fitness,

@@ -64,15 +64,18 @@ impl NodeFacts<'_> {
     ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
         let Verdicts { required, failing, unknown, .. } = self.verdicts_of(vip);
         let names = |set| vip.declared.monitor_names(set);
-        let term = |reason, is_veto| {
-            if is_veto { never(reason) } else { ScoreTerm { reason, score: Score::default() } }
-        };
-        let fails = move |set, required| {
-            names(set).map(move |name| term(Reason::MonitorFails { name, required }, required))
-        };
-        let unknown = names(unknown)
-            .map(move |name| term(Reason::NoResult { name }, !is_owner || vip.has_unchecked_owner));
-        fails(failing & required, true).chain(fails(failing & !required, false)).chain(unknown)
+        let remark = |reason| ScoreTerm { reason, score: Score::default() };
+
+        let required_failures =
+            names(failing & required).map(|name| never(Reason::MonitorFails { name, required: true }));
+        let optional_failures = names(failing & !required)
+            .map(move |name| remark(Reason::MonitorFails { name, required: false }));
+        let needs_results = !is_owner || vip.has_unchecked_owner;
+        let missing_results = names(unknown).map(move |name| {
+            let reason = Reason::NoResult { name };
+            if needs_results { never(reason) } else { remark(reason) }
+        });
+        required_failures.chain(optional_failures).chain(missing_results)
     }
 
     pub(super) fn coverage_of(&self, vip: VipId) -> Coverage {
@@ -128,9 +131,17 @@ impl Readiness {
     /// Caps the readiness of a node that hears no majority, cannot get the owner's connections, or has failed repeatedly.
     #[must_use]
     pub fn limited(self, hears_majority: bool, hears_owner: bool, is_trusted: bool) -> Self {
-        let limits =
-            [(hears_majority, Self::Minority), (hears_owner, Self::Checks), (is_trusted, Self::Distrusted)];
-        limits.into_iter().filter(|(is_met, _)| !is_met).fold(self, |it, (_, limit)| it.min(limit))
+        let mut readiness = self;
+        if !hears_majority {
+            readiness = readiness.min(Self::Minority);
+        }
+        if !hears_owner {
+            readiness = readiness.min(Self::Checks);
+        }
+        if !is_trusted {
+            readiness = readiness.min(Self::Distrusted);
+        }
+        readiness
     }
 }
 
@@ -246,94 +257,157 @@ impl Constraints {
         input: &AllocationInput<'a>,
     ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
         let AllocationInput { nodes, owners, places } = *input;
-        self.vips.get(vip).into_iter().flat_map(move |it| {
-            let facts = nodes.get(node.index());
-            let role = match self.nodes.get(node.index()).and_then(|(_, role)| *role) {
-                Some(Role::Director) => self.sole_voter.filter(|sole| *sole != node).map(|_| Reason::NoVote),
-                Some(Role::Witness) => Some(Reason::Witness),
-                None => Some(Reason::Undeclared),
-            };
-            let standby = self.standby.contains(node).then_some(Reason::Standby);
-            let state = match facts.map_or(NodeState::Unknown, |facts| facts.state) {
-                NodeState::Online | NodeState::Suspect => standby,
-                NodeState::Leaving if self.leader_of(it).kept_by == Some(node) => standby,
-                NodeState::Standby => Some(Reason::Standby),
-                NodeState::Leaving | NodeState::Left => Some(Reason::Left),
-                NodeState::Dead | NodeState::Unknown => Some(Reason::Offline),
-            };
+        let facts = nodes.get(node.index());
+        let is_owner = owners.get(vip) == Some(&Some(node));
+        self.vips.get(vip).into_iter().flat_map(move |vip| {
+            let role_veto = self.role_veto(node);
+            let state_veto = self.state_veto(vip, node, facts);
             let faults = facts.map_or(&[][..], |facts| facts.faults).iter();
-            let faults = faults.filter(|(id, _)| *id == it.id).map(|(_, fault)| Reason::Fault(*fault));
+            let faults = faults.filter(|(id, _)| *id == vip.id).map(|(_, fault)| Reason::Fault(*fault));
 
-            let failures = Some(it.fail_count(node)).filter(|count| *count > 0).map(|count| {
-                let score = if it.reaches_threshold(count) { Score::NEG_INFINITY } else { Score::default() };
-                ScoreTerm { reason: Reason::Failed(count), score }
-            });
+            let mut leader_veto = None;
+            let mut restart_veto = None;
+            let mut monitored_node = None;
+            if role_veto.is_none() {
+                leader_veto = self.leader_veto(vip, node, places);
+                restart_veto = self.restart_veto(vip, node);
+                monitored_node = facts.filter(|facts| facts.state.is_heard());
+            }
+            let vetoes =
+                role_veto.into_iter().chain(state_veto).chain(faults).chain(leader_veto).chain(restart_veto);
+            let monitors =
+                monitored_node.into_iter().flat_map(move |facts| facts.monitor_terms(vip, is_owner));
 
-            let pings = facts.and_then(|facts| facts.pings);
-            let attributes = self.attributes(node, facts.is_some_and(|facts| facts.is_dc), pings);
-            let name = attributes.name;
-            let preferred = it.declared.prefer.get(name).copied();
-            let is_owner = owners.get(vip) == Some(&Some(node));
-            let wishes = [
-                (Reason::Preferred { node: name }, preferred),
-                (Reason::Stickiness, is_owner.then_some(it.declared.stickiness)),
-                (Reason::Moved, (it.moved_to == Some(node)).then_some(Score::INFINITY)),
-            ];
-            let wishes = wishes.into_iter().filter_map(|(reason, score)| {
-                Some(ScoreTerm { reason, score: score.filter(|score| *score != Score::default())? })
-            });
-
-            let locations = it.locations.iter().filter(move |(_, it)| attributes.matches(&it.rule));
-            let locations = locations.map(move |(id, it)| {
-                let (counted, score) = match &it.score {
-                    LocationScore::Score(score) => (None, *score),
-                    LocationScore::Attribute(name) => {
-                        let score = attributes.score(name);
-                        (Some((name.as_str(), score)), score.unwrap_or_default())
-                    }
-                };
-                ScoreTerm { reason: Reason::Location { id, counted }, score }
-            });
-
-            let place = move |vip: usize| places.get(vip).copied().flatten();
-            let name = |vip: usize| self.vips.get(vip).map_or("", |vip| &vip.declared.name);
-            let colocations = it.colocations.iter().filter_map(move |it| {
-                let together = place(it.with) == Some(node);
-                let score = match (it.score, together) {
-                    (Score::INFINITY, true) => Score::default(),
-                    (Score::INFINITY, false) => Score::NEG_INFINITY,
-                    (score, true) => score,
-                    (_, false) => return None,
-                };
-                Some(ScoreTerm {
-                    reason: Reason::Colocated { id: &it.id, with: name(it.with), together },
-                    score,
-                })
-            });
-            let orders = it.orders.iter().filter(move |it| place(it.first).is_none());
-            let orders = orders.map(move |it| never(Reason::Ordered { id: &it.id, first: name(it.first) }));
-
-            let leader = it.leader.filter(|leader| role.is_none() && place(*leader) != Some(node));
-            let leader = leader.map(|leader| Reason::Follows { leader: name(leader) });
-            let awaited =
-                it.awaits.filter(|former| role.is_none() && *former != node && !it.is_moving_to(node));
-            let awaited = awaited
-                .and_then(|former| self.nodes.get(former.index()))
-                .map(|(node, _)| Reason::Awaits { node });
-            let checked = facts.filter(|facts| role.is_none() && facts.state.is_heard());
-            let monitors = checked.into_iter().flat_map(move |facts| facts.monitor_terms(it, is_owner));
-
-            let node = role
-                .into_iter()
-                .chain(state)
-                .chain(faults)
-                .chain(leader)
-                .chain(awaited)
+            vetoes
                 .map(never)
-                .chain(monitors);
-            node.chain(failures).chain(wishes).chain(locations).chain(colocations).chain(orders)
+                .chain(monitors)
+                .chain(failure_term(vip, node))
+                .chain(self.location_terms(vip, node, facts, is_owner))
+                .chain(self.dependency_terms(vip, node, places))
         })
     }
+
+    /// Why a node's role or missing vote bars it from all VIPs.
+    fn role_veto(&self, node: NodeId) -> Option<Reason<'_>> {
+        match self.nodes.get(node.index()).and_then(|(_, role)| *role) {
+            Some(Role::Director) if self.sole_voter.is_some_and(|voter| voter != node) => {
+                Some(Reason::NoVote)
+            }
+            Some(Role::Director) => None,
+            Some(Role::Witness) => Some(Reason::Witness),
+            None => Some(Reason::Undeclared),
+        }
+    }
+
+    /// Why a node's state bars it from a VIP.
+    fn state_veto(&self, vip: &Vip, node: NodeId, facts: Option<&NodeFacts<'_>>) -> Option<Reason<'_>> {
+        let standby = self.standby.contains(node).then_some(Reason::Standby);
+        match facts.map_or(NodeState::Unknown, |facts| facts.state) {
+            NodeState::Online | NodeState::Suspect => standby,
+            NodeState::Leaving if self.leader_of(vip).kept_by == Some(node) => standby,
+            NodeState::Standby => Some(Reason::Standby),
+            NodeState::Leaving | NodeState::Left => Some(Reason::Left),
+            NodeState::Dead | NodeState::Unknown => Some(Reason::Offline),
+        }
+    }
+
+    /// Bars a follower from the nodes that do not get its leader.
+    fn leader_veto(&self, vip: &Vip, node: NodeId, places: &[Option<NodeId>]) -> Option<Reason<'_>> {
+        let leader = vip.leader?;
+        if place_of(leader, places) == Some(node) {
+            return None;
+        }
+        Some(Reason::Follows { leader: self.vip_name(leader) })
+    }
+
+    /// Bars a VIP from other nodes while it waits for its former owner to restart.
+    fn restart_veto(&self, vip: &Vip, node: NodeId) -> Option<Reason<'_>> {
+        let former_owner = vip.awaits?;
+        if former_owner == node || vip.is_moving_to(node) {
+            return None;
+        }
+        let (name, _) = self.nodes.get(former_owner.index())?;
+        Some(Reason::Awaits { node: name })
+    }
+
+    /// The terms from `prefer`, stickiness, an operator's move and location constraints.
+    fn location_terms<'a>(
+        &'a self,
+        vip: &'a Vip,
+        node: NodeId,
+        facts: Option<&NodeFacts<'_>>,
+        is_owner: bool,
+    ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
+        let pings = facts.and_then(|facts| facts.pings);
+        let is_dc = facts.is_some_and(|facts| facts.is_dc);
+        let attributes = self.attributes(node, is_dc, pings);
+
+        let preferences = [
+            (Reason::Preferred { node: attributes.name }, vip.declared.prefer.get(attributes.name).copied()),
+            (Reason::Stickiness, is_owner.then_some(vip.declared.stickiness)),
+            (Reason::Moved, (vip.moved_to == Some(node)).then_some(Score::INFINITY)),
+        ];
+        let preference_terms = preferences.into_iter().filter_map(|(reason, score)| {
+            let score = score.filter(|score| *score != Score::default())?;
+            Some(ScoreTerm { reason, score })
+        });
+
+        let locations = vip.locations.iter().filter(move |(_, location)| attributes.matches(&location.rule));
+        let constraint_terms = locations.map(move |(id, location)| match &location.score {
+            LocationScore::Score(score) => {
+                ScoreTerm { reason: Reason::Location { id, counted: None }, score: *score }
+            }
+            LocationScore::Attribute(name) => {
+                let score = attributes.score(name);
+                let reason = Reason::Location { id, counted: Some((name.as_str(), score)) };
+                ScoreTerm { reason, score: score.unwrap_or_default() }
+            }
+        });
+        preference_terms.chain(constraint_terms)
+    }
+
+    /// The terms from colocation and order constraints.
+    fn dependency_terms<'a>(
+        &'a self,
+        vip: &'a Vip,
+        node: NodeId,
+        places: &'a [Option<NodeId>],
+    ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
+        let colocations = vip.colocations.iter().filter_map(move |colocation| {
+            let together = place_of(colocation.with, places) == Some(node);
+            let score = match colocation.score {
+                Score::INFINITY if together => Score::default(),
+                Score::INFINITY => Score::NEG_INFINITY,
+                score if together => score,
+                _ => return None,
+            };
+            let reason =
+                Reason::Colocated { id: &colocation.id, with: self.vip_name(colocation.with), together };
+            Some(ScoreTerm { reason, score })
+        });
+
+        let unmet_orders = vip.orders.iter().filter(move |order| place_of(order.first, places).is_none());
+        let orders = unmet_orders
+            .map(move |order| never(Reason::Ordered { id: &order.id, first: self.vip_name(order.first) }));
+        colocations.chain(orders)
+    }
+
+    fn vip_name(&self, index: usize) -> &str {
+        self.vips.get(index).map_or("", |vip| &vip.declared.name)
+    }
+}
+
+fn place_of(vip: usize, places: &[Option<NodeId>]) -> Option<NodeId> {
+    places.get(vip).copied().flatten()
+}
+
+fn failure_term(vip: &Vip, node: NodeId) -> Option<ScoreTerm<'_>> {
+    let count = vip.fail_count(node);
+    if count == 0 {
+        return None;
+    }
+    let score = if vip.reaches_threshold(count) { Score::NEG_INFINITY } else { Score::default() };
+    Some(ScoreTerm { reason: Reason::Failed(count), score })
 }
 
 const fn never(reason: Reason<'_>) -> ScoreTerm<'_> {

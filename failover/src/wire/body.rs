@@ -182,10 +182,12 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
         lease_requests: reader.list(Reader::vip)?,
         election: read_election(reader)?,
         document: read_replica_status(reader)?,
-        fail_count: reader.optional(|it| Ok(FailCount { vip: it.vip()?, count: it.u16()? }))?,
+        fail_count: reader.optional(|reader| Ok(FailCount { vip: reader.vip()?, count: reader.u16()? }))?,
         wants_ack: reader.bool()?,
-        ack: reader.optional(|it| Ok(Ack { sequence: it.u64()?, vips: it.list(Reader::vip)? }))?,
+        ack: reader
+            .optional(|reader| Ok(Ack { sequence: reader.u64()?, vips: reader.list(Reader::vip)? }))?,
     };
+
     if !reader.0.is_empty() {
         heartbeat.status.routed_vips = reader.list(read_routed_vip)?;
     }
@@ -255,24 +257,31 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
         list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
     }
+
     let routed = fitting(&status.routed_vips, out.len(), ROUTED_VIP_BYTES);
-    let start = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
-    let verdicts = fitting(&status.verdicts, start, VERDICTS_BYTES);
-    let start = start + 1 + verdicts.len() * VERDICTS_BYTES;
-    let coverage = fitting(&status.coverage, start, COVERAGE_BYTES);
-    let start = start + 1 + coverage.len() * COVERAGE_BYTES;
-    let start = start + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES;
-    let end = start + REACHABILITY_BYTES + status.reachability.exceptions.len() * EXCEPTION_BYTES;
+    let routed_end = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
+    let verdicts = fitting(&status.verdicts, routed_end, VERDICTS_BYTES);
+    let verdicts_end = routed_end + 1 + verdicts.len() * VERDICTS_BYTES;
+    let coverage = fitting(&status.coverage, verdicts_end, COVERAGE_BYTES);
+    let coverage_end = verdicts_end + 1 + coverage.len() * COVERAGE_BYTES;
+    let sightings_end = coverage_end + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES;
+    let end = sightings_end + REACHABILITY_BYTES + status.reachability.exceptions.len() * EXCEPTION_BYTES;
+
+    // The reader knows a field by its position, so an empty field is written if a later one follows.
     let has_reachability = status.reachability != Reachabilities::default() && end <= MAX_BODY_BYTES;
     let has_sightings =
-        has_reachability || status.sightings != Sightings::default() && start <= MAX_BODY_BYTES;
-    if !routed.is_empty() || !verdicts.is_empty() || !coverage.is_empty() || has_sightings {
+        has_reachability || (status.sightings != Sightings::default() && sightings_end <= MAX_BODY_BYTES);
+    let has_coverage = has_sightings || !coverage.is_empty();
+    let has_verdicts = has_coverage || !verdicts.is_empty();
+    let has_routed = has_verdicts || !routed.is_empty();
+
+    if has_routed {
         write_list(out, routed, write_routed_vip);
     }
-    if !verdicts.is_empty() || !coverage.is_empty() || has_sightings {
+    if has_verdicts {
         write_list(out, verdicts, write_verdicts);
     }
-    if !coverage.is_empty() || has_sightings {
+    if has_coverage {
         write_list(out, coverage, write_coverage);
     }
     if has_sightings {
