@@ -130,7 +130,10 @@ impl AgentReport {
     /// quiesced.
     #[must_use]
     pub fn weight(self, configured: u32) -> u32 {
-        let wanted = match self.share.filter(|_| configured > 0) {
+        if configured == 0 {
+            return 0;
+        }
+        let wanted = match self.share {
             None => return configured,
             Some(Share::Percent(percent)) => (u64::from(configured) * u64::from(percent)).div_ceil(100),
             Some(Share::Weight(weight)) => weight.into(),

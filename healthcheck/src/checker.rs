@@ -224,15 +224,21 @@ impl<K: Ord + Clone> Checker<K> {
     pub fn watch(&mut self, now: Instant, targets: impl IntoIterator<Item = (K, Target)>) {
         let targets: BTreeMap<K, Target> = targets.into_iter().collect();
         let first_new = self.next_id;
-        let known = self.checks.iter().map(|(&id, check)| ((check.address, Arc::clone(&check.monitor)), id));
-        let mut known: HashMap<_, _> = known.collect();
-        self.checks.values_mut().for_each(|check| check.targets.clear());
+        let mut check_ids: HashMap<_, _> = self
+            .checks
+            .iter()
+            .map(|(&id, check)| ((check.address, Arc::clone(&check.monitor)), id))
+            .collect();
+        for check in self.checks.values_mut() {
+            check.targets.clear();
+        }
         self.targets.retain(|key, _| targets.contains_key(key));
+
         for (key, target) in targets {
             let mut checks = Vec::with_capacity(target.monitors.len());
             for monitor in &target.monitors {
                 let address = monitor.address_for(target.address);
-                let id = *known
+                let id = *check_ids
                     .entry((address, Arc::clone(monitor)))
                     .or_insert_with(|| self.add_check(now, address, Arc::clone(monitor)));
                 if checks.contains(&id) {
@@ -245,13 +251,15 @@ impl<K: Ord + Clone> Checker<K> {
                     check.inherit(&target);
                 }
             }
+
             let checks = checks.into_boxed_slice();
             if let Some(state) = self.targets.get_mut(&key) {
                 // A checked host that moved may now share checks that already have results. Reset its health, so that these results are
                 // reported as a change.
-                let is_known = |id| self.checks.get(id).is_some_and(|it| it.health() != Health::Unknown);
+                let has_result =
+                    |id| self.checks.get(id).is_some_and(|check| check.health() != Health::Unknown);
                 let has_moved = state.address != target.address || state.checks != checks;
-                if target.initial == Health::Unknown && has_moved && checks.iter().any(is_known) {
+                if target.initial == Health::Unknown && has_moved && checks.iter().any(has_result) {
                     state.health = Health::Unknown;
                     state.since = now;
                 }
@@ -280,6 +288,7 @@ impl<K: Ord + Clone> Checker<K> {
                 self.targets.insert(key, state);
             }
         }
+
         self.checks.retain(|&id, check| {
             let is_used = !check.targets.is_empty();
             if !is_used {
@@ -290,11 +299,17 @@ impl<K: Ord + Clone> Checker<K> {
         self.checks.shrink_to_fit();
         self.unconfirmed.retain(|id| self.checks.contains_key(id));
         self.changes.retain(|change| self.targets.contains_key(&change.key));
+
         for (key, target) in &mut self.targets {
             if let Some(from) = target.update(now, &self.checks) {
                 self.changes.push_back(target.change(key, from, target.last_check(&self.checks)));
             }
         }
+        self.watch_cross_checks();
+    }
+
+    /// Gives the cross-checks each target's group, and the check by which the target can confirm the failures of others.
+    fn watch_cross_checks(&mut self) {
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
             let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
             let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
@@ -310,7 +325,7 @@ impl<K: Ord + Clone> Checker<K> {
 
     /// Replaces the hosts that are only probed to test this machine's network, such as fallbacks and other directors.
     pub fn set_neighbours(&mut self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
-        self.neighbours = neighbours.into_iter().map(|it| (self.next_id.take(), it)).collect();
+        self.neighbours = neighbours.into_iter().map(|neighbour| (self.next_id.take(), neighbour)).collect();
         self.cross_checks.set_unchecked(self.neighbours.iter().map(|(id, (address, _))| (address.ip(), *id)));
     }
 
@@ -369,9 +384,11 @@ impl<K: Ord + Clone> Checker<K> {
         let Self { checks, targets, .. } = self;
         let latest = |id| {
             let Some(check) = checks.get(&id) else { return Latest::Silence };
-            let target =
-                check.targets.first().filter(|_| check.is_passing()).and_then(|(key, _)| targets.get(key));
-            if target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing)) {
+            if check.is_passing()
+                && let Some((key, _)) = check.targets.first()
+                && let Some(target) = targets.get(key)
+                && target.deciding(checks).all(CheckState::is_passing)
+            {
                 Latest::Pass
             } else if check.has_answer() && check.vip().is_none() {
                 Latest::Answer
@@ -380,13 +397,19 @@ impl<K: Ord + Clone> Checker<K> {
             }
         };
         // A failure through a VIP is cross-checked only within its service: other services say nothing about that path.
-        let address_of = |id| Some(checks.get(&id).filter(|check| check.vip().is_none())?.address.ip());
+        let address_of = |id| {
+            let direct_check = checks.get(&id).filter(|check| check.vip().is_none())?;
+            Some(direct_check.address.ip())
+        };
+
         for (id, other) in self.cross_checks.start(now, &mut self.next_id, latest, address_of) {
-            let probe = checks
-                .get(&other)
-                .map(|it| it.single_probe())
-                .or_else(|| self.neighbours.get(&other).cloned());
-            self.starting.extend(probe.map(|(address, monitor)| DueCheck { id, address, monitor, due: now }));
+            let probe = match checks.get(&other) {
+                Some(check) => Some(check.single_probe()),
+                None => self.neighbours.get(&other).cloned(),
+            };
+            if let Some((address, monitor)) = probe {
+                self.starting.push_back(DueCheck { id, address, monitor, due: now });
+            }
         }
     }
 
@@ -396,11 +419,13 @@ impl<K: Ord + Clone> Checker<K> {
             return;
         }
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
-        let before = check.verdict();
+        let former_verdict = check.verdict();
         let was_unreachable = check.is_unreachable();
         let had_answer = check.has_answer();
         let passed = check.record(now, outcome);
-        if passed == (check.health() == Health::Up) {
+
+        let confirms_health = passed == (check.health() == Health::Up);
+        if confirms_health {
             self.unconfirmed.remove(&id);
         }
         if check.is_suspect() {
@@ -408,7 +433,7 @@ impl<K: Ord + Clone> Checker<K> {
                 self.cross_checks.suspect(now, group, id);
             }
         }
-        if check.verdict() != before || check.has_answer() != had_answer || check.vip().is_some() {
+        if check.verdict() != former_verdict || check.has_answer() != had_answer || check.vip().is_some() {
             self.update_targets(now, id);
         }
         if was_unreachable || !passed {
@@ -422,10 +447,10 @@ impl<K: Ord + Clone> Checker<K> {
         let Some(check) = self.checks.get(&id) else { return };
         let mut untested = Vec::new();
         for (key, _) in &check.targets {
-            let Some(target) = self.targets.get_mut(key).filter(|it| it.is_tcp && it.is_separate(check))
-            else {
+            let Some(target) = self.targets.get_mut(key) else { continue };
+            if !target.is_tcp || !target.is_separate(check) {
                 continue;
-            };
+            }
             if !check.is_unreachable() {
                 target.port = ServicePort::Unknown;
             } else if check.has_answer() || target.findings.failure_kind != Some(FailureKind::Unreachable) {
@@ -483,6 +508,7 @@ impl<K: Ord + Clone> Checker<K> {
             self.finish_recheck(now, &key, purpose, result);
         }
         self.report(now, id, outcome);
+
         let count = self.checks.len();
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         check.running = false;

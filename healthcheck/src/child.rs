@@ -64,18 +64,25 @@ pub fn set_user_lookup(lookup: UserLookup) {
 
 /// Returns the user with its current groups. `None` if the user is not found in time, or if the name now has another UID.
 async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<User> {
-    let user = user.filter(|_| can_change_user())?;
+    let user = user?;
+    if !can_change_user() {
+        return None;
+    }
     let lookup = USER_LOOKUP.get()?;
     let name = user.name.clone();
     // A directory service that hangs must leave the program enough time.
-    let found = time::timeout(timeout / 2, spawn_blocking(move || lookup(&name, timeout / 10))).await;
-    Some(with_groups_of(user, found.ok()?.ok()?.filter(|found| found.uid == user.uid)?))
+    let task = spawn_blocking(move || lookup(&name, timeout / 10));
+    let Ok(Ok(Some(found))) = time::timeout(timeout / 2, task).await else { return None };
+    if found.uid != user.uid {
+        return None;
+    }
+    Some(with_groups_of(user, found))
 }
 
 /// Adds to `found` the groups that the user had when the configuration was loaded. The C library silently omits the groups of a directory
 /// service that refuses connections.
 fn with_groups_of(loaded: &User, mut found: User) -> User {
-    let is_missing = |group: &&crate::Group| found.other_groups.iter().all(|it| it.gid != group.gid);
+    let is_missing = |group: &&crate::Group| found.other_groups.iter().all(|other| other.gid != group.gid);
     let missing: Vec<_> = loaded.other_groups.iter().filter(is_missing).cloned().collect();
     found.other_groups.extend(missing);
     found
@@ -104,7 +111,9 @@ impl Program<'_> {
         // The bounding set must stay: programs with file capabilities, such as ping, do not start without it.
         command.args(["--no-new-privs", "--inh-caps=-all"]);
         match self.user {
-            Some(user) if can_change_user() => drop(command.args(identity(user))),
+            Some(user) if can_change_user() => {
+                command.args(identity(user));
+            }
             Some(user) if user.uid != geteuid().as_raw() => {
                 let reason = format!("running programs as {} needs CAP_SETUID and CAP_SETGID", user.name);
                 return Err(io::Error::other(reason));
@@ -115,19 +124,23 @@ impl Program<'_> {
         if is_protected_from_oom_killer() {
             command.args([CHOOM, "-n", "0", "--"]);
         }
+
         // setpriv starts as root and must not load foreign code, so `env` sets loader variables after the change of user. The other
         // variables may hold passwords and stay in the environment, which, unlike arguments, other users cannot read.
-        let (late, early): (Vec<_>, Vec<_>) =
+        let (loader_variables, other_variables): (Vec<_>, Vec<_>) =
             self.environment.iter().partition(|(name, _)| affects_loader(name));
-        if !late.is_empty() {
-            command.arg(ENV).args(late.iter().map(|(name, value)| format!("{name}={value}")));
+        if !loader_variables.is_empty() {
+            command.arg(ENV).args(loader_variables.iter().map(|(name, value)| format!("{name}={value}")));
             // `env` would mistake a path that contains `=` for another variable assignment.
             if self.path.as_os_str().as_encoded_bytes().contains(&b'=') {
                 command.args(["/bin/sh", "-c", "exec \"$0\" \"$@\""]);
             }
         }
         command.arg(self.path).args(self.arguments);
-        command.env_clear().env("PATH", SEARCH_PATH).envs(early.iter().map(|(name, value)| (name, value)));
+        command
+            .env_clear()
+            .env("PATH", SEARCH_PATH)
+            .envs(other_variables.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }
 }
@@ -312,7 +325,10 @@ impl Running {
 
     async fn finish(mut self, input: &[u8], deadline: Instant, timeout: Duration) -> Run {
         let stdin = self.leader.stdin.take();
-        let ended = async { tokio::join!(write_input(stdin, input), self.wait()).1 };
+        let ended = async {
+            let ((), status) = tokio::join!(write_input(stdin, input), self.wait());
+            status
+        };
         let end = match timeout_at(deadline, ended).await {
             Ok(status) => status.map_or_else(End::NotStarted, End::from),
             Err(_) => self.stop().await.unwrap_or(End::TimedOut(timeout)),
@@ -322,7 +338,8 @@ impl Running {
 
     /// Waits until the leader of the process group has ended and its output is closed.
     async fn wait(&mut self) -> io::Result<ExitStatus> {
-        tokio::join!(read_output(&mut self.pipe, &mut self.output), self.leader.wait()).1
+        let ((), status) = tokio::join!(read_output(&mut self.pipe, &mut self.output), self.leader.wait());
+        status
     }
 
     /// Sends SIGTERM to the process group and waits for up to `GRACE`. Returns how the leader ended if it had exited before the signal.
@@ -331,7 +348,7 @@ impl Running {
         self.group.signal(Signal::SIGTERM);
         // Processes that are left are killed with the group. They are not waited for, because a process that is blocked
         // in the kernel does not end at once.
-        drop(time::timeout(GRACE, self.wait()).await);
+        let _ = time::timeout(GRACE, self.wait()).await;
         ended
     }
 }
@@ -339,7 +356,7 @@ impl Running {
 /// Writes to the standard input of a child process, which may ignore it.
 async fn write_input(stdin: Option<ChildStdin>, input: &[u8]) {
     if let Some(mut stdin) = stdin {
-        drop(stdin.write_all(input).await);
+        let _ = stdin.write_all(input).await;
     }
 }
 

@@ -78,17 +78,21 @@ fn dial(
             _ => Ok(socket),
         }
     };
+
     let (Some((vip, slot)), Some(source)) = (origin.through(), origin.address) else {
         return connect(address, &|socket| bind(socket, origin)).map_err(|error| {
             let lacks_port = error.kind() == io::ErrorKind::AddrNotAvailable && has_source(address, origin);
             if lacks_port { io::Error::new(SHORTAGE, "no free source port") } else { error }
         });
     };
+
     let mut result = Err(io::ErrorKind::AddrInUse.into());
-    for port in slot.ports(u16::from(random().to_le_bytes()[0])) {
+    let [random_byte, ..] = random().to_le_bytes();
+    for port in slot.ports(u16::from(random_byte)) {
         result = connect(vip, &|socket| bind_to_slot(socket, kind, SocketAddr::new(source, port), slot));
-        let kind = result.as_ref().err().map(io::Error::kind);
-        if !matches!(kind, Some(SHORTAGE | io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)) {
+        let error_kind = result.as_ref().err().map(io::Error::kind);
+        if !matches!(error_kind, Some(SHORTAGE | io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable))
+        {
             break;
         }
     }

@@ -30,6 +30,7 @@ mod monitor;
 #[cfg(feature = "io")]
 mod neighbour;
 mod outcome;
+mod overrides;
 pub mod passwords;
 mod path;
 mod payload;
@@ -49,6 +50,7 @@ mod serving_set;
 #[cfg(feature = "io")]
 mod shortage;
 mod slow_start;
+mod table_entry;
 #[cfg(feature = "io")]
 pub mod tls;
 
@@ -59,6 +61,7 @@ pub use checker::{
 pub use expiry::Expiry;
 pub use monitor::*;
 pub use outcome::{Code, Outcome};
+pub use overrides::Override;
 pub use path::{NAT_SOURCES, Path, PathHealth, ProbeMark, Via};
 pub use payload::Payload;
 #[cfg(feature = "io")]
@@ -70,6 +73,6 @@ pub use rise_fall::{Health, RiseFall, Streak};
 pub use runner::{CheckContext, CheckerHandle, Counters, Histogram, Overview};
 pub use secret::Secret;
 pub use serving_set::{
-    Decision, Member, MemberState, MinServing, OnFailure, Override, Policy, Reason, ServingSet, Status,
-    Substitute, TableEntry,
+    Decision, Member, MemberState, MinServing, OnFailure, Policy, Reason, ServingSet, Status, Substitute,
 };
+pub use table_entry::TableEntry;

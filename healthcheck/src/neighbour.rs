@@ -44,7 +44,8 @@ pub(crate) fn spawn<T: Send + 'static>(request: impl FnOnce() -> T + Send + 'sta
     let _ = REQUESTS.send(Box::new(move || {
         // Skip the neighbour table request if the health check that queued it has ended meanwhile.
         if !sender.is_closed() {
-            drop(sender.send(request()));
+            let answer = request();
+            let _ = sender.send(answer);
         }
     }));
     result
@@ -119,24 +120,28 @@ fn next_hop(socket: &Socket, address: IpAddr, origin: &Origin) -> io::Result<Opt
         route.header.source_prefix_length = prefix_length;
         route.attributes.push(RouteAttribute::Source(source.into()));
     }
-    let wanted = origin.interface.as_ref().map(|interface| if_nametoindex(interface.as_str())).transpose()?;
-    route.attributes.extend(wanted.map(RouteAttribute::Oif));
+    let bound_interface =
+        origin.interface.as_ref().map(|interface| if_nametoindex(interface.as_str())).transpose()?;
+    route.attributes.extend(bound_interface.map(RouteAttribute::Oif));
     let RouteNetlinkMessage::NewRoute(route) = request(socket, RouteNetlinkMessage::GetRoute(route))? else {
         return Ok(None);
     };
-    let mut next = (address, 0);
+
+    let mut hop = address;
+    let mut interface = 0;
     for attribute in &route.attributes {
         match attribute {
-            RouteAttribute::Oif(index) => next.1 = *index,
-            RouteAttribute::Gateway(RouteAddress::Inet(gateway)) => next.0 = (*gateway).into(),
+            RouteAttribute::Oif(index) => interface = *index,
+            RouteAttribute::Gateway(RouteAddress::Inet(gateway)) => hop = (*gateway).into(),
             RouteAttribute::Gateway(RouteAddress::Inet6(gateway))
-            | RouteAttribute::Via(RouteVia::Inet6(gateway)) => next.0 = (*gateway).into(),
+            | RouteAttribute::Via(RouteVia::Inet6(gateway)) => hop = (*gateway).into(),
             _ => {}
         }
     }
     // With a source address, the kernel may answer with another interface than the socket of the check uses.
-    let is_used = route.header.kind == RouteType::Unicast && wanted.is_none_or(|wanted| wanted == next.1);
-    Ok(is_used.then_some(next))
+    let is_used =
+        route.header.kind == RouteType::Unicast && bound_interface.is_none_or(|bound| bound == interface);
+    Ok(is_used.then_some((hop, interface)))
 }
 
 fn family(address: IpAddr) -> AddressFamily {

@@ -58,7 +58,9 @@ pub fn in_check(check: &Check) -> Vec<Password<'_>> {
         Check::Exec(exec) => in_table(&exec.environment).chain(in_arguments(&exec.arguments)).collect(),
         Check::Mysql(database) | Check::Postgresql(database) | Check::Redis(database) => {
             let password = database.password.iter();
-            password.map(|it| Password { text: it.expose().into(), has_file: it.file().is_some() }).collect()
+            password
+                .map(|secret| Password { text: secret.expose().into(), has_file: secret.file().is_some() })
+                .collect()
         }
         Check::Tcp
         | Check::Tls(_)
@@ -109,7 +111,11 @@ pub fn in_arguments(arguments: &[String]) -> impl Iterator<Item = Password<'_>> 
 pub fn redact_arguments(output: &str, arguments: &[String]) -> String {
     const LONG: usize = 8;
     let long = arguments.iter().filter(|argument| argument.len() >= LONG);
-    redact(&long.fold(output.to_owned(), |output, it| output.replace(it, REDACTED)), in_arguments(arguments))
+    let mut output = output.to_owned();
+    for argument in long {
+        output = output.replace(argument, REDACTED);
+    }
+    redact(&output, in_arguments(arguments))
 }
 
 fn after_options<'a>(words: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = Password<'a>> {
@@ -143,15 +149,13 @@ pub(crate) fn in_payload(payload: &Payload) -> Vec<Password<'_>> {
             // IMAP has a tag before the command.
             let is_login =
                 words.by_ref().take(2).any(|word| !word.contains('/') && is_name(word.trim_end_matches(':')));
-            let login = Some(words.collect::<Vec<_>>().join(" "))
-                .filter(|rest| is_login && !rest.is_empty())
-                .map(Password::inline);
-            passwords.extend(
-                login
-                    .into_iter()
-                    .chain(in_assignments(line))
-                    .map(|it| Password::inline(it.text.into_owned())),
-            );
+            let arguments = words.collect::<Vec<_>>().join(" ");
+            if is_login && !arguments.is_empty() {
+                passwords.push(Password::inline(arguments));
+            }
+            for password in in_assignments(line) {
+                passwords.push(Password::inline(password.text.into_owned()));
+            }
         }
     }
     passwords
@@ -185,7 +189,7 @@ fn is_name(word: &str) -> bool {
 }
 
 fn ends_with(word: &str, end: &str) -> bool {
-    word.get(word.len().saturating_sub(end.len())..).is_some_and(|it| it.eq_ignore_ascii_case(end))
+    word.get(word.len().saturating_sub(end.len())..).is_some_and(|suffix| suffix.eq_ignore_ascii_case(end))
 }
 
 #[cfg(test)]

@@ -116,19 +116,20 @@ impl Prober {
             }
         };
         let (Ok(mut result) | Err(mut result)) = result;
+
         // Servers and programs can echo a password. Layer 4 failures and passed HTTP checks, the most frequent result, quote no server text
         // and need no redaction.
-        if result.may_quote
-            && !matches!(
-                (&monitor.check, result.code),
-                (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
-            )
-        {
+        let is_unquoted = matches!(
+            (&monitor.check, result.code),
+            (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
+        );
+        if result.may_quote && !is_unquoted {
             let passwords = passwords::in_check(&monitor.check);
             if !passwords.is_empty() {
                 result.detail = redact(&result.detail, &passwords).into();
             }
         }
+
         let outcome = Outcome { has_other_role: result.has_other_role, ..attempt.outcome(&result) };
         if matches!(outcome.code, Code::L6Response | Code::L7Response | Code::L7Status)
             && let Some(name) = monitor.check.unpaired_name()

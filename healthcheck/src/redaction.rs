@@ -24,6 +24,7 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
     if secrets.is_empty() {
         return answer.to_owned();
     }
+
     let secrets = format!("{secrets} {}", percent_decoded(&secrets)).to_lowercase();
     // Also split at non-ASCII letters, which a JSON response may escape.
     let words = secrets.split(is_separator).chain(secrets.split(|c: char| !c.is_ascii_alphanumeric()));
@@ -34,12 +35,15 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
         let parts = (MIN_FRAGMENT..=FRAGMENT).flat_map(|length| word.windows(length));
         parts.chain([word]).any(|part| fragments.contains(part))
     };
-    let answer = percent_decoded(answer);
-    let pieces = answer.split_inclusive(is_separator).flat_map(|piece| {
-        let (word, separator) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
-        [if is_secret(word.to_lowercase().as_bytes()) { REDACTED } else { word }, separator]
-    });
-    pieces.collect()
+
+    let mut redacted = String::new();
+    for piece in percent_decoded(answer).split_inclusive(is_separator) {
+        let word_end = piece.find(is_separator).unwrap_or(piece.len());
+        let (word, separator) = piece.split_at(word_end);
+        redacted.push_str(if is_secret(word.to_lowercase().as_bytes()) { REDACTED } else { word });
+        redacted.push_str(separator);
+    }
+    redacted
 }
 
 /// Reverses the percent-encoding of URLs.

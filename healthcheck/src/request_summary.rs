@@ -25,10 +25,10 @@ impl Monitor {
             Check::Http(http) if is_public => format!("{} {kind}://{address}/\u{2026}", http.method),
             _ if is_public => format!("{kind} {address}"),
             Check::Http(http) => {
-                let (path, query) = http
-                    .path
-                    .split_once('?')
-                    .map_or((&*http.path, String::new()), |it| (it.0, format!("?{REDACTED}")));
+                let (path, query) = match http.path.split_once('?') {
+                    Some((path, _)) => (path, format!("?{REDACTED}")),
+                    None => (&*http.path, String::new()),
+                };
                 let host = http.host.as_ref().map(|host| format!(", Host: {host}")).unwrap_or_default();
                 format!(
                     "{} {kind}://{address}{}{query}{host}",
@@ -36,7 +36,10 @@ impl Monitor {
                     redact(path, passwords::in_check(&self.check))
                 )
             }
-            Check::Dns(dns) => format!("{kind} {address}: {} {}", dns.record.1, dns.name),
+            Check::Dns(dns) => {
+                let (_, type_name) = dns.record;
+                format!("{kind} {address}: {type_name} {}", dns.name)
+            }
             Check::Grpc(grpc) => format!("{kind} {address}: service {:?}", grpc.service),
             Check::Exec(exec) => format!("{kind} {}", exec.program.display()),
             Check::Process(name) | Check::Systemd(name) | Check::Link(name) => format!("{kind} {name}"),

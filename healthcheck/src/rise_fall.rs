@@ -60,17 +60,19 @@ impl RiseFall {
 
     /// Counts a check result, and changes the health once `rise` passes or `fall` failures have occurred in a row.
     pub fn record(&mut self, pace: &CheckTiming, passed: bool) {
-        let of = match (self.health, passed) {
-            (Health::Unknown, true) => NonZeroU32::MIN,
-            (_, true) => pace.rise,
-            (_, false) => pace.fall,
+        let threshold = if !passed {
+            pace.fall
+        } else if self.health == Health::Unknown {
+            NonZeroU32::MIN
+        } else {
+            pace.rise
         };
         let length = match self.streak {
             Some(streak) if streak.passed == passed => streak.length.saturating_add(1),
             _ => 1,
         };
-        self.streak = Some(Streak { passed, length, of });
-        if length >= of.get() {
+        self.streak = Some(Streak { passed, length, of: threshold });
+        if length >= threshold.get() {
             self.health = if passed { Health::Up } else { Health::Down };
         }
     }

@@ -163,7 +163,7 @@ impl CheckContext {
     /// Reports an interim result. Unless the result is inconclusive, the connection is still open, which counts towards rise and fall.
     pub async fn report(&self, outcome: Outcome) {
         // Sending fails only if the runner task has ended, which also aborts this check.
-        drop(self.reports.send((self.id, outcome)).await);
+        let _ = self.reports.send((self.id, outcome)).await;
     }
 }
 
@@ -209,17 +209,17 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
     /// Replaces the hosts to check, see [`Checker::watch`]. Running checks that are no longer needed are aborted.
     pub async fn watch(&self, targets: Vec<(K, Target)>) {
         // Sending fails only if the task has ended, which the caller learns from the closed channel of health changes.
-        drop(self.commands.send(Command::Watch(targets)).await);
+        let _ = self.commands.send(Command::Watch(targets)).await;
     }
 
     /// Replaces the hosts that only test this machine's network, see [`Checker::set_neighbours`].
     pub async fn set_neighbours(&self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
-        drop(self.commands.send(Command::Neighbours(neighbours)).await);
+        let _ = self.commands.send(Command::Neighbours(neighbours)).await;
     }
 
     /// Runs the checks of these hosts once more, see [`Checker::recheck`].
     pub async fn recheck(&self, keys: Vec<K>) {
-        drop(self.commands.send(Command::Recheck(keys)).await);
+        let _ = self.commands.send(Command::Recheck(keys)).await;
     }
 
     /// Returns the health of all checked hosts and the counters, or `None` if the task has ended. Checks continue meanwhile, so
@@ -307,11 +307,15 @@ where
             {
                 let _ = renewal.send(());
             }
+
             let is_at_limit = self.in_flight() >= self.limit;
-            let timeout = self.checker.poll_timeout().filter(|_| !is_at_limit);
-            if let Some(timeout) = timeout.map(Into::into).filter(|&timeout| timeout != timer.deadline()) {
-                timer.as_mut().reset(timeout);
+            let timeout = if is_at_limit { None } else { self.checker.poll_timeout() };
+            if let Some(deadline) = timeout
+                && deadline != timer.deadline().into_std()
+            {
+                timer.as_mut().reset(deadline.into());
             }
+
             tokio::select! {
                 // Verdicts come first, since a failed realserver gets new connections until the receiver knows of the failure.
                 biased;
@@ -339,7 +343,8 @@ where
     }
 
     fn send_changes(&mut self, permit: mpsc::Permit<'_, Vec<HealthChange<K>>>) {
-        let has_failure = self.changes.values().any(|it| (it.from, it.to) == (Health::Up, Health::Down));
+        let has_failure =
+            self.changes.values().any(|change| change.from == Health::Up && change.to == Health::Down);
         permit.send(mem::take(&mut self.changes).into_values().collect());
         if has_failure {
             // If the receiver's thread wakes on this processor, it would otherwise wait while this thread closes sockets and cross-checks.
@@ -366,7 +371,8 @@ where
                 waiting: self.waiting.clone(),
             };
             let probe = (self.probe)(check.address, check.monitor, context);
-            self.abort_handles.insert(id, self.running.spawn(async move { (id, probe.await) }));
+            let abort_handle = self.running.spawn(async move { (id, probe.await) });
+            self.abort_handles.insert(id, abort_handle);
             self.counters.lateness.record(now.saturating_duration_since(check.due));
         }
         room
@@ -390,26 +396,33 @@ where
                 self.held.retain(|&id| self.checker.has(id));
             }
             Command::Neighbours(neighbours) => self.checker.set_neighbours(neighbours),
-            Command::Recheck(keys) => keys.into_iter().for_each(|key| self.checker.recheck(now(), key)),
+            Command::Recheck(keys) => {
+                for key in keys {
+                    self.checker.recheck(now(), key);
+                }
+            }
             Command::Overview(start, sender) => {
                 let targets = self.checker.targets(start).take(PAGE_LENGTH);
                 let targets: Vec<_> = targets.map(|(key, health)| (key.clone(), health)).collect();
                 let in_flight = self.in_flight();
                 let held = self.held.len();
-                let counters = (targets.len() < PAGE_LENGTH).then(|| Counters {
+                let is_last_page = targets.len() < PAGE_LENGTH;
+                let counters = is_last_page.then(|| Counters {
                     in_flight,
                     held,
                     is_at_limit: in_flight >= self.limit,
                     ..self.counters.clone()
                 });
                 // Ignore a failure to send the health overview: the task that asked for it may have been cancelled.
-                drop(sender.send(Page { targets, counters }));
+                let _ = sender.send(Page { targets, counters });
             }
             Command::HealthOf(keys, sender) => {
                 let health = |key| self.checker.target_health(&key).map(|health| (key, health));
-                drop(sender.send(keys.into_iter().filter_map(health).collect()));
+                let _ = sender.send(keys.into_iter().filter_map(health).collect());
             }
-            Command::LatestResults(key, sender) => drop(sender.send(self.checker.latest_results(&key))),
+            Command::LatestResults(key, sender) => {
+                let _ = sender.send(self.checker.latest_results(&key));
+            }
             Command::Renew(sender) => {
                 self.checker.renew();
                 self.renewal = Some(sender);
@@ -475,7 +488,9 @@ where
     fn collect_changes(&mut self) {
         while let Some(change) = self.checker.poll_change() {
             match self.changes.get_mut(&change.key) {
-                None => drop(self.changes.insert(change.key.clone(), change)),
+                None => {
+                    self.changes.insert(change.key.clone(), change);
+                }
                 Some(queued) if change.from == change.to => queued.findings = change.findings,
                 Some(queued) => *queued = HealthChange { from: queued.from, ..change },
             }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::slow_start::SlowStart;
-use crate::{Expiry, FailureKind, Health};
+use crate::{Expiry, FailureKind, Health, Override, TableEntry};
 
 /// How a service treats its realservers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,17 +83,6 @@ impl MinServing {
             }
         }
     }
-}
-
-/// The administrative state that an operator, or a realserver itself, has asked for. It takes precedence over the health checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Override {
-    /// The realserver is quiesced: it keeps its connections, but gets no new ones.
-    Drain,
-    /// The realserver is quiesced, and shown as disabled.
-    Maintenance,
-    /// The realserver is removed from the IPVS table.
-    Disable,
 }
 
 /// A realserver of a service.
@@ -197,20 +186,6 @@ impl MemberState {
         };
         Self { entry, status, reason, full_weight: member.weight, is_expired: false }
     }
-}
-
-/// A realserver's entry in the IPVS table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TableEntry {
-    /// The realserver gets new connections.
-    Serving {
-        /// The weight in the IPVS table, which is below the full weight during slow start.
-        weight: u32,
-    },
-    /// The realserver has weight 0 and gets no new connections.
-    Quiesced,
-    /// The realserver is not in the IPVS table.
-    Absent,
 }
 
 /// The status of a realserver.
@@ -322,40 +297,49 @@ impl<K: Ord + Clone> ServingSet<K> {
         let mut serving = BTreeMap::new();
         let mut timeout = selection.timeout(now, policy);
         for (key, member, held) in selection.serving() {
-            let slow_start = match previous.get(key) {
+            let mut slow_start = match previous.get(key) {
                 Some(previous) => previous.slow_start,
-                None => (member.health == Health::Up && !is_first).then(|| SlowStart::new(now)),
+                None if member.health == Health::Up && !is_first => Some(SlowStart::new(now)),
+                None => None,
             };
-            let next_step = slow_start.and_then(|it| it.next_step(now, policy.slow_start, member.weight));
-            timeout = timeout.into_iter().chain(next_step).min();
-            serving.insert(
-                key.clone(),
-                ServingMember { held, slow_start: slow_start.filter(|_| next_step.is_some()) },
-            );
+            let next_step = slow_start.and_then(|ramp| ramp.next_step(now, policy.slow_start, member.weight));
+            match next_step {
+                Some(step) => timeout = Some(timeout.map_or(step, |earliest| earliest.min(step))),
+                None => slow_start = None,
+            }
+            serving.insert(key.clone(), ServingMember { held, slow_start });
         }
         let min_serving = selection.min_serving;
         let substitute = if selection.has_retiring {
             Some(Substitute::Retiring)
+        } else if serving.is_empty() {
+            Some(Substitute::Fallback)
         } else {
-            serving.is_empty().then_some(Substitute::Fallback)
+            None
         };
 
         let state = |(key, member): (K, Member)| {
             let mut state = if let Some(ServingMember { slow_start, .. }) = serving.get(&key) {
-                let weight = slow_start.map(|it| it.weight(now, policy.slow_start, member.weight));
+                let weight = slow_start.map(|ramp| ramp.weight(now, policy.slow_start, member.weight));
                 MemberState::serving(&member, weight)
             } else {
                 let has_entry = self.quiesced.contains(&key) || previous.contains_key(&key);
                 MemberState::not_serving(&member, policy.on_failure, has_entry)
             };
-            let dead = member.since.zip(member.failure);
-            let deadline =
-                dead.and_then(|(down, failure)| policy.expiry.deadline(state.entry, down, failure));
+            let deadline = match (member.since, member.failure) {
+                (Some(down_since), Some(failure)) => policy.expiry.deadline(state.entry, down_since, failure),
+                _ => None,
+            };
             state.is_expired = deadline.is_some_and(|deadline| deadline <= now);
-            timeout = timeout.into_iter().chain(deadline.filter(|_| !state.is_expired)).min();
+            if !state.is_expired
+                && let Some(deadline) = deadline
+            {
+                timeout = Some(timeout.map_or(deadline, |earliest| earliest.min(deadline)));
+            }
             (key, state)
         };
         let members: BTreeMap<K, MemberState> = members.into_iter().map(state).collect();
+
         let quiesced = members.iter().filter(|(_, state)| state.entry == TableEntry::Quiesced);
         self.quiesced = quiesced.map(|(key, _)| key.clone()).collect();
         self.serving = Some(serving);
@@ -395,7 +379,9 @@ impl<'a, K: Ord> Selection<'a, K> {
     ) -> Self {
         let mut eligible: Vec<_> = members.iter().filter(|(_, member)| member.is_eligible()).collect();
         let min_serving = policy.min_serving.count(&eligible);
-        let [last_ipv4, last_ipv6] = [false, true].map(|is_ipv6| {
+
+        // The last priority that an address family needs to reach `min_serving`.
+        let last_priority = |is_ipv6: bool| {
             let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
             // At the first start no realserver has a result, so unchecked realservers count as usable. Otherwise the backups would serve
             // too.
@@ -406,24 +392,29 @@ impl<'a, K: Ord> Selection<'a, K> {
             let mut priorities: Vec<_> = usable.map(|(_, member)| member.priority).collect();
             priorities.sort_unstable();
             priorities.get(min_serving.saturating_sub(1)).copied().unwrap_or(u16::MAX)
+        };
+        let last_ipv4 = last_priority(false);
+        let last_ipv6 = last_priority(true);
+        eligible.retain(|(_, member)| {
+            let last = if member.is_ipv6 { last_ipv6 } else { last_ipv4 };
+            member.priority <= last
         });
-        eligible.retain(|(_, member)| member.priority <= if member.is_ipv6 { last_ipv6 } else { last_ipv4 });
-        let has_substitutes = substitute == Some(Substitute::Retiring);
-        let is_substituted =
-            has_substitutes || substitute == Some(Substitute::Fallback) && policy.has_fallback;
+
+        let retiring_served = substitute == Some(Substitute::Retiring);
+        let fallback_served = substitute == Some(Substitute::Fallback) && policy.has_fallback;
         let serves = |(key, member): &(&K, &Member)| match member.health {
             Health::Up => true,
             Health::Unknown => previous.contains_key(*key),
             Health::Down => false,
         };
-        let anybody_serves = is_substituted || eligible.iter().any(serves);
+        let anybody_serves = retiring_served || fallback_served || eligible.iter().any(serves);
         let mut regular = Vec::new();
         let mut waiting = Vec::new();
         let mut failing = Vec::new();
         for (key, member) in eligible {
             let serves_unchecked = !anybody_serves
                 || previous.contains_key(key)
-                || !has_substitutes && member.is_unchanged_for(policy.first_check_grace, now);
+                || (!retiring_served && member.is_unchanged_for(policy.first_check_grace, now));
             let class = match member.health {
                 Health::Up => &mut regular,
                 Health::Unknown if serves_unchecked => &mut regular,
@@ -435,9 +426,9 @@ impl<'a, K: Ord> Selection<'a, K> {
 
         // Realservers that were removed from the service worked until then, so they are better than failing realservers. But they are not
         // checked any more: without `min_serving`, a fallback replaces them.
-        let has_retiring = has_substitutes
-            && regular.len() < min_serving.max(1)
-            && (!waiting.is_empty() || !failing.is_empty() && (min_serving > 0 || !policy.has_fallback));
+        let are_too_few = regular.len() < min_serving.max(1);
+        let replace_failing = !failing.is_empty() && (min_serving > 0 || !policy.has_fallback);
+        let has_retiring = retiring_served && are_too_few && (!waiting.is_empty() || replace_failing);
         if has_retiring {
             return Self { min_serving, has_retiring, regular, held: Vec::new(), waiting };
         }
@@ -469,8 +460,9 @@ impl<'a, K: Ord> Selection<'a, K> {
 
     /// When time alone may change which realservers of the service serve.
     fn timeout(&self, now: Instant, policy: &Policy) -> Option<Instant> {
-        let waiting = self.waiting.iter().filter(|_| !self.has_retiring);
-        let grace_ends = waiting.map(|(_, member)| member.since?.checked_add(policy.first_check_grace));
+        let waiting = if self.has_retiring { &[] } else { self.waiting.as_slice() };
+        let grace_ends =
+            waiting.iter().map(|(_, member)| member.since?.checked_add(policy.first_check_grace));
         let unproven = self.regular.iter().filter(|(_, member)| {
             !self.held.is_empty() && member.health == Health::Up && !member.is_proven(policy, now)
         });

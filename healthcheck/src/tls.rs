@@ -69,10 +69,11 @@ impl Verifier {
     fn trusts(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<bool, Error> {
         let mut own = RootCertStore::empty();
         own.add(certificate.clone().into_owned())?;
-        if !own.roots.iter().all(|it| it.name_constraints.is_none() && self.trusted.roots.contains(it)) {
+        if !own.roots.iter().all(|root| root.name_constraints.is_none() && self.trusted.roots.contains(root))
+        {
             return Ok(false);
         }
-        let is_named = || own.roots.iter().all(|it| has_common_name(&it.subject, &name.to_str()));
+        let is_named = || own.roots.iter().all(|root| has_common_name(&root.subject, &name.to_str()));
         match self.verify_name(&ParsedCertificate::try_from(certificate)?, name) {
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented, ..

@@ -74,8 +74,8 @@ impl<K> CheckState<K> {
             self.agent_report = self.agent_report.and(target.agent_report);
             // A weight or state that was reported before a restart or reload may stem from another monitor, so replies build on it only if
             // this agent is its sole source.
-            self.is_cumulative =
-                self.is_agent() && target.monitors.iter().filter(|it| it.check.gives_advice()).count() == 1;
+            let advisers = target.monitors.iter().filter(|monitor| monitor.check.gives_advice());
+            self.is_cumulative = self.is_agent() && advisers.count() == 1;
         }
     }
 
@@ -134,7 +134,7 @@ impl<K> CheckState<K> {
 
     /// How the latest check failed, if it did.
     fn failure(&self) -> Option<FailureKind> {
-        let (_, outcome) = self.latest.as_ref().filter(|_| self.failures.is_some())?;
+        let (Some(_), Some((_, outcome))) = (&self.failures, &self.latest) else { return None };
         // An unreachable agent may just have exited while its realserver still works.
         let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent();
         Some(if is_unreachable { FailureKind::Unreachable } else { FailureKind::BadResponse })
@@ -142,26 +142,28 @@ impl<K> CheckState<K> {
 
     /// The health, confirmed kind of failure and agent report that this check contributes to the hosts that it checks.
     pub(super) fn verdict(&self) -> (Health, Findings) {
-        let failure_kind = self.confirmed.filter(|_| self.health() == Health::Down);
-        let has_other_role = if self.health() == Health::Down { self.has_other_role } else { None };
-        (
-            self.health(),
-            Findings { failure_kind, has_other_role, agent_report: self.agent_report, ..Findings::default() },
-        )
+        let mut findings = Findings { agent_report: self.agent_report, ..Findings::default() };
+        if self.health() == Health::Down {
+            findings.failure_kind = self.confirmed;
+            findings.has_other_role = self.has_other_role;
+        }
+        (self.health(), findings)
     }
 
     /// Records the result of a health check, and returns whether it counts as a pass.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
             let before = if self.is_cumulative { self.agent_report } else { AgentReport::default() };
-            (self.agent_report, self.is_cumulative, self.silences) =
-                (before.after(reply), self.is_agent(), 0);
+            self.agent_report = before.after(reply);
+            self.is_cumulative = self.is_agent();
+            self.silences = 0;
         } else if self.is_agent() {
             self.silences = self.silences.saturating_add(1);
             if !self.may_answer_again() {
                 self.agent_report = AgentReport::SILENCE;
             }
         }
+
         let mut pace = self.monitor.pace;
         let passed = if self.is_agent() {
             // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
@@ -177,21 +179,28 @@ impl<K> CheckState<K> {
             self.has_other_role = Some(outcome.has_other_role);
         }
         self.is_unconfirmed |= passed && self.health() == Health::Up;
+
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
-        let former = self.failure();
+        let former_failure = self.failure();
         let first = self.failures.map_or(latest, |failures| failures.first);
         self.failures = (!passed).then_some(Failures { first, latest });
         let falls_silent = self.has_answer() && !outcome.is_answer();
         // The former result's memory is reused, unless a status or a change still refers to it.
-        match self.latest.as_mut().and_then(|(at, former)| Some((at, Arc::get_mut(former)?))) {
-            Some((at, former)) => (*at, *former) = (now, outcome),
-            None => self.latest = Some((now, Arc::new(outcome))),
+        if let Some((at, shared)) = &mut self.latest
+            && let Some(former_outcome) = Arc::get_mut(shared)
+        {
+            *at = now;
+            *former_outcome = outcome;
+        } else {
+            self.latest = Some((now, Arc::new(outcome)));
         }
         // If a faulty realserver becomes unreachable, the cause may be the network of the director.
-        if self.failure() > former {
+        if self.failure() > former_failure {
             self.failures = Some(Failures { first: latest, latest });
         }
-        self.confirmed = self.confirmed.min(self.failure()).filter(|_| self.health() == Health::Down);
+
+        self.confirmed =
+            if self.health() == Health::Down { self.confirmed.min(self.failure()) } else { None };
         if self.has_answer() && self.vip().is_none() {
             // A refusal or a wrong response has come through the director's network, and needs no cross-check.
             self.confirmed = self.failure();
@@ -250,10 +259,12 @@ pub(super) fn path_health<'a, K: 'a>(
     if checks.filter(|check| check.vip().is_none()).any(|check| check.health() == Health::Down) {
         return None;
     }
+
     // Failures from the time when the realserver was down say nothing about its path.
     let is_recent = |check: &CheckState<K>| check.failures.is_some_and(|failures| failures.latest >= since);
     let broken = on_path.clone().filter(|check| {
-        check.health() == Health::Down && (!check.is_advisory() || health == Health::Up && is_recent(check))
+        let counts = !check.is_advisory() || (health == Health::Up && is_recent(check));
+        check.health() == Health::Down && counts
     });
     if let Some(check) = broken.min_by_key(|check| check.is_unconfirmed) {
         return Some((PathHealth::Broken { vip: check.vip()?, is_confirmed: !check.is_unconfirmed }, check));

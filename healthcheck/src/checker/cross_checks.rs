@@ -108,13 +108,16 @@ impl CrossChecks {
         let mut former = mem::take(&mut self.groups);
         self.by_address.clear();
         for (name, member) in members {
-            let group = self.groups.entry(name).or_insert_with_key(|name| Group {
-                members: Vec::new(),
-                ..former.remove(name).unwrap_or_default()
+            let group = self.groups.entry(name).or_insert_with_key(|name| {
+                let former_group = former.remove(name).unwrap_or_default();
+                Group { members: Vec::new(), ..former_group }
             });
-            group.members.extend(member.map(|(_, id)| id));
-            self.by_address.extend(member);
+            if let Some((address, id)) = member {
+                group.members.push(id);
+                self.by_address.push((address, id));
+            }
         }
+
         self.by_address.sort_unstable();
         self.by_address.dedup();
         self.starts.retain(|(_, name)| self.groups.contains_key(name));
@@ -165,12 +168,12 @@ impl CrossChecks {
             {
                 group.interrupt_paths(now);
                 suspects.retain(|id| address_of(*id).is_some());
-                others = spread(
-                    neighbours(&self.by_address, address).filter(|id| latest(*id) != Latest::Silence),
-                    ROUND,
-                );
+                let answering =
+                    neighbours(&self.by_address, address).filter(|id| latest(*id) != Latest::Silence);
+                others = spread(answering, ROUND);
                 others.extend(spread(neighbours(&self.unchecked, address), UNCHECKED));
             }
+
             let checks: Vec<_> = others.into_iter().map(|other| (next_id.take(), other)).collect();
             group.last_start = Some(now);
             let needs_pass = suspects.iter().any(|id| address_of(*id).is_none());
@@ -182,6 +185,7 @@ impl CrossChecks {
                 }
                 continue;
             }
+
             let running: BTreeSet<_> = checks.iter().map(|(id, _)| *id).collect();
             self.running.extend(running.iter().map(|id| (*id, Arc::clone(&name))));
             group.round = Some(Round { suspects, running, needs_pass });
@@ -195,10 +199,15 @@ impl CrossChecks {
     pub(super) fn finish(&mut self, now: Instant, id: CheckId, outcome: &Outcome) -> Option<Answer> {
         let name = self.running.remove(&id)?;
         let group = self.groups.get_mut(&name)?;
-        let passed =
-            if group.round.as_ref()?.needs_pass { outcome.code.passed() } else { outcome.is_answer() };
-        let round =
-            group.round.take_if(|round| round.running.remove(&id) && (passed || round.running.is_empty()))?;
+        let round = group.round.as_mut()?;
+        let passed = if round.needs_pass { outcome.code.passed() } else { outcome.is_answer() };
+        let was_in_round = round.running.remove(&id);
+        let is_decided = passed || round.running.is_empty();
+        if !was_in_round || !is_decided {
+            return None;
+        }
+
+        let round = group.round.take()?;
         if !group.suspects.is_empty() {
             self.starts.insert((group.next_start(now), name));
         }

@@ -87,27 +87,29 @@ impl TargetState {
         let mut health = Health::Up;
         let mut findings = Findings { recheck: self.findings.recheck, ..Findings::default() };
         for check in self.deciding(checks) {
-            let (its_health, mut found) = check.verdict();
+            let (check_health, mut check_findings) = check.verdict();
             // Only a TCP port can be tested. Otherwise, a host that refuses the health port may still serve, and a silent host does not.
             let may_serve = if self.is_tcp { self.port != ServicePort::Closed } else { check.has_answer() };
             if may_serve && self.is_separate(check) {
-                found.failure_kind = found.failure_kind.min(Some(FailureKind::BadResponse));
+                check_findings.failure_kind = check_findings.failure_kind.min(Some(FailureKind::BadResponse));
             }
-            findings.refuses |= found.failure_kind == Some(FailureKind::Unreachable) && check.has_answer();
-            health = health.min(its_health);
-            findings.failure_kind = findings.failure_kind.max(found.failure_kind);
-            findings.agent_report = findings.agent_report.and(found.agent_report);
+            findings.refuses |=
+                check_findings.failure_kind == Some(FailureKind::Unreachable) && check.has_answer();
+            health = health.min(check_health);
+            findings.failure_kind = findings.failure_kind.max(check_findings.failure_kind);
+            findings.agent_report = findings.agent_report.and(check_findings.agent_report);
         }
         if self.deciding(checks).any(|check| check.monitor.check.demands_role()) {
             // A fault that any monitor finds outweighs the role.
-            findings.has_other_role =
-                self.deciding(checks).filter_map(|check| check.verdict().1.has_other_role).min();
+            let verdicts = self.deciding(checks).map(CheckState::verdict);
+            findings.has_other_role = verdicts.filter_map(|(_, findings)| findings.has_other_role).min();
         }
+
         if health != self.health {
             self.since = now;
         }
         findings.path = path_health(self.checks(checks), health, self.since).map(|(path, _)| path);
-        if (health, findings) == (self.health, self.findings) {
+        if health == self.health && findings == self.findings {
             return None;
         }
         self.findings = findings;

@@ -14,13 +14,18 @@ pub(super) async fn check(attempt: &Attempt<'_>, agent: &Agent) -> Result {
     let conversation = async {
         connection.write_all(&agent.payload.expose()).await?;
         let mut answer = (&mut connection).take(MAX_LINE);
-        while answer.read_buf(&mut line).await? > 0 && !line.iter().any(|byte| b"\r\n".contains(byte)) {}
-        Ok(())
+        loop {
+            let length = answer.read_buf(&mut line).await?;
+            if length == 0 || line.iter().any(|byte| b"\r\n".contains(byte)) {
+                return Ok(());
+            }
+        }
     };
     let conversation =
         async { conversation.await.map_err(|error| ProbeResult::io_error(Code::L7Response, &error)) };
     attempt.step(Code::L7Timeout, "no line", conversation).await?;
     dialer::close_later(connection, attempt.close_deadline());
+
     if line.is_empty() {
         return Err(ProbeResult::new(Code::L7Response, "closed without an answer"));
     }

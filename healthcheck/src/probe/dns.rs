@@ -16,8 +16,9 @@ use crate::{Code, Dns, Rdata};
 const MAX_RESPONSE: usize = 4096;
 
 pub(super) async fn check(attempt: &Attempt<'_>, dns: &Dns) -> Result {
-    let [id @ .., _, _, _, _, _, _] = random().to_ne_bytes();
-    let query = query(dns, u16::from_ne_bytes(id))
+    let [first, second, ..] = random().to_ne_bytes();
+    let id = u16::from_ne_bytes([first, second]);
+    let query = query(dns, id)
         .ok_or_else(|| ProbeResult::new(Code::L7Response, format!("cannot ask for the name {}", dns.name)))?;
     attempt
         .step(Code::L7Timeout, "no answer", async {
@@ -25,7 +26,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, dns: &Dns) -> Result {
             let mut response = Vec::with_capacity(MAX_RESPONSE);
             loop {
                 udp::receive(&socket, &mut response).await?;
-                let is_truncated = Message::from_octets(&response).is_ok_and(|it| it.header().tc());
+                let is_truncated = Message::from_octets(&response).is_ok_and(|message| message.header().tc());
                 match examine(dns, &query, &response) {
                     Some(Err(_)) if is_truncated => return over_tcp(attempt, dns, &query).await,
                     Some(result) => return result,
@@ -84,11 +85,14 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
 
 /// Counts the records of the requested type in the answer section of a DNS response, and looks for the expected record.
 fn examine_records(dns: &Dns, response: &Message<&[u8]>) -> Result<Result, ParseError> {
+    let (type_number, type_name) = dns.record;
     let mut count = 0;
     let mut has_expected = false;
     for record in response.answer()? {
         let record = record?;
-        count += usize::from(record.rtype() == Rtype::from_int(dns.record.0));
+        if record.rtype() == Rtype::from_int(type_number) {
+            count += 1;
+        }
         has_expected |= match dns.expect.as_ref() {
             Some(Rdata::Name(name)) => record.to_record::<Ptr<_>>()?.is_some_and(|record| {
                 record.data().ptrdname().to_string().eq_ignore_ascii_case(name.trim_end_matches('.'))
@@ -102,9 +106,12 @@ fn examine_records(dns: &Dns, response: &Message<&[u8]>) -> Result<Result, Parse
             None => false,
         };
     }
-    Ok(match dns.expect.as_ref().filter(|_| !has_expected) {
-        Some(expected) => Err(ProbeResult::new(Code::L7Status, format!("answer has no {expected}"))),
-        None => Ok(ProbeResult::new(Code::L7Ok, format!("{count} {} records", dns.record.1))),
+
+    Ok(match &dns.expect {
+        Some(expected) if !has_expected => {
+            Err(ProbeResult::new(Code::L7Status, format!("answer has no {expected}")))
+        }
+        _ => Ok(ProbeResult::new(Code::L7Ok, format!("{count} {type_name} records"))),
     })
 }
 

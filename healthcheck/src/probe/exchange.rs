@@ -72,13 +72,15 @@ async fn search(
     while answer.len() < MAX_ANSWER {
         let room = (MAX_ANSWER - answer.len()) as u64;
         let read = stream.take(room).read_buf(answer).await;
-        if read.map_err(|error| ProbeResult::io_error(Code::L7Response, &error))? == 0 {
+        let length = read.map_err(|error| ProbeResult::io_error(Code::L7Response, &error))?;
+        if length == 0 {
             break;
         }
         if expected.is_in(answer) {
             return Ok(());
         }
     }
+
     let searched = match answer.len() {
         0 => return Err(ProbeResult::new(Code::L7Response, "closed without an answer")),
         MAX_ANSWER => &format!("first {MAX_ANSWER} bytes of the answer have"),

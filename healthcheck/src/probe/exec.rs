@@ -83,28 +83,33 @@ impl Programs {
             let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(groups.entry(exec.clone()).or_default())
         };
+
         if let Some(requested) = context.recheck {
-            let fresh = {
+            let shared_run = {
                 let mut last = group.recheck.lock().unwrap_or_else(PoisonError::into_inner);
-                last.take_if(|(start, _)| start.into_std() < requested);
-                Arc::clone(&last.get_or_insert_with(|| (Instant::now(), Arc::default())).1)
+                if last.as_ref().is_some_and(|(start, _)| start.into_std() < requested) {
+                    *last = None;
+                }
+                let (_, run) = last.get_or_insert_with(|| (Instant::now(), Arc::default()));
+                Arc::clone(run)
             };
-            return result(
-                fresh.get_or_init(|| self.run(attempt, exec, hosts, context)).await,
-                hosts,
-                attempt.address.ip(),
-            );
+            let run = shared_run.get_or_init(|| self.run(attempt, exec, hosts, context)).await;
+            return result(run, hosts, attempt.address.ip());
         }
+
         // Wait while the shared monitor program runs for another host, since that run checks this host too.
-        let mut group = context.wait(group.regular.lock()).await;
-        let is_used = !group.used_by.insert(attempt.address);
-        let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < attempt.interval);
-        if let Some((_, run)) = group.last.as_ref().filter(|(end, _)| is_usable(*end)) {
+        let mut regular = context.wait(group.regular.lock()).await;
+        let is_first_use = regular.used_by.insert(attempt.address);
+        let is_usable =
+            |end: Instant| end >= attempt.start || (is_first_use && end.elapsed() < attempt.interval);
+        if let Some((end, run)) = &regular.last
+            && is_usable(*end)
+        {
             return result(run, hosts, attempt.address.ip());
         }
         let run = self.run(attempt, exec, hosts, context).await;
         let result = result(&run, hosts, attempt.address.ip());
-        *group = GroupRun { last: Some((Instant::now(), run)), used_by: [attempt.address].into() };
+        *regular = GroupRun { last: Some((Instant::now(), run)), used_by: [attempt.address].into() };
         result
     }
 

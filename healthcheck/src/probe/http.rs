@@ -85,7 +85,8 @@ async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> 
                 let result =
                     exchange(attempt, timer, http, &request, &mut ResponseReader::new(&mut stream)).await;
                 // Send no `close_notify`, since the server closes the connection, and may have done so already.
-                dialer::close_later(stream.into_inner().0, attempt.close_deadline());
+                let (connection, _) = stream.into_inner();
+                dialer::close_later(connection, attempt.close_deadline());
                 result
             };
             Box::pin(encrypted).await
@@ -100,19 +101,24 @@ async fn exchange(
     request: &[u8],
     response: &mut ResponseReader<impl AsyncRead + AsyncWrite + Unpin>,
 ) -> Result<Answer> {
-    let head = async {
+    let send_and_read = async {
         response.stream.write_all(request).await.map_err(|error| connection_error(&error))?;
         // Flush the request, since a TLS stream may buffer it.
         response.stream.flush().await.map_err(|error| connection_error(&error))?;
         response.read_head().await
     };
-    let mut head = attempt.step_until(timer.as_mut(), Code::L7Timeout, "no answer", pin!(head)).await?;
-    if let Some(location) = head.location.take().filter(|_| http.redirects > 0) {
+    let mut head =
+        attempt.step_until(timer.as_mut(), Code::L7Timeout, "no answer", pin!(send_and_read)).await?;
+
+    if let Some(location) = head.location.take()
+        && http.redirects > 0
+    {
         return Ok(Answer::Redirection(location));
     }
     if !http.statuses.contain(head.status.as_u16()) {
         return Err(ProbeResult::new(Code::L7Status, ["status ", &describe(head.status)].concat()));
     }
+
     if http.method == "HEAD" {
         head.body = Body::NONE;
     }
@@ -143,16 +149,15 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
     async fn read_head(&mut self) -> Result<Head> {
         let mut parser = HeadParser::default();
         loop {
-            match parser.parse(self.unparsed()).map_err(|error| invalid(&error))? {
-                Some((head, length)) => {
-                    self.parsed += length;
-                    if !head.is_interim() {
-                        return Ok(head);
-                    }
-                    parser = HeadParser::default();
+            if let Some((head, length)) = parser.parse(self.unparsed()).map_err(|error| invalid(&error))? {
+                self.parsed += length;
+                if !head.is_interim() {
+                    return Ok(head);
                 }
-                None if self.read(HEAD_READ).await? => {}
-                None => {
+                parser = HeadParser::default();
+            } else {
+                let has_more = self.read(HEAD_READ).await?;
+                if !has_more {
                     let error = Head::parse(self.unparsed()).err();
                     return Err(error.map_or_else(closed_early, |error| invalid(&error)));
                 }
@@ -162,7 +167,10 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
 
     /// Reads the HTTP response body until its end, or until the search for the expected content needs no more of it.
     async fn read_body(&mut self, head: &mut Head, mut search: Search<'_>) -> Result<()> {
-        while !(search.is_full() || head.is_event_stream && search.has_found()) {
+        loop {
+            if search.is_full() || (head.is_event_stream && search.has_found()) {
+                break;
+            }
             match head.body.next(self.unparsed()).map_err(|error| invalid(&error))? {
                 BodyPart::Data { data, length } => {
                     search.add(data);

@@ -50,6 +50,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
     let mut session = Session { connection: Connection::open(attempt).await?, sequence: 0 };
     let greeting = attempt.step(Code::L7Timeout, "no greeting", session.receive()).await?;
     let greeting: HandshakePacket<'_> = ParseBuf(&greeting).parse(()).map_err(|_| invalid())?;
+
     if let Some(tls) = &login.tls
         && let Some(mut client) = client
     {
@@ -71,6 +72,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
             return Err(refused_certificate(refusal));
         }
     }
+
     attempt.step(Code::L7Timeout, "no login", session.log_in(&greeting, login)).await?;
     let result = examine(attempt, &mut session, login).await;
     session.connection.close(attempt, &QUIT).await;
@@ -121,7 +123,8 @@ impl Session {
         let method = greeting.auth_plugin().filter(|method| *method == AuthPlugin::CachingSha2Password);
         let method = method.unwrap_or(AuthPlugin::MysqlNativePassword);
         let (mut authentication, proof) = Authentication::start(&method, &greeting.nonce(), login)?;
-        let [user, database] = [&login.user, &login.name].map(|text| text.as_deref().map(str::as_bytes));
+        let user = login.user.as_deref().map(str::as_bytes);
+        let database = login.name.as_deref().map(str::as_bytes);
         let response = HandshakeResponse::new(
             proof.data(),
             MIN_VERSION,
@@ -133,10 +136,10 @@ impl Session {
             MAX_PACKET,
         );
         self.send(&encode(&response)).await?;
+
         for _ in 0..MAX_LOGIN_PACKETS {
             let packet = self.receive().await?;
-            let response;
-            (authentication, response) = match &*packet {
+            let (next_state, response) = match &*packet {
                 [OK, ..] => return Ok(()),
                 [MORE_DATA, challenge @ ..] => authentication.answer(challenge.to_vec()).await?,
                 [AUTH_SWITCH, ..] => {
@@ -150,6 +153,7 @@ impl Session {
                 }
                 _ => break,
             };
+            authentication = next_state;
             if let Some(response) = response.data() {
                 self.send(response).await?;
             }
@@ -227,10 +231,11 @@ fn take_packet(bytes: &mut BytesMut) -> Result<Option<(u8, BytesMut)>> {
     if length > MAX_RECEIVED {
         return Err(invalid());
     }
-    Ok((bytes.len() >= HEADER + length).then(|| {
-        bytes.advance(HEADER);
-        (sequence, bytes.split_to(length))
-    }))
+    if bytes.len() < HEADER + length {
+        return Ok(None);
+    }
+    bytes.advance(HEADER);
+    Ok(Some((sequence, bytes.split_to(length))))
 }
 
 fn encode(packet: &impl MySerialize) -> Vec<u8> {

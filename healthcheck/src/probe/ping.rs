@@ -35,15 +35,17 @@ pub(crate) async fn ping(address: SocketAddr, origin: &Origin, length: usize) ->
     let identifier = u16::from_be_bytes([high, low]);
     let IcmpSocket { socket, is_raw } = dialer::icmp(address, origin, identifier)?;
     let echo = Echo::new(address, is_raw, random);
+
     let start = Instant::now();
     let mut request = echo.request.clone();
     // Padding with zeros does not change the checksum.
     request.resize(length.max(request.len()), 0);
     socket.send(&request).await?;
+
     let mut buffer = [0; MAX_PACKET];
     loop {
-        let length = socket.recv(&mut buffer).await?;
-        if buffer.get(..length).is_some_and(|packet| echo.is_answered_by(packet)) {
+        let received = socket.recv(&mut buffer).await?;
+        if buffer.get(..received).is_some_and(|packet| echo.is_answered_by(packet)) {
             return Ok(start.elapsed());
         }
     }

@@ -22,9 +22,10 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
         let client = tls_configs.get(attempt, &tls.trust).await?;
         server = server.start_tls(attempt, tls, client, None).await?;
     }
-    let peer = attempt.step(Code::L7Timeout, "no login", log_in(&mut server, login)).await?;
-    let result =
-        attempt.step(Code::L7Timeout, "no answer to the query", examine(&mut server, login, peer)).await;
+    let server_kind = attempt.step(Code::L7Timeout, "no login", log_in(&mut server, login)).await?;
+    let result = attempt
+        .step(Code::L7Timeout, "no answer to the query", examine(&mut server, login, server_kind))
+        .await;
     let mut quit = BytesMut::new();
     frontend::terminate(&mut quit);
     server.close(attempt, &quit).await;
@@ -33,16 +34,16 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
 
 /// What has accepted a login.
 #[derive(Clone, Copy)]
-enum Peer {
+enum ServerKind {
     Database,
     /// The database `pgbouncer` of that pooler, which understands no SQL.
     PoolerConsole,
 }
 
-async fn examine(server: &mut Connection, login: &Database, peer: Peer) -> Result {
-    match peer {
-        Peer::Database if !login.login_only => judge_role(login, role(server).await?),
-        Peer::PoolerConsole if login.role.is_some() => {
+async fn examine(server: &mut Connection, login: &Database, server_kind: ServerKind) -> Result {
+    match server_kind {
+        ServerKind::Database if !login.login_only => judge_role(login, role(server).await?),
+        ServerKind::PoolerConsole if login.role.is_some() => {
             let cause = "PgBouncer's own database has no role; name another `database`, or take `role` out";
             Err(ProbeResult::own(Code::L7Status, cause))
         }
@@ -61,7 +62,7 @@ async fn request_tls(server: &mut Connection) -> Result<()> {
     }
 }
 
-async fn log_in(server: &mut Connection, login: &Database) -> Result<Peer> {
+async fn log_in(server: &mut Connection, login: &Database) -> Result<ServerKind> {
     let [user, database] = [&login.user, &login.name].map(|text| text.as_deref().unwrap_or_default());
     let password = || match &login.password {
         Some(password) => Ok(password.expose().as_bytes()),
@@ -87,13 +88,13 @@ async fn log_in(server: &mut Connection, login: &Database) -> Result<Peer> {
         }
         _ => return Err(invalid()),
     }
-    let mut peer = Peer::Database;
+    let mut server_kind = ServerKind::Database;
     loop {
         match receive(server).await? {
             Message::ParameterStatus(parameter) if is_version_of_pooler(&parameter) => {
-                peer = Peer::PoolerConsole
+                server_kind = ServerKind::PoolerConsole
             }
-            Message::ReadyForQuery(_) => return Ok(peer),
+            Message::ReadyForQuery(_) => return Ok(server_kind),
             _ => {}
         }
     }

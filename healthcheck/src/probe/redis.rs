@@ -47,10 +47,11 @@ async fn converse(attempt: &Attempt<'_>, server: &mut Connection, login: &Databa
 }
 
 async fn log_in_and_ping(server: &mut Connection, login: &Database) -> Result<()> {
-    match (&login.user, &login.password) {
-        (Some(user), Some(password)) => drop(call(server, &["AUTH", user, password.expose()]).await?),
-        (None, Some(password)) => drop(call(server, &["AUTH", password.expose()]).await?),
-        (_, None) => {}
+    if let Some(password) = &login.password {
+        match &login.user {
+            Some(user) => call(server, &["AUTH", user, password.expose()]).await?,
+            None => call(server, &["AUTH", password.expose()]).await?,
+        };
     }
     // Unlike `INFO`, `PING` fails while the server loads its data or refuses to serve stale data.
     if call(server, &["PING"]).await? != b"PONG" {
@@ -90,6 +91,7 @@ async fn refusal(
             return Ok(Some("replica has no data: it has not yet synchronised with its primary"));
         }
     }
+
     if info(server, &["INFO", "cluster"]).await?.get("cluster_enabled") != Some("1") {
         return Ok(None);
     }

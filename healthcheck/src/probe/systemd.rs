@@ -72,6 +72,7 @@ impl Units {
                 None => query.await,
             },
         };
+
         let output = String::from_utf8_lossy(&run.output).into_owned();
         let Some(result) = judge(&output, unit) else { return self.pass_by_process(unit).await.ok_or(run) };
         if result.code.passed()

@@ -40,6 +40,7 @@ async fn check_without_reply(attempt: &Attempt<'_>, payload: &[u8]) -> Result {
         Err(silence) if silence.code.passed() => silence,
         result => return result,
     };
+
     if !matches!(asked.try_recv(), Ok(Ok(()))) {
         return Ok(silence);
     }

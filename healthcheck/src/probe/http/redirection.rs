@@ -19,6 +19,7 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
     let invalid = || format!("cannot follow the redirection to {location:?}");
     let current = Url::parse(&format!("{scheme}://{host}{}", http.path)).map_err(|_| invalid())?;
     let next = current.join(&location).map_err(|_| invalid())?;
+
     let is_same_host = next.host() == current.host();
     let name = match next.host() {
         Some(Host::Domain(name)) => Some(name.to_owned()),
@@ -32,19 +33,23 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
         ("https", None) => Some(Tls { server_name: name, trust: Trust::Anybody }),
         _ => return Err(invalid()),
     };
+
     // A server behind NAT names the port of the service, not its own.
-    let is_same_port = next.scheme() == scheme && next.port().is_none_or(|_| next.port() == current.port());
+    let is_same_port = next.scheme() == scheme && (next.port().is_none() || next.port() == current.port());
     let port =
         if is_same_port { address.port() } else { next.port_or_known_default().ok_or_else(invalid)? };
+
     let is_downgrade = http.tls.is_some() && tls.is_none();
     let mut headers = http.headers.clone();
-    headers.retain(|header| !is_downgrade || !passwords::is_in_entry(header));
+    if is_downgrade {
+        headers.retain(|header| !passwords::is_in_entry(header));
+    }
     let http = Http {
         tls,
         headers,
         host: Some(next[Position::BeforeHost..Position::AfterPort].to_owned()),
         path: next[Position::BeforePath..Position::AfterQuery].to_owned(),
-        credentials: http.credentials.clone().filter(|_| !is_downgrade),
+        credentials: if is_downgrade { None } else { http.credentials.clone() },
         ..http.clone()
     };
     Ok((http, port))

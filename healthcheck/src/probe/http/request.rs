@@ -23,6 +23,7 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
     if !(http.path.starts_with('/') && http.path.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Err("the path is invalid".to_owned());
     }
+
     let mut request = String::with_capacity(CAPACITY) + &http.method + " " + &http.path + version;
     let lacks = |name: &str| !http.headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
     if lacks("Host") {
@@ -50,6 +51,7 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
         let encoded = BASE64_STANDARD.encode(format!("{user}:{}", password.expose()));
         request.extend(["Authorization: Basic ", &encoded, "\r\n"]);
     }
+
     for (name, value) in &http.headers {
         push_header(&mut request, name, value.expose())?;
     }

@@ -59,6 +59,7 @@ impl Head {
             Err(httparse::Error::Status) => return Err(ParseError::Status),
             Err(error) => return Err(ParseError::Head(error)),
         };
+
         let status =
             response.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(ParseError::Status)?;
         let body = match status {
@@ -67,7 +68,7 @@ impl Head {
             _ => Body::from_headers(response.headers)?,
         };
         let is_event_stream = values(response.headers, "content-type").any(|value| {
-            value.get(..EVENT_STREAM.len()).is_some_and(|it| it.eq_ignore_ascii_case(EVENT_STREAM))
+            value.get(..EVENT_STREAM.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(EVENT_STREAM))
         });
         let is_redirection = REDIRECTIONS.contains(&status.as_u16());
         let location = if is_redirection { values(response.headers, "location").next() } else { None };
@@ -127,7 +128,10 @@ impl HeadParser {
                 b'\n' if self.has_begun && !self.in_text => return true,
                 b'\n' => self.in_text = false,
                 b'\r' => {}
-                _ => (self.has_begun, self.in_text) = (true, true),
+                _ => {
+                    self.has_begun = true;
+                    self.in_text = true;
+                }
             }
         }
         false
@@ -167,16 +171,18 @@ impl Body {
             let is_chunked = last.trim_ascii().eq_ignore_ascii_case(b"chunked");
             return Ok(if is_chunked { Self::Chunks } else { Self::UntilClosed });
         }
+
         let mut length = None;
         for value in values(headers, "content-length") {
             let text = str::from_utf8(value.trim_ascii()).map_err(|_| ParseError::Length)?;
             if !text.bytes().all(|byte| byte.is_ascii_digit()) {
                 return Err(ParseError::Length);
             }
-            let value = text.parse().map_err(|_| ParseError::Length)?;
-            if length.replace(value).is_some_and(|other| other != value) {
+            let announced = text.parse().map_err(|_| ParseError::Length)?;
+            if length.is_some_and(|earlier| earlier != announced) {
                 return Err(ParseError::Length);
             }
+            length = Some(announced);
         }
         Ok(length.map_or(Self::UntilClosed, Self::Sized))
     }

@@ -23,7 +23,10 @@ impl<'a> Search<'a> {
     pub(super) fn add(&mut self, piece: &[u8]) {
         let piece = piece.get(..self.max_length - self.length).unwrap_or(piece);
         self.length += piece.len();
-        let Some(expected) = self.expected.filter(|_| !self.found) else { return };
+        if self.found {
+            return;
+        }
+        let Some(expected) = self.expected else { return };
         let searched = self.received.len();
         self.received.extend_from_slice(piece);
         // Text is searched only once, however small the pieces are. A regular expression or a digest may concern all of the body, so they

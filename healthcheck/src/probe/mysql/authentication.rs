@@ -78,10 +78,13 @@ fn modulus_length(pem: &[u8]) -> Option<usize> {
     }
 
     let Ok((der, PubKeyFileType::Pkcs8)) = pem_to_der(pem) else { return None };
-    let bits = content(BIT_STRING, content(SEQUENCE, &der)?.strip_prefix(RSA_ENCRYPTION)?)?;
+    let key_info = content(SEQUENCE, &der)?;
+    let bits = content(BIT_STRING, key_info.strip_prefix(RSA_ENCRYPTION)?)?;
     let numbers = content(SEQUENCE, bits.strip_prefix(&[0])?)?;
     let modulus = content(INTEGER, numbers.strip_suffix(EXPONENT)?)?.strip_prefix(&[0])?;
-    (matches!(modulus, [0x80..=0xff, ..]) && (256..=1024).contains(&modulus.len())).then_some(modulus.len())
+    let has_top_bit = matches!(modulus, [0x80..=0xff, ..]);
+    let is_usable = has_top_bit && (256..=1024).contains(&modulus.len());
+    is_usable.then_some(modulus.len())
 }
 
 fn unsupported(method: &AuthPlugin<'_>) -> ProbeResult {
