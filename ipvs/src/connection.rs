@@ -150,7 +150,9 @@ impl Connection {
         let mut refused = None;
         self.send_all(&requests, |request, _, outcome| match (request, outcome) {
             (_, Ok(_)) => {}
-            (Request::Service(id), Err(Refusal::NoService)) => drop(missing.insert(*id)),
+            (Request::Service(id), Err(Refusal::NoService)) => {
+                missing.insert(*id);
+            }
             (_, Err(refusal)) => refused = Some(refused_to(request, refusal)),
         })?;
         services.retain(|service| !missing.contains(&service.id));
@@ -277,9 +279,19 @@ impl Connection {
         let mut first = 0;
         while !rest.is_empty() {
             self.pending.start_batch();
-            let count = rest.iter().take_while(|request| self.pending.push(request)).count();
+            let mut count = 0;
+            for request in rest {
+                let was_added = self.pending.push(request);
+                if !was_added {
+                    break;
+                }
+                count += 1;
+                if request.is_write() {
+                    self.writes += 1;
+                }
+            }
+
             let (batch, later) = rest.split_at(count);
-            self.writes += batch.iter().map(|request| u64::from(request.is_write())).sum::<u64>();
             self.exchange(|Reply { index, outcome }| {
                 if let Some(request) = batch.get(index) {
                     let outcome = outcome.map_err(|errno| Refusal::new(request, errno));

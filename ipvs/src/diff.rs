@@ -41,12 +41,14 @@ pub fn diff(actual: &Table, wanted: &Table) -> Vec<Op> {
         ops.append(&mut edits);
     }
     ops.append(&mut quiescing);
+
     for (&service, old) in actual {
         match wanted.get(&service) {
             None => ops.push(Op::DeleteService(service)),
             Some(new) if new.destinations == old.destinations => {}
             Some(new) => {
-                let gone = old.destinations.keys().filter(|it| !new.destinations.contains_key(it));
+                let gone =
+                    old.destinations.keys().filter(|endpoint| !new.destinations.contains_key(endpoint));
                 ops.extend(gone.map(|&endpoint| Op::DeleteDestination { service, endpoint }));
             }
         }
@@ -61,21 +63,28 @@ pub fn apply(table: &mut Table, op: &Op) -> Result<(), Refusal> {
     }
     match op {
         Op::AddService(id, service) => match table.entry(*id) {
-            Entry::Vacant(vacant) => drop(vacant.insert(ServiceEntry::new(service.clone()))),
+            Entry::Vacant(vacant) => {
+                vacant.insert(ServiceEntry::new(service.clone()));
+            }
             Entry::Occupied(_) => return Err(Refusal::ServiceExists),
         },
         Op::EditService(id, service) => {
             table.get_mut(id).ok_or(Refusal::NoService)?.service = service.clone();
         }
-        Op::DeleteService(id) => drop(table.remove(id).ok_or(Refusal::NoService)?),
+        Op::DeleteService(id) => {
+            table.remove(id).ok_or(Refusal::NoService)?;
+        }
         Op::AddDestination { service, endpoint, destination } => {
             match destinations_of(table, service)?.entry(*endpoint) {
-                Entry::Vacant(vacant) => drop(vacant.insert(*destination)),
+                Entry::Vacant(vacant) => {
+                    vacant.insert(*destination);
+                }
                 Entry::Occupied(_) => return Err(Refusal::DestinationExists),
             }
         }
         Op::EditDestination { service, endpoint, destination } => {
-            *destinations_of(table, service)?.get_mut(endpoint).ok_or(Refusal::NoDestination)? = *destination;
+            let entry = destinations_of(table, service)?.get_mut(endpoint).ok_or(Refusal::NoDestination)?;
+            *entry = *destination;
         }
         Op::DeleteDestination { service, endpoint } => {
             destinations_of(table, service)?.remove(endpoint).ok_or(Refusal::NoDestination)?;

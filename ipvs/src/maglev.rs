@@ -108,11 +108,11 @@ impl Maglev {
 
 fn lookup_table(family: Family, destinations: &[Candidate]) -> Vec<usize> {
     let weights = || destinations.iter().map(|destination| destination.weight);
-    let (Some(divisor), Some(heaviest)) = (weights().reduce(greatest_common_divisor), weights().max()) else {
-        return Vec::new();
-    };
+    let Some(divisor) = weights().reduce(greatest_common_divisor) else { return Vec::new() };
+    let heaviest = weights().max().unwrap_or_default();
     let bits = u32::BITS - (heaviest / divisor).leading_zeros();
     let shift = bits.saturating_sub(MAX_TURN_BITS);
+
     let mut candidates: Vec<_> = destinations
         .iter()
         .map(|destination| {
@@ -124,7 +124,8 @@ fn lookup_table(family: Family, destinations: &[Candidate]) -> Vec<usize> {
                 *slot = (preferred + step) % SLOTS;
                 Some(preferred as usize)
             });
-            (((destination.weight / divisor) >> shift).max(1), preferences)
+            let turns = ((destination.weight / divisor) >> shift).max(1);
+            (turns, preferences)
         })
         .collect();
 

@@ -74,7 +74,9 @@ impl Op {
 
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let summary = |it: &Destination| format!("{}, weight {}", it.forward.into_str(), it.weight);
+        let summary = |destination: &Destination| {
+            format!("{}, weight {}", destination.forward.into_str(), destination.weight)
+        };
         match self {
             Self::AddService(id, service) => write!(f, "add service {id} ({})", service.scheduler),
             Self::EditService(id, service) => write!(f, "edit service {id} ({})", service.scheduler),

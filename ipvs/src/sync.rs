@@ -113,7 +113,10 @@ impl<'a> Record<'a> {
         let [_, _, high, low, ..] = bytes else { return None };
         let size = usize::from(u16::from_be_bytes([*high, *low]));
         // The upper 4 bits of a sync record's size field are the record's version, which must be 0.
-        let record = bytes.get(..size).filter(|_| (FIXED..1 << 12).contains(&size))?;
+        if !(FIXED..1 << 12).contains(&size) {
+            return None;
+        }
+        let record = bytes.get(..size)?;
         Some((Self(record), bytes.get(size.next_multiple_of(4)..).unwrap_or_default()))
     }
 
@@ -144,11 +147,14 @@ impl<'a> Record<'a> {
         let mut rest = self.0.get(FIXED + 3 * self.address_size()..)?;
         let mut seen = [false; OPTIONS.len()];
         while let [kind, length, value @ ..] = rest {
-            let kind = usize::from(*kind).checked_sub(1)?;
+            let index = usize::from(*kind).checked_sub(1)?;
             let length = usize::from(*length);
-            let is_permitted =
-                OPTIONS.get(kind)?.contains(&length) && !std::mem::replace(seen.get_mut(kind)?, true);
-            rest = value.get(length..).filter(|_| is_permitted)?;
+            let was_seen = seen.get_mut(index)?;
+            if *was_seen || !OPTIONS.get(index)?.contains(&length) {
+                return None;
+            }
+            *was_seen = true;
+            rest = value.get(length..)?;
         }
         Some(rest.is_empty())
     }
@@ -297,12 +303,13 @@ impl ConnectionEntry<'_> {
     /// the firewall mark of its service (0 for none). Returns `false` if such connections cannot be synchronised.
     pub fn append_record(&self, forward: Forward, mark: u32, records: &mut Vec<u8>) -> bool {
         let Some((protocol, flags, state)) = self.kind_and_state() else { return false };
-        let forward = forward.number() | if forward == Forward::Masquerade { 0 } else { NO_OUTPUT };
+        let output_flag = if forward == Forward::Masquerade { 0 } else { NO_OUTPUT };
         let endpoints = [self.source, self.virtual_, self.destination];
         let family = self.source.family();
         if endpoints.iter().any(|endpoint| endpoint.family() != family) {
             return false;
         }
+
         let mut options = Vec::new();
         if let Some((name, data)) = self.engine {
             for (kind, value) in [(OPTION_ENGINE_DATA, data), (OPTION_ENGINE_NAME, name.as_bytes())] {
@@ -312,7 +319,7 @@ impl ConnectionEntry<'_> {
         }
         let fields = Fields {
             protocol: Protocol::from_number(protocol.into()),
-            flags: flags | forward,
+            flags: flags | forward.number() | output_flag,
             state,
             client: self.source.into(),
             virtual_: self.virtual_.into(),
@@ -321,9 +328,11 @@ impl ConnectionEntry<'_> {
             timeout: self.expires,
             options: &options,
         };
+
         let start = records.len();
         fields.append(records);
-        let is_valid = matches!(Records(records.split_at(start).1).next(), Some(Ok(_)));
+        let (_, appended) = records.split_at(start);
+        let is_valid = matches!(Records(appended).next(), Some(Ok(_)));
         if !is_valid {
             records.truncate(start);
         }
@@ -336,14 +345,17 @@ impl ConnectionEntry<'_> {
             let state = states.iter().position(|state| *state == self.state)?;
             u16::try_from(state).ok()
         };
-        let known = STATES.iter().find(|(_, name, _)| *name == self.kind);
+        let protocol_entry = STATES.iter().find(|(_, name, _)| *name == self.kind);
         if self.source.port() == 0 {
             // With client port 0, an entry that is not a template matches every client port or none. The listing does not tell which.
             let state = number(&TEMPLATE_STATES)?;
-            let protocol = if self.kind == "IP" { ANY_PROTOCOL } else { known?.0 };
-            return Some((protocol, TEMPLATE, state));
+            if self.kind == "IP" {
+                return Some((ANY_PROTOCOL, TEMPLATE, state));
+            }
+            let (protocol, ..) = protocol_entry?;
+            return Some((*protocol, TEMPLATE, state));
         }
-        let (protocol, _, states) = known?;
+        let (protocol, _, states) = protocol_entry?;
         let activity = if self.state == ESTABLISHED { 0 } else { INACTIVE };
         Some((*protocol, activity, number(states)?))
     }
