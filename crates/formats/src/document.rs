@@ -104,7 +104,9 @@ fn string(text: &str) -> toml_edit::Value {
         return text.into();
     }
     // By itself, `toml_edit` would choose a multi-line string, and pass the control characters U+0080 to U+009F to the terminal.
-    let escape = |it: char| if it.is_control() { format!("\\u{:04X}", u32::from(it)) } else { it.into() };
+    let escape = |character: char| {
+        if character.is_control() { format!("\\u{:04X}", u32::from(character)) } else { character.into() }
+    };
     let basic: String = TomlStringBuilder::new(text).as_basic().to_toml_value().chars().map(escape).collect();
     basic.parse().unwrap_or_else(|_| text.into())
 }
@@ -112,7 +114,7 @@ fn string(text: &str) -> toml_edit::Value {
 /// A key of an inline TOML table, with control characters escaped as in strings.
 fn key(name: &str) -> Key {
     let escaped = name.contains(char::is_control).then(|| string(name).to_string());
-    escaped.and_then(|it| it.parse().ok()).unwrap_or_else(|| name.into())
+    escaped.and_then(|quoted| quoted.parse().ok()).unwrap_or_else(|| name.into())
 }
 
 /// Formats bytes for `send_hex`.
@@ -246,7 +248,8 @@ impl Display for Section {
 
 /// Whether a list gets one line for each element, however short the elements are.
 fn is_long(values: &[Value]) -> bool {
-    values.len() > MAX_WIDTH || values.len() > 1 && values.iter().any(|it| matches!(it, Value::Table(_)))
+    let is_table = |value: &Value| matches!(value, Value::Table(_));
+    values.len() > MAX_WIDTH || (values.len() > 1 && values.iter().any(is_table))
 }
 
 /// A TOML comment, wrapped at `MAX_WIDTH`.
@@ -257,9 +260,8 @@ impl Display for Comment<'_> {
         f.write_str("#")?;
         let mut width = 1;
         // Splitting into words also removes line breaks, which would end the comment.
-        for word in
-            self.0.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty())
-        {
+        let is_separator = |character: char| character.is_whitespace() || character.is_control();
+        for word in self.0.split(is_separator).filter(|word| !word.is_empty()) {
             width += 1 + word.chars().count();
             if width > MAX_WIDTH {
                 f.write_str("\n#")?;

@@ -98,16 +98,17 @@ pub fn convert_text(format: Format, name: &str, text: &str, options: Options) ->
 
 fn convert_sources(format: Format, sources: &[Source], options: Options) -> Result<Converted, Error> {
     let Options { nodes, witnesses, ping_hosts, hosts, offline } = options;
-    let node =
-        |is_witness| move |(name, links): (String, _)| Node { name: name.to_lowercase(), links, is_witness };
-    let mut draft = Draft {
-        nodes: nodes.into_iter().map(node(false)).chain(witnesses.into_iter().map(node(true))).collect(),
-        ping_hosts,
-        ..Draft::default()
-    };
+    let mut draft = Draft { ping_hosts, ..Draft::default() };
+    for (name, links) in nodes {
+        draft.nodes.push(Node { name: name.to_lowercase(), links, is_witness: false });
+    }
+    for (name, links) in witnesses {
+        draft.nodes.push(Node { name: name.to_lowercase(), links, is_witness: true });
+    }
     for at in sources.iter().filter_map(|source| template::find(source.lines())) {
         draft.notes.add(&at, "placeholder", format!("{}; {}", template::CAUSE, template::REMEDY));
     }
+
     let machine = Machine::new(hosts, offline);
     match format {
         Format::Ipvsadm => ipvsadm::read(sources, &machine, &mut draft)?,
@@ -117,6 +118,7 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         Format::Cib => cib::read(sources, &machine, &mut draft)?,
         Format::Mon => mon::read(sources, &machine, &mut draft)?,
     }
+
     // Check the size of the merged table. The readers count each file separately, since directors mostly have the same services.
     size::check(draft.services.iter().map(|service| (&service.at, service.realservers.len())))?;
     let first = sources.first().map_or_else(|| Source::new("", "").at(0), |source| source.at(0));
@@ -139,6 +141,7 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         let error = Error::new(&first, "there is neither a service nor an address to import", help);
         return Err(Error { notes: draft.notes.sorted(), ..error });
     }
+
     if machine.programs.has_scripts() {
         draft.comments.insert(
             "Scripts run within the limits of the unit of lvsd: the file system is read-only, /tmp is private, and /home is hidden. \

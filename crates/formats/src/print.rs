@@ -20,31 +20,45 @@ use monitor::{credentials, monitor, monitors};
 #[must_use]
 pub fn print(config: &Config) -> String {
     let is_cluster = config.cluster.is_some();
-    let downtime = Keys::default().with_some("log", config.downtime_log.as_deref());
-    let sync = Keys::default().with_some("enabled", is_cluster.then(|| config.syncs_connections()));
-    let tables = config.cluster.iter().map(|it| Section::of("[cluster]", cluster(it)));
-    let tables = tables
-        .chain(config.vips.iter().map(|it| Section::of("[[vip]]", vip(it, is_cluster))))
-        .chain(config.routed_vips.iter().map(|it| Section::of("[[vip]]", routed_vip(it))))
-        .chain(config.services.iter().map(|it| Section {
+    let mut tables = Vec::new();
+    if let Some(settings) = &config.cluster {
+        tables.push(Section::of("[cluster]", cluster(settings)));
+    }
+    for settings in &config.vips {
+        tables.push(Section::of("[[vip]]", vip(settings, is_cluster)));
+    }
+    for settings in &config.routed_vips {
+        tables.push(Section::of("[[vip]]", routed_vip(settings)));
+    }
+    for settings in &config.services {
+        tables.push(Section {
             header: "[[service]]",
-            comments: backups(it),
-            keys: service(it, config),
-        }))
-        .chain(config.alerts.iter().map(|it| Section::of("[[alert]]", alert(it))))
-        .chain([Section::of("[downtime]", downtime)])
-        .chain([Section::of("[host]", host(&config.host))])
-        .chain([Section::of("[sync]", sync)])
-        .chain(config.status.iter().map(|it| Section::of("[status]", status(it))));
-    tables.filter(|table| !table.keys.is_empty()).join("\n")
+            comments: backups(settings),
+            keys: service(settings, config),
+        });
+    }
+    for settings in &config.alerts {
+        tables.push(Section::of("[[alert]]", alert(settings)));
+    }
+
+    let downtime = Keys::default().with_some("log", config.downtime_log.as_deref());
+    tables.push(Section::of("[downtime]", downtime));
+    tables.push(Section::of("[host]", host(&config.host)));
+    if is_cluster {
+        tables.push(Section::of("[sync]", Keys::default().with("enabled", config.syncs_connections())));
+    }
+    if let Some(settings) = &config.status {
+        tables.push(Section::of("[status]", status(settings)));
+    }
+    tables.iter().filter(|table| !table.keys.is_empty()).join("\n")
 }
 
 /// Comments that list the backup realservers of a service. Their priorities come from SRV records, and `lvsd.toml` has no key for them.
 fn backups(service: &VirtualService) -> Vec<String> {
     const TITLE: &str =
         "These realservers are backups. In a copy of this output, they would serve like the others.";
-    let backups = service.realservers.iter().filter(|it| it.priority > 0);
-    let levels = backups.map(|it| (it.priority, it.name.as_str())).into_group_map();
+    let backups = service.realservers.iter().filter(|realserver| realserver.priority > 0);
+    let levels = backups.map(|realserver| (realserver.priority, realserver.name.as_str())).into_group_map();
     let title = (!levels.is_empty()).then(|| TITLE.to_owned());
     let line =
         |(priority, names): (u16, Vec<&str>)| format!("SRV priority +{priority}: {}", names.join(", "));
@@ -67,8 +81,9 @@ fn cluster(cluster: &Cluster) -> Keys {
         policy,
         tie_break,
         ping,
-        monitors: own,
+        monitors: director_monitors,
     } = cluster;
+
     let nodes = nodes.iter().map(|node| {
         named(&node.name)
             .with("links", Value::texts(&node.links))
@@ -93,7 +108,7 @@ fn cluster(cluster: &Cluster) -> Keys {
         .with("no_quorum_policy", policy.name())
         .with_some("tie_break", tie_break.map(<&str>::from))
         .with_some("ping", ping)
-        .with_some("monitor", (!own.is_empty()).then(|| monitors(own)))
+        .with_some("monitor", (!director_monitors.is_empty()).then(|| monitors(director_monitors)))
 }
 
 fn named(name: &Name) -> Keys {
@@ -116,7 +131,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         migration_threshold,
         failure_timeout,
         preempt_delay,
-        monitors: own,
+        monitors: vip_monitors,
         with,
         snat,
         on_acquire,
@@ -128,9 +143,11 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         arp_probe,
         new_keys: _,
     } = vip;
+
     // `to` takes a single address. A rule with an address of each family comes from omitting `to`, so omit it here too.
     let snat = snat.iter().map(|Snat { traffic, to }| {
-        self::traffic(traffic).with_some("to", to.first().filter(|_| to.len() == 1).map(ToString::to_string))
+        let address = if let [only] = &to[..] { Some(only.to_string()) } else { None };
+        self::traffic(traffic).with_some("to", address)
     });
     let keys = named(name)
         .with("addresses", Value::texts(addresses))
@@ -140,10 +157,12 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("rules", list(rules.iter().map(rule)))
         // Earlier releases can read the result unless the file uses this key.
         .with_some("arp_probe", (!arp_probe).then_some(false));
-    let own = own.iter().map(|it| monitor(&it.monitor).with("required", it.required));
+    let vip_monitors =
+        vip_monitors.iter().map(|entry| monitor(&entry.monitor).with("required", entry.required));
     if !is_cluster {
-        return keys.with_some("monitor", list(own));
+        return keys.with_some("monitor", list(vip_monitors));
     }
+
     let hook =
         |VipProgram { program, timeout }: &VipProgram| self::program(program).with("timeout", *timeout);
     let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
@@ -153,14 +172,17 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
             keys.with("prefer", prefer).with("stickiness", *stickiness).with("preempt_delay", *preempt_delay)
         }
     };
-    keys.with_some("monitor", list(own))
+    keys.with_some("monitor", list(vip_monitors))
         .with("migration_threshold", *migration_threshold)
         .with("failure_timeout", *failure_timeout)
         .with_some(
             "on_acquire",
-            on_acquire.as_ref().map(|it| hook(it).with_some("retry", retry.then_some(true))),
+            on_acquire.as_ref().map(|program| hook(program).with_some("retry", retry.then_some(true))),
         )
-        .with_some("verify", verify.as_ref().map(|it| hook(&it.program).with("interval", it.interval)))
+        .with_some(
+            "verify",
+            verify.as_ref().map(|verify| hook(&verify.program).with("interval", verify.interval)),
+        )
         .with_some("on_release", on_release.as_ref().map(hook))
 }
 
@@ -205,8 +227,8 @@ fn one_or_many<T>(items: &[T], value: impl Fn(&T) -> Value) -> Value {
 fn traffic(Traffic { out, source, destination, protocol, ports }: &Traffic) -> Keys {
     Keys::default()
         .with_some("out", out.as_ref().map(config::Interface::as_str))
-        .with_some("source", source.map(|it| it.to_string()))
-        .with_some("destination", destination.map(|it| it.to_string()))
+        .with_some("source", source.map(|network| network.to_string()))
+        .with_some("destination", destination.map(|network| network.to_string()))
         .with_some("protocol", protocol.map(config::IpProtocol::name))
         .with_some("port", list(ports.iter().map(port)))
 }
@@ -229,7 +251,7 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         definition,
         realservers,
         drain_timeout,
-        monitors: common,
+        monitors: service_monitors,
         policy,
         fallback,
         depends,
@@ -239,18 +261,24 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         is_discovered: _,
         one_packet_obstacle: _,
     } = service;
+
     let mut keys = named(name);
     keys.extend(&address(ids, ports, config));
     if !ids.is_empty() {
         scheduling(&mut keys, definition);
         keys.set("flags", Value::texts(definition.flag_names()));
-        if definition.one_packet && service.servers().any(|(_, it)| it.forward == Forward::Masquerade) {
+        if definition.one_packet
+            && service.servers().any(|(_, destination)| destination.forward == Forward::Masquerade)
+        {
             keys.set("one_packet", "always");
         }
         keys.set("source_nat", *source_nat);
-        keys.set_if_some("ftp", ftp.then_some(true));
+        if *ftp {
+            keys.set("ftp", true);
+        }
         keys = keys.with_some("source_addresses", list(source_addresses.iter().map(ToString::to_string)));
     }
+
     let expiry = |time: Option<Duration>| time.map_or_else(|| "never".into(), Value::from);
     let min_serving = match policy.min_serving {
         MinServing::Count(count) => Value::from(count),
@@ -261,15 +289,15 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         Dependency::Ping(address) => format!("ping {address}"),
     });
     keys.with("drain_timeout", *drain_timeout)
-        .with("monitor", monitors(common))
+        .with("monitor", monitors(service_monitors))
         .with("on_failure", if policy.on_failure == OnFailure::Quiesce { "quiesce" } else { "remove" })
         .with("expire_after", expiry(policy.expiry.removed))
         .with("expire_quiesced_after", expiry(policy.expiry.quiesced))
         .with("min_serving", min_serving)
         .with_some("slow_start", policy.slow_start)
-        .with_some("fallback", fallback.map(|it| self::fallback(it, service)))
+        .with_some("fallback", fallback.map(|server| self::fallback(server, service)))
         .with_some("depends", list(depends))
-        .with("realservers", realservers.iter().map(|it| realserver(it, service)).collect::<Value>())
+        .with("realservers", realservers.iter().map(|server| realserver(server, service)).collect::<Value>())
 }
 
 fn address(ids: &[ServiceId], ports: &config::Ports, config: &Config) -> Keys {
@@ -281,27 +309,28 @@ fn address(ids: &[ServiceId], ports: &config::Ports, config: &Config) -> Keys {
             .with("family", if *family == Family::V6 { "ipv6" } else { "ipv4" }),
         [ServiceId::Address { endpoint, .. }, others @ ..] => {
             let address = endpoint.address();
-            let owned = config.vips.iter().filter(|vip| vip.addresses.iter().any(|it| it.addr() == address));
+            let owned =
+                config.vips.iter().filter(|vip| vip.addresses.iter().any(|net| net.addr() == address));
             let routed = config.routed_vips.iter().filter(|vip| vip.addresses.contains(&address));
             let mut vips = owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name));
-            let keys = match vips.next().filter(|_| !others.is_empty()) {
-                Some(vip) => keys.with("vip", vip.as_str()),
-                None => keys.with("address", address.to_string()),
+            let keys = match vips.next() {
+                Some(vip) if !others.is_empty() => keys.with("vip", vip.as_str()),
+                _ => keys.with("address", address.to_string()),
             };
             keys.with("port", one_or_many(&ports.ranges, port))
-                .with("protocol", one_or_many(&ports.protocols, |it| it.name().into()))
+                .with("protocol", one_or_many(&ports.protocols, |protocol| protocol.name().into()))
         }
     }
 }
 
 fn realserver(realserver: &Realserver, service: &VirtualService) -> Keys {
-    let Realserver { name, endpoint, destination, monitors: own, priority: _ } = realserver;
+    let Realserver { name, endpoint, destination, monitors: own_monitors, priority: _ } = realserver;
     // A default name can contain colons, which `name` does not accept. To reproduce such a name, write `port` only if the name includes it.
-    let written = Name::new(name.as_str());
+    let valid_name = Name::new(name.as_str());
     let address = endpoint.address().to_string();
-    let has_port = if written.is_some() { endpoint.port() != 0 } else { name.as_str() != address };
+    let has_port = if valid_name.is_some() { endpoint.port() != 0 } else { name.as_str() != address };
     let mut keys = Keys::default()
-        .with_some("name", written.map(|name| name.to_string()))
+        .with_some("name", valid_name.map(|name| name.to_string()))
         .with("address", address)
         .with_some("port", (has_port && !service.keeps_ports()).then_some(endpoint.port()))
         .with("weight", destination.weight.get());
@@ -310,7 +339,7 @@ fn realserver(realserver: &Realserver, service: &VirtualService) -> Keys {
         keys.set("upper_threshold", destination.thresholds.upper());
         keys.set("lower_threshold", destination.thresholds.lower());
     }
-    keys.with_some("monitor", own.as_deref().map(monitors))
+    keys.with_some("monitor", own_monitors.as_deref().map(monitors))
 }
 
 fn fallback(Fallback { endpoint, destination }: Fallback, service: &VirtualService) -> Keys {

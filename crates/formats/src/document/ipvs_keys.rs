@@ -20,7 +20,9 @@ pub(crate) fn scheduling(keys: &mut Keys, settings: &ipvs::Service) {
             Netmask::V6(prefix) => keys.set("netmask", u32::from(prefix)),
         }
     }
-    keys.set_if_some("one_packet", settings.one_packet.then_some(true));
+    if settings.one_packet {
+        keys.set("one_packet", true);
+    }
 }
 
 pub(crate) fn forwarding(keys: &mut Keys, forward: Forward) {

@@ -56,6 +56,7 @@ impl File<'_> {
         if cib.declaration.policy != NoQuorumPolicy::Stop {
             draft.cluster.set("no_quorum_policy", cib.declaration.policy.name());
         }
+
         let mut groups: Vec<Group> = cib.declaration.vips.iter().map(|vip| self.group(vip, draft)).collect();
         for (vip, node) in &cib.moves {
             let advice = format!(
@@ -65,6 +66,7 @@ impl File<'_> {
             draft.notes.add(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
         }
         colocate(&mut groups, cib);
+
         for (id, constraint) in &cib.constraints {
             if let Constraint::Colocation(Colocation { vip: a, with: b, .. })
             | Constraint::Order(Order { first: a, then: b }) = constraint
@@ -95,6 +97,7 @@ impl File<'_> {
             let what = format!("the file does not have the addresses of {}", missing.join(", "));
             return Err(Error::new(&self.source.at(0), what, "add --node NAME=ADDRESS for each node"));
         }
+
         for node in &mut draft.nodes {
             node.is_witness |= declaration
                 .nodes
@@ -153,6 +156,7 @@ fn colocate(groups: &mut [Group], cib: &Cib) {
             }
         }
     }
+
     let mut members: HashMap<_, Vec<(&mut Group, &Resource)>> = HashMap::new();
     for (group, vip) in groups.iter_mut().zip(&cib.declaration.vips) {
         members.entry(sets.get(&*vip.name)).or_default().push((group, vip));

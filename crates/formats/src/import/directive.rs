@@ -58,8 +58,13 @@ impl Directive {
 
     /// Returns a word of the directive, and marks all words up to `index` as consumed by the importer. A missing word is empty.
     pub(super) fn word(&self, index: usize) -> &str {
-        self.read.set(self.read.get().max(index + 1));
+        self.mark_read(index);
         self.peek(index)
+    }
+
+    /// Marks all words up to `index` as consumed by the importer, so that they are not reported as left out.
+    pub(super) fn mark_read(&self, index: usize) {
+        self.read.set(self.read.get().max(index + 1));
     }
 
     /// Returns the directive's words from `index` onwards, and marks the whole line as consumed by the importer.
@@ -108,7 +113,7 @@ impl Directive {
     }
 
     pub(super) fn remark(&self, remark: Remark) {
-        self.word(0);
+        self.mark_read(0);
         self.remarks.borrow_mut().insert(remark);
     }
 
@@ -145,7 +150,7 @@ impl FromIterator<Directive> for Block {
     fn from_iter<I: IntoIterator<Item = Directive>>(directives: I) -> Self {
         let directives: Vec<Directive> = directives.into_iter().collect();
         let mut by_name: Vec<usize> = (0..directives.len()).collect();
-        by_name.sort_by_key(|index| directives.get(*index).map(|it| order(it.name())));
+        by_name.sort_by_key(|index| directives.get(*index).map(|directive| order(directive.name())));
         Self { directives, by_name }
     }
 }
@@ -173,14 +178,15 @@ impl Block {
 
     /// Iterates over all directives called `name`, and marks their names as read.
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &Directive> + use<'_> {
-        self.indexes(name).iter().filter_map(|index| self.directives.get(*index)).inspect(|it| _ = it.word(0))
+        let directives = self.indexes(name).iter().filter_map(|index| self.directives.get(*index));
+        directives.inspect(|directive| directive.mark_read(0))
     }
 
     /// Returns the last directive with any of `names`, and marks its name as read.
     pub(super) fn find_any(&self, names: &[&str]) -> Option<&Directive> {
         let index = names.iter().filter_map(|name| self.indexes(name).last()).max()?;
         let directive = self.directives.get(*index)?;
-        directive.word(0);
+        directive.mark_read(0);
         directive.is_final.set(true);
         Some(directive)
     }

@@ -82,7 +82,10 @@ impl Draft {
 
     /// The monitors of all realservers.
     pub(super) fn monitors(&self) -> impl Iterator<Item = &Monitor> {
-        self.services.iter().flat_map(|service| &service.realservers).flat_map(|it| &it.monitors)
+        self.services
+            .iter()
+            .flat_map(|service| &service.realservers)
+            .flat_map(|realserver| &realserver.monitors)
     }
 
     pub(super) fn directors(&self) -> Vec<String> {
@@ -118,7 +121,7 @@ impl Draft {
     /// Runs the final checks common to all formats. General notes are attached to `first`, the first imported file.
     pub(super) fn finish(&mut self, first: &Location) {
         let vips: HashSet<IpAddr> =
-            self.groups.iter().flat_map(|group| &group.addresses).map(|it| it.net.addr()).collect();
+            self.groups.iter().flat_map(|group| &group.addresses).map(|address| address.net.addr()).collect();
         let is_used = |address: &IpAddr| {
             vips.contains(address) || self.nodes.iter().any(|node| node.links.contains(address))
         };
@@ -129,6 +132,7 @@ impl Draft {
                 "left out: it belongs to the cluster itself; choose the router",
             );
         }
+
         for service in &mut self.services {
             service.serve_fallback_here(&vips);
             if service.is_ftp_by_nat() {
@@ -137,6 +141,7 @@ impl Draft {
                 self.notes.add(&service.at, "FTP by NAT", advice);
             }
         }
+
         if self.monitors().any(|monitor| monitor.has("command") && !monitor.has("user")) {
             self.comments.insert("The programs of monitors run without privileges. Add user = \"root\" to one that needs them.");
         }

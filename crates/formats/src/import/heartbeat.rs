@@ -71,7 +71,9 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     }
     for source in of_kind(FileKind::Authkeys) {
         match KeyRing::parse(&source.text) {
-            Ok(_) => _ = draft.comments.insert("Copy the file authkeys of Heartbeat to /etc/lvsd."),
+            Ok(_) => {
+                draft.comments.insert("Copy the file authkeys of Heartbeat to /etc/lvsd.");
+            }
             Err(error) => draft.notes.add(&source.at(0), "keys", format!("lvsd refuses them: {error}")),
         }
     }
@@ -111,8 +113,11 @@ impl FileKind {
 fn parse(source: &Source) -> Block {
     let directive = |(at, line): (_, &str)| {
         let content = line.split('#').next().unwrap_or_default().to_lowercase();
-        let words = content.split(|it: char| it.is_whitespace() || it == ',').filter(|word| !word.is_empty());
-        Some(Directive::new(at, words.map(str::to_owned).collect(), " ")).filter(|it| !it.name().is_empty())
+        let words = content
+            .split(|character: char| character.is_whitespace() || character == ',')
+            .filter(|word| !word.is_empty());
+        let directive = Directive::new(at, words.map(str::to_owned).collect(), " ");
+        if directive.name().is_empty() { None } else { Some(directive) }
     };
     source.lines().filter_map(directive).collect()
 }
@@ -145,7 +150,7 @@ fn nodes(file: &Block, machine: &Machine, draft: &mut Draft) -> Result<(), Error
     for line in peers() {
         let is_link = |address| draft.nodes.iter().any(|node| node.links.contains(&address));
         if machine.address(line.peek(2)).is_some_and(is_link) {
-            line.word(2);
+            line.mark_read(2);
         }
     }
     Ok(())
@@ -161,8 +166,10 @@ fn ping_hosts(file: &Block, machine: &Machine, draft: &mut Draft) {
             }
         }
     }
+
     let is_built_in = |line: &&Directive| {
-        line.name() == "respawn" && ["/pingd", "/ipfail"].iter().any(|it| line.peek(2).ends_with(it))
+        line.name() == "respawn"
+            && ["/pingd", "/ipfail"].iter().any(|program| line.peek(2).ends_with(program))
     };
     for line in file.iter().filter(is_built_in) {
         if line.peek(3).is_empty() {

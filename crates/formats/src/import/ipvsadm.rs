@@ -33,7 +33,7 @@ pub(super) fn is_rules(source: &Source) -> bool {
     let adds = |line: &str| {
         let mut words = line.split_whitespace();
         let is_command = line.starts_with('-')
-            || words.clone().next().is_some_and(|it| it.contains("ipvsadm") || it.contains('$'));
+            || words.clone().next().is_some_and(|word| word.contains("ipvsadm") || word.contains('$'));
         is_command && words.any(|word| ["-A", "--add-service"].contains(&word))
     };
     source.text.lines().map(str::trim_start).any(adds)

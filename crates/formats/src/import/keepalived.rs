@@ -53,21 +53,26 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     let directors = directors(sources, machine, draft)?;
     let mut priorities = scripts::Priorities::new();
     for director in &directors {
-        let shared = globals(director, draft);
+        let settings = globals(director, draft);
         draft.add_services(&director.origin, virtual_server::read(director, machine)?);
         vrrp::read(director, machine, &mut priorities, draft)?;
-        let (other, known) = first.get_or_insert_with(|| (director, shared.clone()));
-        for (key, _) in shared.iter().chain(known.iter()).filter(|(key, _)| shared.get(key) != known.get(key))
+
+        let (first_director, first_settings) = first.get_or_insert_with(|| (director, settings.clone()));
+        for (key, _) in settings
+            .iter()
+            .chain(first_settings.iter())
+            .filter(|(key, _)| settings.get(key) != first_settings.get(key))
         {
             let advice = format!(
                 "it differs from that of {}; all directors now have both, or the first of two times: check the result",
-                other.origin
+                first_director.origin
             );
             draft.notes.add(&director.file, format!("`{key}` of {}", director.origin), advice);
         }
         vocabulary::VOCABULARY.report(&director.tree, draft);
         draft.has_read_director = true;
     }
+
     draft.affinity = Affinity::Interface;
     if draft.is_cluster() {
         checker::unbind_from_vips(draft);
@@ -119,17 +124,18 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
                 )
             })?,
         };
+
         let mut ids = nodes.iter().map(|name| config_id(name));
         let first = preprocess(source, ids.next().unwrap_or_default(), &mut draft.notes)?;
-        for (id, at) in
-            first.conditions.iter().filter(|(id, _)| names.iter().all(|name| config_id(name) != *id))
-        {
+        let is_node = |id: &str| names.iter().any(|name| config_id(name) == id);
+        for (id, at) in first.conditions.iter().filter(|(id, _)| !is_node(id)) {
             draft.notes.add(
                 at,
                 format!("@{id}"),
                 format!("the lines for this director are left out: add --node {id}=ADDRESS"),
             );
         }
+
         if !first.depends_on_id || nodes.len() < 2 {
             directors.push(Director {
                 origin: file.to_string(),
@@ -140,15 +146,16 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
             continue;
         }
         let others = ids.map(|id| preprocess(source, id, &mut draft.notes));
-        for (node, own) in nodes.iter().zip(std::iter::once(Ok(first)).chain(others)) {
+        for (node, preprocessed) in nodes.iter().zip(std::iter::once(Ok(first)).chain(others)) {
             directors.push(Director {
                 file: file.clone(),
                 origin: node.clone(),
                 nodes: vec![node.clone()],
-                tree: syntax::parse(&own?.lines)?,
+                tree: syntax::parse(&preprocessed?.lines)?,
             });
         }
     }
+
     if names.is_empty() && directors.len() > 1 {
         let nodes: Option<Vec<Node>> = directors.iter().map(|director| node(director, machine)).collect();
         for (director, node) in directors.iter_mut().zip(nodes.into_iter().flatten()) {

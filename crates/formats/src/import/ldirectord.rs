@@ -41,12 +41,14 @@ pub(super) fn read<'a>(
     for source in sources {
         let globals = syntax::parse(source);
         let blocks: Vec<_> =
-            globals.iter().filter(|it| ["virtual", "virtual6"].contains(&it.name())).collect();
+            globals.iter().filter(|line| ["virtual", "virtual6"].contains(&line.name())).collect();
         let lines =
-            blocks.iter().flat_map(|server| server.block.iter()).filter(|it| REAL.contains(&it.name()));
-        size::check(
-            lines.filter_map(|line| Some((&line.at, Real::parse(line).ok()?.addresses(machine).ok()?.len()))),
-        )?;
+            blocks.iter().flat_map(|server| server.block.iter()).filter(|line| REAL.contains(&line.name()));
+        size::check(lines.filter_map(|line| {
+            let addresses = Real::parse(line).ok()?.addresses(machine).ok()?;
+            Some((&line.at, addresses.len()))
+        }))?;
+
         // If any service has its own mail settings, alerts are created per service instead of globally.
         let has_own_mail =
             blocks.iter().any(|block| MAIL.iter().any(|name| block.block.peek(name).is_some()));
@@ -80,14 +82,16 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn own(&self, name: &str) -> Option<&'a Directive> {
+    fn directive(&self, name: &str) -> Option<&'a Directive> {
         self.server.block.find(name)
     }
 
     /// Reads a setting of the virtual service, falling back to the global setting.
     fn setting<T>(&self, name: &str, read: impl Fn(&'a Directive) -> Option<T>) -> Option<T> {
-        let [own, global] = [self.own(name), self.globals.find(name)].map(|directive| read(directive?));
-        own.or(global)
+        // Both are read, so that an overridden global setting is not reported as left out.
+        let service_value = self.directive(name).and_then(&read);
+        let global_value = self.globals.find(name).and_then(&read);
+        service_value.or(global_value)
     }
 
     fn family(&self) -> Family {
@@ -95,28 +99,29 @@ impl<'a> Reader<'a> {
     }
 
     fn alert(&self) -> Option<Alert> {
-        let list = self.setting("emailalert", |it| Some((it, text(it))))?;
-        let settings = MailSettings {
+        let (list, recipients) = self.setting("emailalert", |line| Some((line, text(line))))?;
+        let from = self.globals.find("emailalertfrom").map(|line| {
             // The sender can have the form `"Name" <address>`, whose quotes must stay.
-            from: self
-                .globals
-                .find("emailalertfrom")
-                .map(|it| (it, if it.word(1).ends_with('>') { it.word(1) } else { text(it) })),
-            server: self
-                .setting("smtp", |it| Some(text(it).split_once(':').unwrap_or_else(|| (text(it), "")))),
-            every: self
-                .setting("emailalertfreq", number)
-                .filter(|seconds| *seconds > 0)
-                .map(Duration::from_secs),
+            let sender = if line.word(1).ends_with('>') { line.word(1) } else { text(line) };
+            (line, sender)
+        });
+        let server = self.setting("smtp", |line| Some(text(line)));
+        let seconds = self.setting("emailalertfreq", number).filter(|seconds| *seconds > 0);
+
+        let settings = MailSettings {
+            from,
+            server: server.map(|server| server.split_once(':').unwrap_or((server, ""))),
+            every: seconds.map(Duration::from_secs),
         };
-        Some((list.0.at.clone(), mail::alert([list], settings)?.with("on", Value::texts(mail::REALSERVERS))))
+        let keys = mail::alert([(list, recipients)], settings)?.with("on", Value::texts(mail::REALSERVERS));
+        Some((list.at.clone(), keys))
     }
 
     fn service(&self) -> Result<Service, String> {
         let id = self.id()?;
         let mut service = Service::new(&self.server.at, Some(id), self.settings(id)?);
-        service.name = self.own("servicename").map(|it| text(it).to_owned());
-        service.comments.extend(self.own("comment").map(|it| text(it).to_owned()));
+        service.name = self.directive("servicename").map(|line| text(line).to_owned());
+        service.comments.extend(self.directive("comment").map(|line| text(line).to_owned()));
         service.quiesces = self.setting("quiescent", yes).unwrap_or_default();
         for line in REAL.into_iter().flat_map(|name| self.server.block.all(name)) {
             match self.realservers(&service, line) {
@@ -133,20 +138,24 @@ impl<'a> Reader<'a> {
 
     fn id(&self) -> Result<ServiceId, String> {
         let address = word(self.server);
-        let protocol = self.own("protocol");
+        let protocol = self.directive("protocol");
         if let Ok(mark) = address.parse() {
-            protocol.and_then(|it| it.parse("fwm", |_| (word(it) == "fwm").then_some(())));
+            if let Some(line) = protocol {
+                // Parsed only to report any other value.
+                line.parse("fwm", |_| (word(line) == "fwm").then_some(()));
+            }
             return Ok(ServiceId::Mark { mark, family: self.family() });
         }
+
         let (host, port) = real::split_port(address);
         let port = port.ok_or("this is not an address with a port")?;
-        let named = |it: &'a Directive| {
-            it.parse("tcp or udp", |_| {
-                [Protocol::Tcp, Protocol::Udp].into_iter().find(|p| p.name() == word(it))
+        let parse_protocol = |line: &'a Directive| {
+            line.parse("tcp or udp", |_| {
+                [Protocol::Tcp, Protocol::Udp].into_iter().find(|protocol| protocol.name() == word(line))
             })
         };
         let default = if ["53", "domain"].contains(&port) { Protocol::Udp } else { Protocol::Tcp };
-        let protocol = protocol.and_then(named).unwrap_or(default);
+        let protocol = protocol.and_then(parse_protocol).unwrap_or(default);
         let endpoint = Endpoint::new(real::address(host, self.machine)?, self.port(Some(port))?)
             .map_err(|error| error.to_string())?;
         Ok(ServiceId::Address { protocol, endpoint })
@@ -160,28 +169,31 @@ impl<'a> Reader<'a> {
     }
 
     fn settings(&self, id: ServiceId) -> Result<ipvs::Service, String> {
-        let known = |it: &'a Directive| {
-            it.parse("a scheduler", |_| Scheduler::KNOWN.into_iter().find(|name| *name == word(it)))
+        let parse_scheduler = |line: &'a Directive| {
+            line.parse("a scheduler", |_| Scheduler::KNOWN.into_iter().find(|name| *name == word(line)))
         };
-        let scheduler = Scheduler::new(self.own("scheduler").and_then(known).unwrap_or("wrr"));
+        let scheduler =
+            Scheduler::new(self.directive("scheduler").and_then(parse_scheduler).unwrap_or("wrr"));
         let mut settings = ipvs::Service::new(scheduler.map_err(|error| error.to_string())?);
-        if let Some(seconds) = self.own("persistent").and_then(number).filter(|seconds| *seconds > 0) {
+
+        if let Some(seconds) = self.directive("persistent").and_then(number).filter(|seconds| *seconds > 0) {
             let timeout = PersistenceTimeout::from_seconds(seconds).map_err(|error| error.to_string())?;
             settings.persistence = Some(Persistence { timeout, engine: None });
-            let netmask = self.own("netmask").and_then(|it| {
-                it.parse("a netmask", |_| match id.family() {
-                    Family::V4 => word(it).parse().ok().map(Netmask::v4),
-                    Family::V6 => Netmask::v6(word(it).parse().ok()?).ok(),
+            let netmask = self.directive("netmask").and_then(|line| {
+                line.parse("a netmask", |_| match id.family() {
+                    Family::V4 => word(line).parse().ok().map(Netmask::v4),
+                    Family::V6 => Netmask::v6(word(line).parse().ok()?).ok(),
                 })
             });
             settings.netmask = netmask.unwrap_or(Netmask::Host);
         }
+
         if matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }) {
-            settings.one_packet = self.own("ops").and_then(yes).unwrap_or_default();
+            settings.one_packet = self.directive("ops").and_then(yes).unwrap_or_default();
         }
-        let flags = self.own("schedflags").and_then(|it| {
-            it.parse("a list of flags", |_| {
-                word(it).split(',').try_fold(Flags::default(), |all, name| Some(all | Flags::named(name)?))
+        let flags = self.directive("schedflags").and_then(|line| {
+            line.parse("a list of flags", |_| {
+                word(line).split(',').try_fold(Flags::default(), |all, name| Some(all | Flags::named(name)?))
             })
         });
         settings.flags = flags.unwrap_or_default();
@@ -191,11 +203,11 @@ impl<'a> Reader<'a> {
     fn realservers(&self, service: &Service, line: &'a Directive) -> Result<Vec<Realserver>, String> {
         let real = Real::parse(line)?;
         let port = self.port(real.port)?;
-        let is_off = self.own("checktype").is_some_and(|it| word(it) == "off");
+        let is_off = self.directive("checktype").is_some_and(|setting| word(setting) == "off");
         let weight = if is_off { Weight::QUIESCED } else { real.destination.weight };
         let realserver = |address| {
             let endpoint = service.endpoint(address, port, real.destination.forward)?;
-            let target = check::Target { service, line, endpoint, port, own: real.check };
+            let target = check::Target { service, line, endpoint, port, own_exchange: real.check };
             Ok(Realserver {
                 at: line.at.clone(),
                 name: (real.last.is_none() && is_host_name(real.first)).then(|| real.first.to_owned()),

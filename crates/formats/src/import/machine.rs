@@ -63,13 +63,15 @@ impl Machine {
         interface: Option<&str>,
     ) -> (IpNet, String, Option<String>) {
         let is_complete = prefix.is_some() && interface.is_some();
-        let found = (!is_complete && !self.offline).then(|| local_network(address)).flatten();
-        let prefix = prefix.or_else(|| found.as_ref().map(|(_, prefix)| *prefix));
+        let local = if is_complete || self.offline { None } else { local_network(address) };
+        let prefix = prefix.or_else(|| local.as_ref().map(|(_, prefix)| *prefix));
         let net =
             prefix.and_then(|prefix| IpNet::new(address, prefix).ok()).unwrap_or_else(|| address.into());
         let interface =
-            interface.or_else(|| found.as_ref().map(|(name, _)| name.as_str())).unwrap_or(GUESSED_INTERFACE);
-        let advice = (!is_complete && found.is_none()).then(|| {
+            interface.or_else(|| local.as_ref().map(|(name, _)| name.as_str())).unwrap_or(GUESSED_INTERFACE);
+
+        let is_guess = !is_complete && local.is_none();
+        let advice = is_guess.then(|| {
             format!(
                 "{net} on {interface} is a guess, since no interface here has this network: correct `addresses` and `interface` of the \
                  [[vip]], or import on a director"
@@ -86,8 +88,8 @@ impl Machine {
 
 /// Whether a text can be a host name. Excludes numeric forms such as `192.0.2.020`, although resolvers accept them.
 pub(super) fn is_host_name(text: &str) -> bool {
-    text.contains(|it: char| it.is_ascii_alphabetic())
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+    text.contains(|character: char| character.is_ascii_alphabetic())
+        && text.chars().all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
 }
 
 impl Names for Machine {
@@ -108,8 +110,8 @@ fn local_network(address: IpAddr) -> Option<(String, u8)> {
     let networks = getifaddrs().ok()?.filter_map(|interface| {
         let ip = |storage: Option<nix::sys::socket::SockaddrStorage>| -> Option<IpAddr> {
             let storage = storage?;
-            let v4 = storage.as_sockaddr_in().map(|it| it.ip().into());
-            v4.or_else(|| storage.as_sockaddr_in6().map(|it| it.ip().into()))
+            let v4 = storage.as_sockaddr_in().map(|socket| socket.ip().into());
+            v4.or_else(|| storage.as_sockaddr_in6().map(|socket| socket.ip().into()))
         };
         let network = IpNet::with_netmask(ip(interface.address)?, ip(interface.netmask)?).ok()?;
         network.contains(&address).then(|| (interface.interface_name, network.prefix_len()))

@@ -30,7 +30,8 @@ pub(super) fn alert<'a>(
         lists.into_iter().flat_map(|(directive, list)| list.split(',').map(move |part| (directive, part)));
     let words = parts.flat_map(|(directive, part)| {
         let has_name = part.contains('<');
-        part.split(move |it: char| it.is_whitespace() && !has_name).map(move |word| (directive, word.trim()))
+        part.split(move |character: char| character.is_whitespace() && !has_name)
+            .map(move |word| (directive, word.trim()))
     });
     let recipients: Vec<String> = words.filter(|(_, word)| !word.is_empty()).filter_map(mailbox).collect();
     let server = server.map(|(host, port)| {

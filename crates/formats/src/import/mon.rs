@@ -41,6 +41,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
         file.downtime_log(draft);
         vocabulary::VOCABULARY.report(&file.top, draft);
     }
+
     if draft.services.iter().any(|service| service.id.is_some()) {
         draft.comments.insert("lvsd removes a realserver after `fall` failures. If `alertafter` delayed that until now, raise `fall`.");
     }
@@ -50,7 +51,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
         );
     }
     let is_unchecked = |service: &&Service| {
-        service.id.is_some() && service.realservers.iter().any(|it| it.monitors.is_empty())
+        service.id.is_some() && service.realservers.iter().any(|realserver| realserver.monitors.is_empty())
     };
     for service in draft.services.iter().filter(is_unchecked) {
         let advice =
@@ -71,12 +72,13 @@ type Member<'a> = (&'a Directive, &'a str);
 impl File<'_> {
     /// Converts each `service` of each `watch` in `mon.cf` to a service that is only health-checked.
     fn watched(&self) -> Result<Vec<Service>, Error> {
-        let groups = self.top.iter().filter(|it| it.name() == "hostgroup");
+        let groups = self.top.iter().filter(|line| line.name() == "hostgroup");
         let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
         size::check(self.top.all("watch").map(|watch| {
             let hosts = groups.get(watch.word(1)).map_or(1, |group| members(group).len());
             (&watch.at, hosts.saturating_mul(watch.block.all("service").count().max(1)))
         }))?;
+
         let mut services = Vec::new();
         for watch in self.top.all("watch") {
             let name = watch.word(1);
@@ -113,16 +115,18 @@ impl File<'_> {
                 .leave_out("without `interval`, mon never ran its monitor: add one if you want this check");
             return None;
         }
+
         let mut service = Service::new(&watched.at, None, ipvs::Service::new(Scheduler::none()));
         if are_hosts {
-            let host = |(line, word): &Member<'_>| {
-                let address = self
-                    .machine
-                    .resolve(word)
-                    .map_err(|reason| line.note(format!("a host is left out: {reason}")));
-                realserver(address.ok()?, Some(*word).filter(|word| is_host_name(word)), None)
-            };
-            service.realservers = members.iter().filter_map(host).collect();
+            for &(line, host) in &members {
+                match self.machine.resolve(host) {
+                    Ok(address) => {
+                        let name = is_host_name(host).then_some(host);
+                        service.realservers.extend(realserver(address, name, None));
+                    }
+                    Err(reason) => line.note(format!("a host is left out: {reason}")),
+                }
+            }
             service.pool = Some(group.to_owned());
         } else {
             // Members of a hostgroup need not be hosts: mon passes any words, such as paths, to the monitor program.
@@ -131,13 +135,14 @@ impl File<'_> {
         if service.realservers.is_empty() {
             watched.leave_out("it has no host with an address");
         }
+
         service.name = Some(format!("{group}-{}", watched.word(1)));
         service.provides.push(format!("{group}:{}", watched.word(1)));
         service.comments.extend(watched.block.value("description").map(str::to_owned));
         service.depends = ["depend", "alertdepend"]
             .iter()
             .filter_map(|name| watched.block.find(name))
-            .flat_map(|it| depends(it, group))
+            .flat_map(|line| depends(line, group))
             .collect();
         service.alerts = self.alerts(watched);
         Some(service)
@@ -180,16 +185,18 @@ fn members(group: &Directive) -> Vec<Member<'_>> {
 fn depends(directive: &Directive, group: &str) -> Vec<String> {
     let words = directive
         .word(1)
-        .split(|it: char| it.is_whitespace() || "&()".contains(it))
+        .split(|character: char| character.is_whitespace() || "&()".contains(character))
         .filter(|word| !["", "and"].contains(word));
     let names: Vec<String> = words
         .map(|word| {
             word.strip_prefix("SELF:").map_or_else(|| word.to_owned(), |name| format!("{group}:{name}"))
         })
         .collect();
-    if names.iter().all(|name| {
+
+    let is_plain_name = |name: &String| {
         name.split_once(':').is_some_and(|(group, _)| !group.contains(['!', '|'])) && !name.contains('|')
-    }) {
+    };
+    if names.iter().all(is_plain_name) {
         return names;
     }
     directive.leave_out(

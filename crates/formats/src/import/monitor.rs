@@ -136,6 +136,9 @@ pub(super) fn limited<T: Ord + Copy + Into<Value>>(
 
 /// Converts seconds to a duration rounded to milliseconds, the resolution of `lvsd.toml`.
 pub(super) fn from_seconds(seconds: f64) -> Option<Duration> {
-    let time = Duration::try_from_secs_f64(seconds + 0.0005).ok().filter(|_| seconds >= 0.0)?;
+    if seconds < 0.0 {
+        return None;
+    }
+    let time = Duration::try_from_secs_f64(seconds + 0.0005).ok()?;
     Some(Duration::from_millis(u64::try_from(time.as_millis()).ok()?))
 }

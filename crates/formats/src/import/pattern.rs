@@ -11,16 +11,16 @@ pub(super) fn convert(pattern: &str, flags: &str) -> Result<(&'static str, Strin
     if !pattern.contains(is_special) && !flags.contains(['i', 'x']) {
         return Ok(("contains", pattern.to_owned()));
     }
-    let is_multiline = flags.contains('m')
-        || pattern
-            .split("(?")
-            .skip(1)
-            .any(|group| group.chars().take_while(char::is_ascii_alphabetic).any(|it| it == 'm'));
+
+    let sets_multiline =
+        |group: &str| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'm');
+    let is_multiline = flags.contains('m') || pattern.split("(?").skip(1).any(sets_multiline);
     let expression = translate(&text::to_bytes(pattern), is_multiline);
     // Perl compares bytes. In Unicode mode, `.` would not match a letter of a page in Latin-1.
     let means_bytes = [".", "[^", r"\S", r"\W", r"\D", r"\x"].iter().any(|part| expression.contains(part));
     let flags = format!("{flags}{}", if means_bytes { "-u" } else { "" });
     let expression = if flags.is_empty() { expression } else { format!("(?{flags}){expression}") };
+
     // Only parse the expression: compiling it for each realserver would take much longer.
     match ParserBuilder::new().utf8(false).build().parse(&expression) {
         Ok(_) => Ok(("matches", expression)),
@@ -48,15 +48,18 @@ fn translate(mut pattern: &[u8], is_multiline: bool) -> String {
                 (format!("\\{}", char::from(*next)), 2)
             }
             [b'\\', next, ..] => (literal(*next), 2),
+            // A POSIX class such as `[:alpha:]` is copied as a whole.
             [b'[', b':', ..] if in_class => {
-                let length = pattern.iter().take(12).position(|it| *it == b']').map_or(1, |end| end + 1);
+                let length = pattern.iter().take(12).position(|byte| *byte == b']').map_or(1, |end| end + 1);
                 (String::from_utf8_lossy(pattern.get(..length).unwrap_or_default()).into_owned(), length)
             }
             [b'[' | b'&' | b'~', ..] if in_class => (literal(byte), 1),
             // A `-` next to `\w`, `\d` or `\s` is literal, because a class cannot be the endpoint of a range.
             [b'-', ..]
                 if in_class
-                    && CLASSES.iter().any(|it| result.ends_with(it) || rest.starts_with(it.as_bytes())) =>
+                    && CLASSES
+                        .iter()
+                        .any(|class| result.ends_with(class) || rest.starts_with(class.as_bytes())) =>
             {
                 (literal(byte), 1)
             }
@@ -72,7 +75,9 @@ fn translate(mut pattern: &[u8], is_multiline: bool) -> String {
             [b'$', ..] if !in_class && !is_multiline => (r"\n?$".to_owned(), 1),
             [b'{', ..] if !is_repetition(rest) && !result.ends_with(r"\x") => (literal(byte), 1),
             _ => {
-                in_class &= byte != b']';
+                if byte == b']' {
+                    in_class = false;
+                }
                 (char::from(byte).to_string(), 1)
             }
         };

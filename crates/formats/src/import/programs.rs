@@ -57,8 +57,11 @@ impl<'a> Command<'a> {
     /// The first argument that is no option, if the program is an interpreter.
     fn script(&self) -> Option<&String> {
         let name = self.program().rsplit('/').next().unwrap_or_default();
+        if !INTERPRETERS.contains(&name) {
+            return None;
+        }
         let mut arguments = self.words.iter().skip(1).take_while(|word| *word != "-c");
-        arguments.find(|word| !word.starts_with('-')).filter(|_| INTERPRETERS.contains(&name))
+        arguments.find(|word| !word.starts_with('-'))
     }
 
     /// Formats the command as the `run`, `args` and `user` keys of `lvsd.toml`.
@@ -143,7 +146,7 @@ impl Programs {
     /// Says so if a command starts the program that lvsd replaces.
     pub(super) fn starts_old_program(&self, command: &Command<'_>) -> Option<String> {
         let (finding, _) =
-            self.findings(command).into_iter().find(|(it, _)| matches!(it, Finding::Starts(_)))?;
+            self.findings(command).into_iter().find(|(finding, _)| matches!(finding, Finding::Starts(_)))?;
         Some(format!("this program {}", finding.advice()))
     }
 
@@ -157,14 +160,18 @@ impl Programs {
         let risk = if is_required { format!(". {NO_OWNER}") } else { String::new() };
         for (finding, place) in self.findings(command) {
             // Monitors can call ipvsadm to read the table, and root sees all processes. A named user is the former one.
-            if finding == Finding::CallsIpvsadm
-                || finding == Finding::ListsProcesses && command.user == Some("root")
-                || finding == Finding::UsesPrivateFile && command.user.is_some()
-            {
+            let is_harmless = match finding {
+                Finding::CallsIpvsadm => true,
+                Finding::ListsProcesses => command.user == Some("root"),
+                Finding::UsesPrivateFile => command.user.is_some(),
+                _ => false,
+            };
+            if is_harmless {
                 continue;
             }
             let note = format!("{} {}{risk}", place.as_deref().unwrap_or("this command"), finding.advice());
-            if place.is_none() || self.noted.borrow_mut().insert(note.clone()) {
+            let is_new = if place.is_some() { self.noted.borrow_mut().insert(note.clone()) } else { true };
+            if is_new {
                 directive.note(note);
             }
         }

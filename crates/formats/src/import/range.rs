@@ -12,7 +12,8 @@ pub(super) fn between(first: IpAddr, last: IpAddr) -> Result<impl ExactSizeItera
         (IpAddr::V6(first), IpAddr::V6(last)) => last.to_bits().checked_sub(first.to_bits()),
         _ => None,
     };
-    let distance = distance.and_then(|it| u16::try_from(it).ok()).filter(|it| *it < MAX_RANGE);
+    let distance =
+        distance.and_then(|distance| u16::try_from(distance).ok()).filter(|distance| *distance < MAX_RANGE);
     let distance = distance.ok_or_else(|| format!("a range has 1 to {MAX_RANGE} addresses of one family"))?;
     Ok((0..=distance).map(move |offset| match first {
         IpAddr::V4(first) => Ipv4Addr::from(first.to_bits() + u32::from(offset)).into(),

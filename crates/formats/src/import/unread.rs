@@ -32,19 +32,17 @@ impl Vocabulary {
     /// Adds a note for each directive that was changed or left out. Needless directives become comments in the generated file.
     pub(super) fn report(&self, block: &Block, draft: &mut Draft) {
         let misplaced = Remark::LeftOut("it has no effect at this place".to_owned());
-        let lists = std::iter::once((self.converted, misplaced))
-            .chain(
-                self.unsupported.iter().map(|(list, advice)| (*list, Remark::LeftOut((*advice).to_owned()))),
-            )
-            .chain(self.needless.iter().map(|(list, reason)| (*list, Remark::Needless(reason))));
-        let entries =
-            lists.flat_map(|(list, remark)| list.split(',').map(move |it| (it.trim(), remark.clone())));
-        Reporter {
-            entries: entries.filter(|(entry, _)| !entry.is_empty()).collect(),
-            idle: self.idle,
-            draft,
-        }
-        .block("", block);
+        let unsupported =
+            self.unsupported.iter().map(|(list, advice)| (*list, Remark::LeftOut((*advice).to_owned())));
+        let needless = self.needless.iter().map(|(list, reason)| (*list, Remark::Needless(reason)));
+        let lists = std::iter::once((self.converted, misplaced)).chain(unsupported).chain(needless);
+        let entries = lists
+            .flat_map(|(list, remark)| list.split(',').map(move |entry| (entry.trim(), remark.clone())))
+            .filter(|(entry, _)| !entry.is_empty())
+            .collect();
+
+        let mut reporter = Reporter { entries, idle: self.idle, draft };
+        reporter.block("", block);
     }
 }
 
@@ -89,7 +87,10 @@ impl Reporter<'_> {
     fn about_unread(&mut self, directive: &Directive, parent: &str, block: &Block) -> Option<Remark> {
         let name = directive.name();
         if let Some(later) = block.replacement(directive) {
-            return (!later.is_same(directive)).then(|| Remark::LeftOut(format!("{} replaces it", later.at)));
+            if later.is_same(directive) {
+                return None;
+            }
+            return Some(Remark::LeftOut(format!("{} replaces it", later.at)));
         }
         if let Some(remark) = self.entries.get(directive.text().as_str()).or_else(|| self.entries.get(name)) {
             let has = |list: &str, wanted: &str| list.split(", ").any(|entry| entry == wanted);
@@ -98,10 +99,13 @@ impl Reporter<'_> {
             }
             return Some(remark.clone());
         }
+
         self.draft.unknown += 1;
-        let is_short = name.len() < 64 && self.draft.notes.count() < Self::MAX_SUGGESTIONS;
-        let known = is_short.then(|| self.entries.keys()).into_iter().flatten();
-        let advice = match nearest(name, known.copied(), name.len().div_ceil(4).min(3)) {
+        let may_suggest = name.len() < 64 && self.draft.notes.count() < Self::MAX_SUGGESTIONS;
+        let max_distance = name.len().div_ceil(4).min(3);
+        let suggestion =
+            if may_suggest { nearest(name, self.entries.keys().copied(), max_distance) } else { None };
+        let advice = match suggestion {
             Some(meant) => format!("it is unknown; did you mean `{meant}`?"),
             None => "it is unknown; check its spelling, or do without it".to_owned(),
         };

@@ -61,14 +61,18 @@ pub(super) fn signs(line: &str, syntax: Syntax) -> impl Iterator<Item = Sign> {
         {
             return Some(Sign { offset, character, role: Role::Escaped });
         }
-        let opens = character == '"' || character == '\'' && syntax != Syntax::Plain;
+        let opens = character == '"' || (character == '\'' && syntax != Syntax::Plain);
         let role = match quote {
-            Some(open) if open != character => Role::Quoted(open),
-            None if !opens => Role::Bare,
-            _ => {
-                quote = quote.xor(Some(character));
+            Some(open) if open == character => {
+                quote = None;
                 Role::Mark
             }
+            Some(open) => Role::Quoted(open),
+            None if opens => {
+                quote = Some(character);
+                Role::Mark
+            }
+            None => Role::Bare,
         };
         Some(Sign { offset, character, role })
     })
@@ -107,6 +111,7 @@ pub(super) fn words(line: &str, syntax: Syntax) -> Vec<Word> {
         }
     }
     words.extend(current);
+
     // Decode again, because several byte escapes can form one UTF-8 character.
     for word in words.iter_mut().filter(|word| word.is_quoted && !word.text.is_ascii()) {
         word.text = text::from_bytes(&text::to_bytes(&word.text)).into_owned();
@@ -123,7 +128,7 @@ pub(super) fn split(line: &str, syntax: Syntax) -> Vec<String> {
 fn unescape(first: char, rest: &mut Peekable<impl Iterator<Item = Sign>>) -> Vec<u8> {
     const CONTROLS: [(char, u8); 8] =
         [('a', 7), ('b', 8), ('t', 9), ('n', 10), ('v', 11), ('f', 12), ('r', 13), ('E', 27)];
-    let mut digits = |radix, count| {
+    let mut take_digits = |radix, count| {
         let is_digit = |sign: &Sign| sign.role != Role::Escaped && sign.character.is_digit(radix);
         std::iter::from_fn(|| rest.next_if(is_digit))
             .take(count)
@@ -131,8 +136,8 @@ fn unescape(first: char, rest: &mut Peekable<impl Iterator<Item = Sign>>) -> Vec
             .collect::<String>()
     };
     let byte = match first {
-        'x' => u8::from_str_radix(&digits(16, 2), 16).ok(),
-        '0'..='3' => u8::from_str_radix(&format!("{first}{}", digits(8, 2)), 8).ok(),
+        'x' => u8::from_str_radix(&take_digits(16, 2), 16).ok(),
+        '0'..='3' => u8::from_str_radix(&format!("{first}{}", take_digits(8, 2)), 8).ok(),
         _ => CONTROLS.iter().find(|(name, _)| *name == first).map(|(_, byte)| *byte),
     };
     byte.map_or_else(|| text::to_bytes(first.encode_utf8(&mut [0; 4])), |byte| vec![byte])
@@ -167,13 +172,14 @@ pub(super) fn continued<'a>(
     let mut groups: Vec<(Location, Vec<&str>)> = Vec::new();
     let mut continues = false;
     for (at, line) in lines {
-        let cut = line.trim_end().strip_suffix('\\');
-        let part = cut.unwrap_or(line);
-        match groups.last_mut().filter(|_| continues) {
-            Some((_, parts)) => parts.push(part),
-            None => groups.push((at, vec![part])),
+        let before_backslash = line.trim_end().strip_suffix('\\');
+        let part = before_backslash.unwrap_or(line);
+        if continues && let Some((_, parts)) = groups.last_mut() {
+            parts.push(part);
+        } else {
+            groups.push((at, vec![part]));
         }
-        continues = cut.is_some();
+        continues = before_backslash.is_some();
     }
     groups
 }

@@ -225,7 +225,8 @@ impl<'a> CommandBuilder<'a> {
             CommandKind::StopDaemon => Command::StopDaemon(sync_role),
             CommandKind::Restore => Command::Restore,
             CommandKind::Save => Command::Save { numeric: self.given.contains(OptionKind::Numeric) },
-            CommandKind::Zero => Command::Zero(self.service.map(|_| self.service_id()).transpose()?),
+            CommandKind::Zero if self.service.is_some() => Command::Zero(Some(self.service_id()?)),
+            CommandKind::Zero => Command::Zero(None),
             CommandKind::Help => Command::Help,
             CommandKind::Version => Command::Version,
         })
@@ -293,8 +294,8 @@ impl<'a> CommandBuilder<'a> {
         let service = self.service_id()?;
         let mut endpoint = self.endpoint()?;
         // Only NAT can change the port.
-        if let (ServiceId::Address { endpoint: virtual_, .. }, Method::Route | Method::Tunnel) =
-            (service, self.method)
+        if let ServiceId::Address { endpoint: virtual_, .. } = service
+            && matches!(self.method, Method::Route | Method::Tunnel)
         {
             endpoint = Endpoint::new(endpoint.address(), virtual_.port()).map_err(UsageError::Address)?;
         }
@@ -345,10 +346,10 @@ impl<'a> CommandBuilder<'a> {
             (O::TunnelInfo, Columns::TunnelInfo),
         ]
         .into_iter()
-        .find_map(|(option, columns)| given(option).then_some(columns))
-        .unwrap_or(Columns::Plain);
+        .find(|(option, _)| given(*option))
+        .map_or(Columns::Plain, |(_, columns)| columns);
 
-        let (subject, has_columns) = if given(O::Connections) {
+        let (subject, allows_columns) = if given(O::Connections) {
             (Subject::Connections, !(given(O::Stats) || given(O::Rate) || given(O::Thresholds)))
         } else if given(O::Timeouts) {
             (Subject::Timeouts, matches!(columns, Columns::Plain | Columns::TunnelInfo))
@@ -359,7 +360,7 @@ impl<'a> CommandBuilder<'a> {
         } else {
             (Subject::Table, true)
         };
-        if !has_columns {
+        if !allows_columns {
             return Err(UsageError::ListConflict);
         }
         Ok(List {

@@ -294,15 +294,18 @@ impl GivenOptions {
         let mut exclusive = None;
         for spec in &OPTIONS {
             let option = spec.name;
-            match (rule(spec), self.contains_name(option)) {
-                (Rule::Required, false) => return Err(UsageError::Needed { option, name, what }),
-                (Rule::Illegal, true) => return Err(UsageError::Illegal { option, name, what }),
-                (Rule::Exclusive, true) => match exclusive.replace(option) {
-                    Some(other) if other != option => {
+            let is_given = self.contains_name(option);
+            match rule(spec) {
+                Rule::Required if !is_given => return Err(UsageError::Needed { option, name, what }),
+                Rule::Illegal if is_given => return Err(UsageError::Illegal { option, name, what }),
+                Rule::Exclusive if is_given => {
+                    if let Some(other) = exclusive
+                        && other != option
+                    {
                         return Err(UsageError::Conflict { option, other, name, what });
                     }
-                    _ => {}
-                },
+                    exclusive = Some(option);
+                }
                 _ => {}
             }
         }

@@ -47,18 +47,19 @@ impl Display for SaveText<'_> {
 
 /// Whether a service takes every port without persistence. The kernel accepts this, ipvsadm does not.
 fn needs_persistence(observed: &ServiceListing) -> bool {
-    observed.id.endpoint().is_some_and(|it| it.port() == 0) && observed.service.persistence.is_none()
+    observed.id.endpoint().is_some_and(|endpoint| endpoint.port() == 0)
+        && observed.service.persistence.is_none()
 }
 
 impl SaveText<'_> {
     /// Describes the services and destinations that the output omits because no ipvsadm command can create them.
     pub fn left_out(&self) -> impl Iterator<Item = String> + '_ {
-        let (services, rest): (Vec<_>, Vec<_>) =
+        let (omitted, saved): (Vec<_>, Vec<_>) =
             self.services.iter().partition(|observed| needs_persistence(observed));
-        let services = services
+        let services = omitted
             .into_iter()
             .map(|observed| format!("service {}: every port needs persistence", observed.id));
-        let destinations = rest.into_iter().flat_map(|observed| {
+        let destinations = saved.into_iter().flat_map(|observed| {
             let bypassed = observed
                 .destinations
                 .iter()

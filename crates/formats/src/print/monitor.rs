@@ -15,7 +15,7 @@ pub(super) fn monitors(monitors: &[Arc<Monitor>]) -> Value {
     match monitors {
         [] => "none".into(),
         [only] => monitor(only).into(),
-        several => several.iter().map(|it| monitor(it)).collect(),
+        several => several.iter().map(|entry| monitor(entry)).collect(),
     }
 }
 
@@ -47,10 +47,10 @@ pub(super) fn monitor(Monitor { check, address, port, origin, timeout, pace }: &
         .tls()
         .into_iter()
         .fold(keys, tls)
-        .with_some("address", address.map(|it| it.to_string()))
+        .with_some("address", address.map(|ip| ip.to_string()))
         .with_some("port", *port)
         .with_some("via", via)
-        .with_some("source", origin.address.map(|it| it.to_string()))
+        .with_some("source", origin.address.map(|ip| ip.to_string()))
         .with_some("interface", origin.interface.as_deref())
         .with("timeout", *timeout)
         .with("interval", interval)
@@ -130,8 +130,8 @@ fn table(pairs: &[(String, Secret)]) -> Option<Keys> {
 }
 
 pub(super) fn credentials(keys: Keys, credentials: Option<&Credentials>) -> Keys {
-    keys.with_some("user", credentials.map(|it| it.user.as_str()))
-        .with_some("password_file", credentials.and_then(|it| it.password.file()))
+    keys.with_some("user", credentials.map(|login| login.user.as_str()))
+        .with_some("password_file", credentials.and_then(|login| login.password.file()))
 }
 
 fn tls(keys: Keys, Tls { server_name, trust }: &Tls) -> Keys {
@@ -144,8 +144,8 @@ fn tls(keys: Keys, Tls { server_name, trust }: &Tls) -> Keys {
 }
 
 fn exec(keys: Keys, Exec { program, arguments, hosts, environment, user, weight }: &Exec) -> Keys {
-    let command =
-        std::iter::once(Value::from(program.as_path())).chain(arguments.iter().map(|it| it.as_str().into()));
+    let command = std::iter::once(Value::from(program.as_path()))
+        .chain(arguments.iter().map(|argument| argument.as_str().into()));
     let append_host = match hosts {
         Hosts::None => Value::from(false),
         Hosts::Own => true.into(),
@@ -157,6 +157,6 @@ fn exec(keys: Keys, Exec { program, arguments, hosts, environment, user, weight 
         .with_some("user", user.as_ref().map(|user| user.name.as_str()))
         .with_some(
             "weight",
-            weight.map(|it| if it == WeightSource::Output { "output" } else { "exit_status" }),
+            weight.map(|source| if source == WeightSource::Output { "output" } else { "exit_status" }),
         )
 }

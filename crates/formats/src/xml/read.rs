@@ -122,11 +122,11 @@ impl Reader {
                 Some((name, advice)) => self.ignore(element, format!("<{name}> is ignored"), advice),
                 None => {
                     // Drop the whole enclosing constraint, whose meaning would change without the unsupported element.
-                    let constraint = element
-                        .ancestors()
-                        .skip(1)
-                        .find(|it| it.parent().is_some_and(|it| it.has_tag_name("constraints")));
-                    self.broken.extend(constraint.map(|it| it.range().start));
+                    let is_constraint = |ancestor: &Element<'_>| {
+                        ancestor.parent().is_some_and(|parent| parent.has_tag_name("constraints"))
+                    };
+                    let constraint = element.ancestors().skip(1).find(is_constraint);
+                    self.broken.extend(constraint.map(|constraint| constraint.range().start));
                     self.tolerate::<()>(constraint.unwrap_or(element), Err(fault))?;
                 }
             }
@@ -193,10 +193,8 @@ impl Reader {
                 }
                 _ => "lvsd has no such setting, and needs none to add an address; check its spelling",
             };
-            let setting = format!(
-                "{}={value:?}",
-                place.attribute("name").filter(|_| place.has_tag_name("nvpair")).unwrap_or(&name)
-            );
+            let written_name = if place.has_tag_name("nvpair") { place.attribute("name") } else { None };
+            let setting = format!("{}={value:?}", written_name.unwrap_or(&name));
             self.lose(place, setting, &format!("left out: {advice}"));
         }
     }
@@ -245,10 +243,13 @@ impl Reader {
         declared.multiplier = multiplier.unwrap_or(declared.multiplier);
         self.defaults.stickiness =
             self.take(&mut settings, "default_resource_stickiness", score)?.or(self.defaults.stickiness);
+
         // Strict mode refuses an asymmetric cluster: only `prefer` can express one, and `lvsd cib` does not change `prefer`.
         let is_lenient = self.is_lenient;
-        let is_symmetric =
-            settings.take("symmetric_cluster", |text| Some(is_true(text)).filter(|it| *it || is_lenient))?;
+        let is_symmetric = settings.take("symmetric_cluster", |text| {
+            let is_symmetric = is_true(text);
+            (is_symmetric || is_lenient).then_some(is_symmetric)
+        })?;
         self.is_asymmetric |= is_symmetric == Some(false);
         self.take(&mut settings, "is_managed_default", only("true"))?;
         self.finish(settings);
@@ -259,18 +260,19 @@ impl Reader {
         let mut settings = Settings::of(node);
         let name = settings.require("uname", name)?;
         settings.take("type", |kind| ["normal", "member"].contains(&kind).then_some(()))?;
-        let witness = settings.take("lvsd_role", only("witness"))?.is_some();
+        let is_witness = settings.take("lvsd_role", only("witness"))?.is_some();
+
         // An exported witness is always in standby to keep resources off it, so its real state is in `lvsd_standby`.
-        let [standby, own] = ["standby", "lvsd_standby"].map(|name| settings.take(name, Some));
-        if (if witness { own } else { standby })?.is_some_and(is_true) {
+        let standby = settings.take("standby", Some);
+        let witness_standby = settings.take("lvsd_standby", Some);
+        let standby = if is_witness { witness_standby? } else { standby? };
+        if standby.is_some_and(is_true) {
             self.imported.cib.standby.insert(name.clone());
         }
+
         self.places.insert(name.clone(), node.range().start);
-        self.imported
-            .cib
-            .declaration
-            .nodes
-            .push((name, if witness { Role::Witness } else { Role::Director }));
+        let role = if is_witness { Role::Witness } else { Role::Director };
+        self.imported.cib.declaration.nodes.push((name, role));
         self.finish(settings);
         Ok(())
     }

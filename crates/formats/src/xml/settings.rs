@@ -27,7 +27,9 @@ impl<'a> Settings<'a> {
             let infinity = if score.starts_with('-') { i32::MIN } else { i32::MAX };
             Reverse(score.parse().unwrap_or(infinity))
         });
-        let pairs = sets.into_iter().flat_map(|set| set.descendants()).filter(|it| it.has_tag_name("nvpair"));
+
+        let pairs =
+            sets.into_iter().flat_map(|set| set.descendants()).filter(|node| node.has_tag_name("nvpair"));
         let pairs =
             pairs.filter_map(|pair| Some((pair.attribute("name")?, (pair.attribute("value")?, pair))));
         let attributes =

@@ -85,6 +85,7 @@ impl Group {
                 by_interface.entry(interface).or_default().push(net);
             }
         }
+
         let mut vips = Vec::new();
         for (interface, addresses) in by_interface {
             let wanted =
@@ -92,6 +93,7 @@ impl Group {
             let name = names.unique(&wanted);
             vips.push(Vip { at: self.at.clone(), name, addresses, interface, keys: Keys::default() });
         }
+
         let Some(directors) = directors else {
             for (key, program) in self.hooks.iter() {
                 let advice = format!(
@@ -104,6 +106,7 @@ impl Group {
             }
             return vips;
         };
+
         for vip in &mut vips {
             if let Some(leader) = leader {
                 vip.keys.set("with", leader.as_str());
@@ -153,6 +156,7 @@ impl Group {
             }
             return;
         }
+
         let are_equal = self.weights.iter().map(|(_, weight)| weight.unsigned_abs()).all_equal();
         for (at, weight) in &self.weights {
             let before = if self.keys.has("stickiness") {
@@ -175,9 +179,10 @@ impl Group {
     /// Returns the keys of the group's first VIP. lvsd spreads VIPs over directors with equal scores, so ties are broken for colocated VIPs.
     fn vip_keys(&self, directors: &[String]) -> Keys {
         let mut scores: Vec<(&String, i32)> = directors.iter().map(|name| (name, self.score(name))).collect();
-        let is_equal = scores.iter().map(|(_, score)| score).all_equal();
+        let is_tie = scores.iter().map(|(_, score)| score).all_equal();
         let mut keys = Keys::default();
         if self.is_colocated {
+            // Make the scores distinct, from the lowest upwards. Among equals, the earlier director gets the higher score.
             let allowed = scores.iter_mut().filter(|(_, score)| *score != Score::NEG_INFINITY.get());
             let mut lowest = i32::MIN;
             for (_, score) in allowed.sorted_by_key(|(_, score)| Reverse(*score)).rev() {
@@ -185,7 +190,8 @@ impl Group {
                 lowest = *score + 1;
             }
         }
-        if self.is_colocated || !is_equal {
+
+        if self.is_colocated || !is_tie {
             scores.retain(|(_, score)| *score != 0);
             keys.set(
                 "prefer",
@@ -193,7 +199,9 @@ impl Group {
             );
         }
         // Add stickiness, or the artificial tie-breaking scores would cause a failback that the source did not have.
-        keys.set_if_some("stickiness", (self.is_colocated && is_equal).then_some(STICKINESS));
+        if self.is_colocated && is_tie {
+            keys.set("stickiness", STICKINESS);
+        }
         keys.extend(&self.settings());
         keys
     }
@@ -204,12 +212,14 @@ pub(super) fn fit_limit(groups: &mut Vec<Group>, directors: &[String], notes: &m
     if groups.iter().map(|group| group.interfaces().len()).sum::<usize>() <= MAX_VIPS {
         return;
     }
+
     let mut sets: IndexMap<_, Vec<Group>> = IndexMap::new();
     for group in groups.drain(..) {
         // Constraints refer to colocated groups by name.
         let name = group.is_colocated.then(|| group.name.clone());
         sets.entry((group.interfaces(), group.vip_keys(directors), name)).or_default().push(group);
     }
+
     for mut set in sets.into_values().map(Vec::into_iter) {
         let Some(mut first) = set.next() else { continue };
         if set.len() > 0 {
@@ -227,20 +237,23 @@ pub(super) fn fit_limit(groups: &mut Vec<Group>, directors: &[String], notes: &m
 
 /// Names each new group after a known group with which it shares addresses. Addresses that move together in any file form one group.
 pub(super) fn match_names(known: &mut Vec<Group>, new: Vec<Group>, notes: &mut Notes) -> Vec<Group> {
-    let addresses =
-        known.iter().flat_map(|group| group.addresses.iter().map(|it| (it.key(), group.name.clone())));
+    let addresses = known
+        .iter()
+        .flat_map(|group| group.addresses.iter().map(|address| (address.key(), group.name.clone())));
     let mut names: HashMap<IpAddr, String> = addresses.collect();
     let mut matched: Vec<Group> = Vec::new();
     for mut group in new {
-        let shared: Vec<String> =
+        let sharing_groups: Vec<String> =
             group.addresses.iter().filter_map(|address| names.get(&address.key()).cloned()).collect();
-        let Some(name) = shared.first() else {
+        let Some(name) = sharing_groups.first() else {
             matched.push(group);
             continue;
         };
         group.name.clone_from(name);
-        let parts: Vec<Group> =
-            known.extract_if(.., |other| other.name != *name && shared.contains(&other.name)).collect();
+
+        let parts: Vec<Group> = known
+            .extract_if(.., |other| other.name != *name && sharing_groups.contains(&other.name))
+            .collect();
         names.extend(
             parts.iter().flat_map(|part| &part.addresses).map(|address| (address.key(), name.clone())),
         );
@@ -304,10 +317,11 @@ impl Part for Group {
             Ordering::Greater => self.keys = other.keys,
         }
         for (node, score) in other.prefer {
-            if self.prefer.iter().all(|(known, _)| *known != node) {
+            if self.prefer.iter().all(|(listed_node, _)| *listed_node != node) {
                 self.prefer.push((node, score));
             }
         }
+
         let differs = self.monitors != other.monitors;
         if self.monitors.is_empty() {
             self.monitors = other.monitors;
@@ -320,6 +334,7 @@ impl Part for Group {
                 format!("check that its monitor suits every director. {NO_OWNER}"),
             );
         }
+
         other.hooks.extend(&self.hooks);
         self.hooks = other.hooks;
         other.routing.extend(&self.routing);

@@ -53,9 +53,9 @@ pub(super) fn merge_lists<T: Part>(
 /// Merges the objects imported from `origin` into `known`, and notes each difference. In a conflict, the earlier value wins by default.
 pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, notes: &mut Notes) {
     let mut unmatched: HashMap<T::Key, usize> =
-        known.iter().enumerate().map(|(index, it)| (it.key(), index)).collect();
+        known.iter().enumerate().map(|(index, part)| (part.key(), index)).collect();
     for part in new {
-        let Some(same) = unmatched.remove(&part.key()).and_then(|index| known.get_mut(index)) else {
+        let Some(existing) = unmatched.remove(&part.key()).and_then(|index| known.get_mut(index)) else {
             let advice = format!(
                 "{origin} has it, but no director before; now all have it: delete it if it is outdated"
             );
@@ -63,21 +63,27 @@ pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, note
             known.push(part);
             continue;
         };
+
         let at = part.at().clone();
-        let here = part.settings();
-        let there = same.settings();
-        same.absorb(part, origin, notes);
-        let keys: BTreeSet<&str> = here.iter().chain(there.iter()).map(|(key, _)| key).collect();
-        for key in keys.into_iter().filter(|key| here.get(key) != there.get(key)) {
-            let [here, there, used] = [&here, &there, &same.settings()]
-                .map(|it| it.get(key).map_or_else(|| "none".to_owned(), Value::to_string));
+        let new_settings = part.settings();
+        let old_settings = existing.settings();
+        existing.absorb(part, origin, notes);
+        let keys: BTreeSet<&str> =
+            new_settings.iter().chain(old_settings.iter()).map(|(key, _)| key).collect();
+        for key in keys.into_iter().filter(|key| new_settings.get(key) != old_settings.get(key)) {
+            let value_in =
+                |settings: &Keys| settings.get(key).map_or_else(|| "none".to_owned(), Value::to_string);
+            let here = value_in(&new_settings);
+            let there = value_in(&old_settings);
+            let used = value_in(&existing.settings());
             let advice = format!(
                 "`{key}` is {here} for {origin}, but {there} at {}; all directors now have {used}",
-                same.at()
+                existing.at()
             );
-            notes.add(&at, same.title(), advice);
+            notes.add(&at, existing.title(), advice);
         }
     }
+
     for part in unmatched.into_values().filter_map(|index| known.get(index)) {
         let advice =
             format!("{origin} does not have it; now all directors have it: delete it if it is outdated");

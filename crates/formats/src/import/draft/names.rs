@@ -38,18 +38,22 @@ pub(super) struct Names(HashMap<String, usize>);
 
 impl Names {
     pub(super) fn unique(&mut self, wanted: &str) -> String {
-        let plain = |character: char| match (character as usize)
-            .checked_sub(0xC0)
-            .and_then(|it| UNACCENTED.get(it))
-        {
-            Some(letter) => char::from(*letter),
-            None if character.is_ascii_alphanumeric() || "._".contains(character) => character,
-            None => '-',
+        let to_ascii = |character: char| {
+            let index = (character as usize).checked_sub(0xC0);
+            match index.and_then(|index| UNACCENTED.get(index)) {
+                Some(letter) => char::from(*letter),
+                None if character.is_ascii_alphanumeric() || "._".contains(character) => character,
+                None => '-',
+            }
         };
         // Leave room for a numeric suffix.
-        let base: String = text::readable(wanted).chars().map(plain).take(Name::MAX_LENGTH - 8).collect();
+        let base: String = text::readable(wanted).chars().map(to_ascii).take(Name::MAX_LENGTH - 8).collect();
         // A command would take a name that begins with a dash for an option.
-        let base = Some(base.trim_matches('-')).filter(|base| !base.is_empty()).unwrap_or("unnamed");
+        let base = match base.trim_matches('-') {
+            "" => "unnamed",
+            trimmed => trimmed,
+        };
+
         let mut name = base.to_owned();
         while self.0.contains_key(&name) {
             let count = self.0.entry(base.to_owned()).or_default();
@@ -64,20 +68,26 @@ impl Names {
 /// Returns the name of each service. Unnamed services are named after their port, plus their address if the port is ambiguous.
 pub(super) fn of_services(services: &[Service]) -> Vec<String> {
     let mut names = Names::default();
-    let given: Vec<_> =
+    let explicit_names: Vec<_> =
         services.iter().map(|service| service.name.as_ref().map(|name| names.unique(name))).collect();
     let counts = services.iter().filter(|service| service.name.is_none()).counts_by(Service::derived_name);
     let mut derive = |service: &Service| {
         let name = service.derived_name();
+        if counts.get(&name) == Some(&1) {
+            return names.unique(&name);
+        }
         let address = match service.id {
-            _ if counts.get(&name) == Some(&1) => return names.unique(&name),
             Some(ServiceId::Address { endpoint, .. }) => endpoint.address().to_string(),
             Some(ServiceId::Mark { family: Family::V6, .. }) => "ipv6".to_owned(),
             _ => "ipv4".to_owned(),
         };
         names.unique(&format!("{name}-{address}"))
     };
-    given.into_iter().zip(services).map(|(name, service)| name.unwrap_or_else(|| derive(service))).collect()
+    explicit_names
+        .into_iter()
+        .zip(services)
+        .map(|(name, service)| name.unwrap_or_else(|| derive(service)))
+        .collect()
 }
 
 impl Service {

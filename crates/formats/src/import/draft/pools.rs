@@ -15,20 +15,26 @@ pub(super) struct Pool<'a> {
 
 /// The realserver pools of the imported configuration whose services all have the same realservers.
 pub(super) fn shared(services: &[Service]) -> BTreeMap<&str, Pool<'_>> {
-    let members = services.iter().filter_map(|it| Some((it.pool.as_deref()?, it))).into_group_map();
+    let members =
+        services.iter().filter_map(|service| Some((service.pool.as_deref()?, service))).into_group_map();
     members.into_iter().filter_map(|(name, members)| Some((name, pool(&members)?))).collect()
 }
 
 fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
     let first = *members.first()?;
-    let has_own_port =
-        |service: &&Service| service.realservers.iter().all(|it| it.endpoint.port() == service.port());
+    let has_own_port = |service: &&Service| {
+        service.realservers.iter().all(|realserver| realserver.endpoint.port() == service.port())
+    };
     let implies_port = members.iter().all(has_own_port);
     // If all realservers of a service have equal monitors, the monitors go into the service and need not match across the pool.
-    let is_uniform = |service: &&Service| service.realservers.iter().map(|it| &it.monitors).all_equal();
+    let is_uniform =
+        |service: &&Service| service.realservers.iter().map(|realserver| &realserver.monitors).all_equal();
     let are_uniform = members.iter().all(is_uniform);
+
     let is_same = |(a, b): (&Realserver, &Realserver)| {
-        (&a.name, a.endpoint.address(), a.destination) == (&b.name, b.endpoint.address(), b.destination)
+        a.name == b.name
+            && a.endpoint.address() == b.endpoint.address()
+            && a.destination == b.destination
             && (implies_port || a.endpoint == b.endpoint)
             && (are_uniform || a.monitors == b.monitors)
     };
@@ -36,5 +42,8 @@ fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
         service.realservers.len() == first.realservers.len()
             && service.realservers.iter().zip(&first.realservers).all(is_same)
     });
-    is_shared.then(|| Pool { first, implied_port: implies_port.then(|| first.port()) })
+    if !is_shared {
+        return None;
+    }
+    Some(Pool { first, implied_port: implies_port.then(|| first.port()) })
 }

@@ -13,7 +13,7 @@ pub(super) fn join(services: &mut Vec<Service>, vips: &HashMap<ServiceId, String
     for service in std::mem::take(services) {
         if service.max_ports > 1 && keeps_port(&service) {
             let vip = service.id.and_then(|id| vips.get(&id));
-            let protocol = ipvs::Protocol::ALL.map(|it| service.is(it));
+            let protocol = ipvs::Protocol::ALL.map(|protocol| service.is(protocol));
             let key = (service.at.to_string(), service.pool.clone(), service.address(), protocol, vip);
             if let Some(first) = lists.get(&key).and_then(|index: &usize| services.get_mut(*index))
                 && first.more_ports.len() + 1 < first.max_ports
@@ -27,6 +27,7 @@ pub(super) fn join(services: &mut Vec<Service>, vips: &HashMap<ServiceId, String
         }
         services.push(service);
     }
+
     // A list that is its whole group needs no pool, and takes the name of the group.
     let users = services.iter().filter_map(|service| service.pool.clone()).counts();
     for list in services.iter_mut().filter(|service| !service.more_ports.is_empty()) {
@@ -36,14 +37,21 @@ pub(super) fn join(services: &mut Vec<Service>, vips: &HashMap<ServiceId, String
 
 /// Whether packets reach all servers at the one port of the service, and need no translation for FTP.
 fn keeps_port(service: &Service) -> bool {
-    let mut servers =
-        service.realservers.iter().map(|it| it.endpoint).chain(service.fallback.map(|(it, _)| it));
-    service.port() != 0 && !service.is_ftp_by_nat() && servers.all(|it| it.port() == service.port())
+    let mut servers = service
+        .realservers
+        .iter()
+        .map(|realserver| realserver.endpoint)
+        .chain(service.fallback.map(|(endpoint, _)| endpoint));
+    service.port() != 0
+        && !service.is_ftp_by_nat()
+        && servers.all(|endpoint| endpoint.port() == service.port())
 }
 
 /// The servers of a group's ports can differ after the files of several directors are merged.
 fn has_same_servers(a: &Service, b: &Service) -> bool {
-    let [a, b] = [a, b].map(|it| it.realservers.iter().map(|it| (it.endpoint.address(), it.destination)));
+    let [a, b] = [a, b].map(|service| {
+        service.realservers.iter().map(|server| (server.endpoint.address(), server.destination))
+    });
     a.eq(b)
 }
 

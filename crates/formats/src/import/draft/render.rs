@@ -53,7 +53,7 @@ impl Draft {
     fn sections(&mut self, first: &Location) -> Vec<(Location, Section)> {
         self.nodes.sort_by_key(|node| node.is_witness);
         let directors = self.is_cluster().then(|| self.directors());
-        let mut names = Names::default();
+        let mut used_vip_names = Names::default();
         if let Some(directors) = &directors {
             group::fit_limit(&mut self.groups, directors, &mut self.notes);
         }
@@ -62,29 +62,32 @@ impl Draft {
         let mut vips = Vec::new();
         for (group, set) in self.groups.drain(..).zip(sets) {
             let leader = leaders.entry(set).or_default();
-            vips.extend(group.into_vips(leader, directors.as_deref(), &mut names, &mut self.notes));
+            vips.extend(group.into_vips(leader, directors.as_deref(), &mut used_vip_names, &mut self.notes));
         }
         let vip_names = vip_services::merge(&mut self.services, &vips);
         port_lists::join(&mut self.services, &vip_names);
 
-        let mut sections: Vec<_> =
-            self.cluster_section().map(|section| (first.clone(), section)).into_iter().collect();
+        let mut sections = Vec::new();
+        if let Some(section) = self.cluster_section() {
+            sections.push((first.clone(), section));
+        }
         sections.extend(vips.iter().map(|vip| (vip.at.clone(), vip_section(vip))));
-        let mut names = Names::default();
+        let mut used_pool_names = Names::default();
         let mut pool_names = HashMap::new();
         for (name, pool) in pools::shared(&self.services) {
-            let unique = names.unique(name);
+            let unique = used_pool_names.unique(name);
             sections.push((pool.first.at.clone(), service::pool(&unique, &pool)));
             pool_names.insert(name, unique);
         }
-        let names = names::of_services(&self.services);
+
+        let service_names = names::of_services(&self.services);
         let mut providers: HashMap<&String, Vec<&String>> = HashMap::new();
-        for (service, name) in self.services.iter().zip(&names) {
+        for (service, name) in self.services.iter().zip(&service_names) {
             for provided in &service.provides {
                 providers.entry(provided).or_default().push(name);
             }
         }
-        for (service, name) in self.services.iter().zip(&names) {
+        for (service, name) in self.services.iter().zip(&service_names) {
             let mut depends: BTreeSet<&String> = BTreeSet::new();
             for needed in &service.depends {
                 match providers.get(needed) {
@@ -99,18 +102,25 @@ impl Draft {
             let vip = service.id.and_then(|id| vip_names.get(&id));
             let pool = service.pool.as_deref().and_then(|pool| pool_names.get(pool));
             let mut section = service::service(service, name, vip, pool);
-            section.keys.set_if_some("depends", (!depends.is_empty()).then(|| Value::texts(depends)));
+            if !depends.is_empty() {
+                section.keys.set("depends", Value::texts(depends));
+            }
             sections.push((service.at.clone(), section));
         }
-        sections.extend(self.alert_sections(&names));
-        let others = [("[downtime]", &self.downtime), ("[host]", &self.host)]
-            .into_iter()
-            .filter(|(_, keys)| !keys.is_empty());
-        sections.extend(others.map(|(header, keys)| (first.clone(), Section::of(header, keys.clone()))));
+
+        sections.extend(self.alert_sections(&service_names));
+        for (header, keys) in [("[downtime]", &self.downtime), ("[host]", &self.host)] {
+            if !keys.is_empty() {
+                sections.push((first.clone(), Section::of(header, keys.clone())));
+            }
+        }
         sections
     }
 
     fn cluster_section(&self) -> Option<Section> {
+        if !self.is_cluster() {
+            return None;
+        }
         let nodes = self.nodes.iter().map(|node| {
             Keys::default()
                 .with("name", node.name.as_str())
@@ -123,24 +133,29 @@ impl Draft {
         section.keys.extend(&self.cluster);
         if !self.ping_hosts.is_empty() {
             section.keys.set("ping", Keys::default().with("hosts", Value::texts(&self.ping_hosts)));
-            section.keys.set_if_some("tie_break", (self.nodes.len() == 2).then_some("ping"));
+            if self.nodes.len() == 2 {
+                section.keys.set("tie_break", "ping");
+            }
         }
-        self.is_cluster().then_some(section)
+        Some(section)
     }
 
     /// Returns the `[[alert]]` tables, merging equal alerts. `names` has the name of each service.
     fn alert_sections(&self, names: &[String]) -> Vec<(Location, Section)> {
-        let general = self.alerts.iter().map(|alert| (alert, None));
-        let own = self
+        let global_alerts = self.alerts.iter().map(|alert| (alert, None));
+        let service_alerts = self
             .services
             .iter()
             .zip(names)
             .flat_map(|(service, name)| service.alerts.iter().map(move |alert| (alert, Some(name))));
         let mut alerts: IndexMap<&Keys, (&Location, BTreeSet<Option<&String>>)> = IndexMap::new();
-        for ((at, keys), service) in general.chain(own) {
-            alerts.entry(keys).or_insert((at, BTreeSet::new())).1.insert(service);
+        for ((at, keys), service) in global_alerts.chain(service_alerts) {
+            let (_, services) = alerts.entry(keys).or_insert((at, BTreeSet::new()));
+            services.insert(service);
         }
+
         let sections = alerts.into_iter().map(|(keys, (at, services))| {
+            // A global alert has `None` among its services, and so gets no `services` key.
             let services: Option<Value> = services.into_iter().map(Option::<&String>::cloned).collect();
             (at.clone(), Section::of("[[alert]]", keys.clone().with_some("services", services)))
         });

@@ -96,17 +96,21 @@ impl Service {
 
     /// Whether the service is FTP by NAT, whose data connections have to be translated.
     pub(super) fn is_ftp_by_nat(&self) -> bool {
-        let mut methods =
-            self.realservers.iter().map(|it| it.destination.forward).chain(self.fallback.map(|(_, it)| it));
-        self.port() == 21 && self.is(Protocol::Tcp) && methods.all(|it| it == Forward::Masquerade)
+        let mut methods = self
+            .realservers
+            .iter()
+            .map(|realserver| realserver.destination.forward)
+            .chain(self.fallback.map(|(_, forward)| forward));
+        self.port() == 21 && self.is(Protocol::Tcp) && methods.all(|method| method == Forward::Masquerade)
     }
 
     /// Removes settings that `lvsd.toml` does not allow, with notes. Returns `None` if the service has no realserver.
     pub(super) fn checked(mut self, notes: &mut Notes) -> Option<Self> {
         self.realservers = merge::distinct(self.realservers, notes);
-        let is_realserver =
-            |(endpoint, _): &mut (Endpoint, _)| self.realservers.iter().any(|it| it.endpoint == *endpoint);
-        if let Some((fallback, _)) = self.fallback.take_if(is_realserver) {
+        if let Some((fallback, _)) = self.fallback
+            && self.realservers.iter().any(|realserver| realserver.endpoint == fallback)
+        {
+            self.fallback = None;
             let advice = "left out: a fallback cannot be a realserver; `min_serving = 1` keeps a failed one in service";
             notes.add(&self.at, format!("fallback {fallback}"), advice);
         }
@@ -126,7 +130,9 @@ impl Service {
     pub(super) fn serve_fallback_here(&mut self, vips: &HashSet<IpAddr>) {
         let own = self.address();
         let is_here = |address| vips.contains(&address) || Some(address) == own;
-        if let Some((endpoint, _)) = self.fallback.as_mut().filter(|(it, _)| is_here(it.address())) {
+        if let Some((endpoint, _)) = &mut self.fallback
+            && is_here(endpoint.address())
+        {
             let loopback = if endpoint.address().is_ipv4() {
                 Ipv4Addr::LOCALHOST.into()
             } else {

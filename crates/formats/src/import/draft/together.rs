@@ -29,6 +29,7 @@ impl Draft {
         if !self.is_cluster() || self.affinity == Affinity::None || self.groups.len() > MAX_VIPS {
             return sets;
         }
+
         let directors = self.directors();
         let ranks: Vec<_> = self.groups.iter().map(|group| ranks(group, &directors)).collect();
         let interfaces: Vec<_> = self.groups.iter().map(Group::interfaces).collect();
@@ -45,6 +46,7 @@ impl Draft {
                 }
             }
         }
+
         for NatPair { vip, gateway } in self.nat_pairs() {
             if sets.get(vip) == sets.get(gateway) || !are_alike(vip, gateway) {
                 continue;
@@ -59,6 +61,7 @@ impl Draft {
                 self.notes.add(&gateway.at, gateway.title(), advice);
             }
         }
+
         for ((group, own_ranks), own_set) in self.groups.iter_mut().zip(&ranks).zip(&sets) {
             group.is_colocated =
                 ranks.iter().zip(&sets).any(|(ranks, set)| ranks == own_ranks && set != own_set);

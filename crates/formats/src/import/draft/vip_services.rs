@@ -15,18 +15,19 @@ pub(super) fn merge(services: &mut Vec<Service>, vips: &[Vip]) -> HashMap<Servic
     let mut merged = HashMap::new();
     let mut superfluous = HashSet::new();
     for service in services.iter() {
-        let Some(own @ ServiceId::Address { protocol, endpoint }) = service.id else { continue };
+        let Some(first_id @ ServiceId::Address { protocol, endpoint }) = service.id else { continue };
         let Some(vip) = by_first.get(&endpoint.address()) else { continue };
         let ids = vip.addresses.iter().skip(1).map(|address| {
             // Do not merge across IPv4 and IPv6: each address would use only the realservers of its own family.
-            let endpoint = Endpoint::new(address.addr(), endpoint.port())
-                .ok()
-                .filter(|it| it.family() == endpoint.family())?;
-            let id = ServiceId::Address { protocol, endpoint };
+            let other_endpoint = Endpoint::new(address.addr(), endpoint.port()).ok()?;
+            if other_endpoint.family() != endpoint.family() {
+                return None;
+            }
+            let id = ServiceId::Address { protocol, endpoint: other_endpoint };
             by_id.get(&id).is_some_and(|other| is_same(service, other)).then_some(id)
         });
         if let Some(ids) = ids.collect::<Option<Vec<_>>>() {
-            merged.insert(own, vip.name.clone());
+            merged.insert(first_id, vip.name.clone());
             superfluous.extend(ids);
         }
     }

@@ -37,10 +37,9 @@ pub(super) struct Setup {
 
 pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
     let mut groups = Vec::new();
-    let mut all = Vec::new();
-    for (at, parts) in
-        continued(source.lines().map(|(at, line)| (at, line.split('#').next().unwrap_or_default())))
-    {
+    let mut all_resources = Vec::new();
+    let uncommented_lines = source.lines().map(|(at, line)| (at, line.split('#').next().unwrap_or_default()));
+    for (at, parts) in continued(uncommented_lines) {
         let mut words = parts.iter().flat_map(|part| part.split_whitespace());
         let Some(node) = words.next().map(str::to_lowercase) else { continue };
         if !draft.has_node(&node) {
@@ -59,9 +58,10 @@ pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut
                 )
             });
         }
+
         // A bare address is short for `IPaddr::ADDRESS`. The `::` of an IPv6 address must not be taken for a separator.
         let split = |word: &str| {
-            let is_address = word.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok());
+            let is_address = word.split('/').next().is_some_and(|text| text.parse::<IpAddr>().is_ok());
             if is_address {
                 vec!["IPaddr".to_owned(), word.to_owned()]
             } else {
@@ -71,23 +71,28 @@ pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut
         let resources: Vec<Directive> =
             words.map(|word| Directive::new(at.clone(), split(word), "::")).collect();
         let (addresses, scripts) = sort(&resources, setup, machine, draft);
+
         let mut group = Group::new(&at, &format!("vip{}", draft.groups.len() + groups.len() + 1), addresses);
         group.prefer.push((node, Score::new(PREFERENCE)));
-        group.keys.set_if_some("stickiness", setup.stays.then_some(STICKINESS));
+        if setup.stays {
+            group.keys.set("stickiness", STICKINESS);
+        }
         for (index, script) in scripts.into_iter().enumerate() {
-            match index {
-                _ if group.addresses.is_empty() => {
-                    script.leave_out("lvsd starts programs only together with a VIP: use a unit of systemd")
-                }
-                0 => add_hooks(&mut group, script, machine),
-                _ => script.leave_out("a VIP has one program: call both from a script"),
+            if group.addresses.is_empty() {
+                script.leave_out("lvsd starts programs only together with a VIP: use a unit of systemd");
+            } else if index == 0 {
+                add_hooks(&mut group, script, machine);
+            } else {
+                script.leave_out("a VIP has one program: call both from a script");
             }
         }
-        groups.extend(Some(group).filter(|group| !group.addresses.is_empty()));
-        all.extend(resources);
+        if !group.addresses.is_empty() {
+            groups.push(group);
+        }
+        all_resources.extend(resources);
     }
     draft.add_groups(&source.at(0).to_string(), groups);
-    Vocabulary::NONE.report(&all.into_iter().collect::<Block>(), draft);
+    Vocabulary::NONE.report(&all_resources.into_iter().collect::<Block>(), draft);
     Ok(())
 }
 
@@ -122,10 +127,9 @@ fn sort<'a>(
                 if !subject.is_empty() {
                     resource.note("the subject is left out: that of lvsd names the event");
                 }
-                draft.alerts.extend(
-                    mail::alert([(resource, recipients)], MailSettings::default())
-                        .map(|keys| (resource.at.clone(), keys.with("on", Value::texts(mail::VIPS)))),
-                );
+                if let Some(keys) = mail::alert([(resource, recipients)], MailSettings::default()) {
+                    draft.alerts.push((resource.at.clone(), keys.with("on", Value::texts(mail::VIPS))));
+                }
             }
             name if STORAGE.iter().any(|agent| name.starts_with(agent)) => {
                 resource.leave_out("a director starts programs without waiting for the other one to stop them: keep storage in Pacemaker");
@@ -141,13 +145,15 @@ fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
     let arguments = script.word(1);
     let agent = Path::new(AGENTS).join(name);
     let is_unit = arguments.is_empty() && !agent.exists() && !name.contains('/');
-    if is_unit
-        && !["/etc/init.d/NAME", "/etc/systemd/system/NAME.service", "/lib/systemd/system/NAME.service"]
-            .iter()
-            .any(|path| Path::new(&path.replace("NAME", name)).exists())
-    {
+    let service_files = [
+        format!("/etc/init.d/{name}"),
+        format!("/etc/systemd/system/{name}.service"),
+        format!("/lib/systemd/system/{name}.service"),
+    ];
+    if is_unit && !service_files.iter().any(|path| Path::new(path).exists()) {
         script.note(format!("there is no such service here; `on_acquire` and `on_release` expect a unit {name} on each director"));
     }
+
     for (key, action) in [("on_acquire", "start"), ("on_release", "stop")] {
         let program = agent.display().to_string();
         let arguments = arguments.split("::").filter(|argument| !argument.is_empty());
@@ -169,12 +175,14 @@ fn address(resource: &Directive, machine: &Machine) -> Result<Address, String> {
     if let Some(prefix) = prefix.filter(|prefix| IpNet::new(address, *prefix).is_err()) {
         return Err(format!("/{prefix} is too long"));
     }
+
     let interface = parts
         .next_if(|part| part.parse::<IpAddr>().is_err())
         .map(|part| part.split_once(':').unwrap_or((part, "")));
     let (net, name, advice) = machine.locate(address, prefix, interface.map(|(name, _)| name));
-    let label = interface.map(|(_, label)| label).filter(|label| !label.is_empty());
-    if label.is_some() || parts.any(|part| part.parse() != Ok(net.broadcast())) {
+    let has_label = interface.is_some_and(|(_, label)| !label.is_empty());
+    let has_other_broadcast = parts.any(|part| part.parse() != Ok(net.broadcast()));
+    if has_label || has_other_broadcast {
         resource.note("lvsd adds the address without a label, and with the broadcast address of its network; `ip address` shows it");
     }
     if let Some(advice) = advice {

@@ -49,22 +49,28 @@ pub(super) fn patterns(branch: &Directive) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn parse(source: &Source) -> Result<Block, Error> {
+    struct HereDocument {
+        delimiter: String,
+        has_rules: bool,
+    }
+
     let mut parser = Parser::default();
     let lines = source.lines().map(|(at, line)| (at, words::without_comment(line, &['#'], Syntax::Shell)));
-    // The delimiter of the open here-document, and whether the document contains ipvsadm rules.
-    let mut document: Option<(String, bool)> = None;
+    let mut open_document: Option<HereDocument> = None;
     for (at, parts) in words::continued(lines) {
         let line = parts.concat();
         let mut rest = line.trim();
-        if let Some((end, has_rules)) = &document {
-            let is_end = rest == end;
-            if is_end || !has_rules {
-                document.take_if(|_| is_end);
+        if let Some(document) = &open_document {
+            if rest == document.delimiter {
+                open_document = None;
+                continue;
+            }
+            if !document.has_rules {
                 continue;
             }
         } else if let Some(end) = here_document(rest) {
             let has_rules = only_restores(rest);
-            document = Some((end.to_owned(), has_rules));
+            open_document = Some(HereDocument { delimiter: end.to_owned(), has_rules });
             if has_rules {
                 continue;
             }
@@ -101,9 +107,9 @@ fn here_document(line: &str) -> Option<&str> {
     let arrow =
         words::signs(line, Syntax::Shell).find(|sign| sign.role == Role::Bare && sign.character == '<')?;
     let rest = line.get(arrow.offset..)?.strip_prefix("<<")?.trim_start_matches(['-', ' ', '"', '\'', '\\']);
-    rest.split(|it| !is_name_character(it))
+    rest.split(|character| !is_name_character(character))
         .next()
-        .filter(|word| word.starts_with(|it: char| !it.is_ascii_digit()))
+        .filter(|word| word.starts_with(|character: char| !character.is_ascii_digit()))
 }
 
 #[derive(Default)]
@@ -121,7 +127,7 @@ impl Parser {
         let directive = |text: &str| Directive::new(at.clone(), vec![text.trim().to_owned()], "");
         let parent = self.tree.parent().map(Kind::of);
         let in_case = matches!(parent, Some(Kind::Case(_)));
-        let in_branch = self.tree.parent().is_some_and(|it| it.name().ends_with(')'))
+        let in_branch = self.tree.parent().is_some_and(|block| block.name().ends_with(')'))
             && matches!(parent, Some(Kind::Compound(None)));
         let (command, operator, rest) = split_command(line);
         let (word, arguments) = first_word(command);
@@ -131,8 +137,12 @@ impl Parser {
             self.tree.open(directive(&format!("{name}()")))?;
             return Ok(rest);
         }
+
         match word {
-            "{" if std::mem::take(&mut self.expects_brace) => return Ok(after_word),
+            "{" if self.expects_brace => {
+                self.expects_brace = false;
+                return Ok(after_word);
+            }
             "{" => {
                 self.condition = None;
                 self.tree.open(directive("{"))?;
@@ -173,9 +183,13 @@ impl Parser {
                 }
             }
         }
+
         // Assume that ipvsadm changes succeed, so a command after `ipvsadm ... &&` always runs.
-        let succeeds = operator == "&&" && changes_table(command);
-        self.condition = ["&&", "||"].into_iter().find(|it| *it == operator && !succeeds);
+        self.condition = match operator {
+            "&&" if !changes_table(command) => Some("&&"),
+            "||" => Some("||"),
+            _ => None,
+        };
         if operator == ";;" && in_branch {
             self.tree.close();
         }
@@ -185,12 +199,20 @@ impl Parser {
 
 /// Splits `NAME()` or `function NAME` from the rest of a line.
 fn function_header(line: &str) -> Option<(&str, &str)> {
-    let declared = line.strip_prefix("function ").map(str::trim_start);
-    let text = declared.unwrap_or(line);
-    let (name, rest) =
-        text.split_at(text.find(|it: char| !is_name_character(it) && it != '-').unwrap_or(text.len()));
-    let after = rest.trim_start().strip_prefix('(').and_then(|rest| rest.trim_start().strip_prefix(')'));
-    Some((name, after.or_else(|| declared.and(Some(rest)))?)).filter(|_| !name.is_empty())
+    let after_keyword = line.strip_prefix("function ").map(str::trim_start);
+    let text = after_keyword.unwrap_or(line);
+    let name_end = text.find(|character: char| !is_name_character(character) && character != '-');
+    let (name, rest) = text.split_at(name_end.unwrap_or(text.len()));
+    if name.is_empty() {
+        return None;
+    }
+    let after_parentheses =
+        rest.trim_start().strip_prefix('(').and_then(|rest| rest.trim_start().strip_prefix(')'));
+    match after_parentheses {
+        Some(body) => Some((name, body)),
+        None if after_keyword.is_some() => Some((name, rest)),
+        None => None,
+    }
 }
 
 /// Returns the first command of a line, the operator after it, and the rest.
@@ -208,8 +230,8 @@ fn split_command(line: &str) -> (&str, &str, &str) {
             // `2>&1` and `&>` are redirections.
             '&' if before.ends_with('>') || after.starts_with("&>") => {}
             ';' | '&' | '|' if depth == 0 && !in_backquotes => {
-                let (operator, rest) =
-                    after.split_at(if after.chars().nth(1) == Some(character) { 2 } else { 1 });
+                let is_doubled = after.chars().nth(1) == Some(character);
+                let (operator, rest) = after.split_at(if is_doubled { 2 } else { 1 });
                 return (before.trim_end(), operator, rest);
             }
             _ => {}
@@ -226,12 +248,9 @@ pub(super) fn redirections(command: &str) -> (String, Vec<&str>) {
     let is_arrow = |sign: &Sign| sign.role == Role::Bare && "<>".contains(sign.character);
     for Sign { offset, .. } in words::signs(command, Syntax::Shell).filter(is_arrow) {
         let Some((before, after)) = command.get(copied..offset).zip(command.get(offset..)) else { continue };
-        plain.push_str(
-            [" 1", " 2", " &"]
-                .iter()
-                .find_map(|descriptor| before.strip_suffix(descriptor))
-                .unwrap_or(before),
-        );
+        let without_descriptor =
+            [" 1", " 2", " &"].iter().find_map(|descriptor| before.strip_suffix(descriptor));
+        plain.push_str(without_descriptor.unwrap_or(before));
         let after = after.trim_start_matches(['<', '>']).trim_start();
         let target = after.split(char::is_whitespace).next().unwrap_or_default();
         targets.push(target);
@@ -253,6 +272,7 @@ pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<
     if !words::is_balanced(text, Syntax::Shell) {
         return Err("a quotation continues in the next line".to_owned());
     }
+
     let mut expanded = String::new();
     let mut copied = 0;
     let is_active =
@@ -260,22 +280,25 @@ pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<
     for Sign { offset, character, role } in words::signs(text, Syntax::Shell).filter(is_active) {
         let after = text.get(offset + 1..).unwrap_or_default();
         let braced = after.strip_prefix('{').and_then(|rest| rest.split_once('}')).map(|(name, _)| name);
-        let name = braced.or_else(|| after.split(|it| !is_name_character(it)).next()).unwrap_or_default();
-        let Some(value) = variables.get(name).filter(|_| character == '$') else {
+        let name = braced.or_else(|| after.split(|next| !is_name_character(next)).next()).unwrap_or_default();
+        let value = if character == '$' { variables.get(name) } else { None };
+        let Some(value) = value else {
             return Err(if name.is_empty() || character == '`' {
                 "only a shell can run this".to_owned()
             } else {
                 format!("the value of ${name} is unknown")
             });
         };
+
         expanded.push_str(text.get(copied..offset).unwrap_or_default());
         for character in value.chars() {
-            if "\"\\".contains(character) || character == '\'' && role == Role::Bare {
+            if "\"\\".contains(character) || (character == '\'' && role == Role::Bare) {
                 expanded.push('\\');
             }
             expanded.push(character);
         }
-        copied = offset + 1 + name.len() + if braced.is_some() { 2 } else { 0 };
+        let syntax_length = if braced.is_some() { "${}".len() } else { "$".len() };
+        copied = offset + syntax_length + name.len();
         if expanded.len() > MAX_EXPANDED {
             return Err("this command is too long".to_owned());
         }

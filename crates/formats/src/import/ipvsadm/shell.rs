@@ -92,7 +92,9 @@ impl<'a> Shell<'a> {
                     ));
                     flow = ControlFlow::Break(End::Exit);
                 }
-                Kind::Function(name) => _ = self.functions.insert(name, directive),
+                Kind::Function(name) => {
+                    self.functions.insert(name, directive);
+                }
                 Kind::Case(subject) => flow = self.case(directive, subject),
                 Kind::Compound(_) => self.skip(directive),
                 Kind::Command => match self.command(directive, directive.word(0)) {
@@ -108,27 +110,29 @@ impl<'a> Shell<'a> {
         let subject = expand(subject, &self.variables).ok();
         let is_wildcard = |pattern: &str| pattern != "*" && pattern.contains(['*', '?', '[', '$']);
         let may_match = |pattern: &str| {
-            pattern == "*" || is_wildcard(pattern) || subject.as_ref().is_none_or(|it| *it == [pattern])
+            pattern == "*" || is_wildcard(pattern) || subject.as_ref().is_none_or(|words| *words == [pattern])
         };
         let taken = case.block.iter().find(|branch| script::patterns(branch).any(may_match));
         if subject.is_none() || taken.is_some_and(|branch| script::patterns(branch).any(is_wildcard)) {
             self.skip(case);
             return ControlFlow::Continue(());
         }
-        case.word(0);
+
+        case.mark_read(0);
         let is_named = taken.is_some_and(|branch| script::patterns(branch).any(|pattern| pattern != "*"));
         if !is_named && subject.is_some_and(|subject| subject == ["start"]) {
             case.note(format!(
                 "the script was read as if it was called with `start`, which has no branch here; {RUN_IT}"
             ));
         }
-        for branch in
-            case.block.iter().filter(|branch| taken.is_none_or(|taken| !std::ptr::eq(taken, *branch)))
-        {
-            branch.excuse(NOT_RUN);
+        for branch in case.block.iter() {
+            let is_taken = taken.is_some_and(|taken| std::ptr::eq(taken, branch));
+            if !is_taken {
+                branch.excuse(NOT_RUN);
+            }
         }
         let Some(branch) = taken else { return ControlFlow::Continue(()) };
-        branch.word(0);
+        branch.mark_read(0);
         self.run(&branch.block)
     }
 
@@ -143,23 +147,20 @@ impl<'a> Shell<'a> {
                 Kind::Command => directive.name(),
                 Kind::Compound(Some(condition)) => condition,
                 _ => {
-                    self.variables.remove(
-                        directive
-                            .name()
-                            .strip_prefix("for ")
-                            .and_then(|rest| rest.split(' ').next())
-                            .unwrap_or_default(),
-                    );
+                    let loop_header = directive.name().strip_prefix("for ");
+                    let loop_variable = loop_header.and_then(|header| header.split(' ').next());
+                    self.variables.remove(loop_variable.unwrap_or_default());
                     continue;
                 }
             };
             // An error exit, or an exit before the first rule, is a harmless guard. A later successful exit decides which rules apply.
-            let selects =
+            let selects_rules =
                 !self.table.is_empty() && ["exit", "exit 0", "return", "return 0"].contains(&command);
-            is_harmless &= self::is_harmless(command) && !selects && !self.hides_change(command);
+            is_harmless &= self::is_harmless(command) && !selects_rules && !self.hides_change(command);
             self.skipped.extend(command.split_whitespace().next());
             self.variables.remove(script::assignment(command).map_or("", |(name, _)| name));
         }
+
         if is_harmless {
             compound.excuse("This changes nothing that clients notice");
         } else {
@@ -182,11 +183,15 @@ impl<'a> Shell<'a> {
         if let Some((name, value)) = script::assignment(text) {
             let new = expand(value, &self.variables);
             let old = self.variables.remove(name);
-            if let Some(call) = self.calls.last_mut().filter(|_| text.starts_with("local ")) {
+            if text.starts_with("local ")
+                && let Some(call) = self.calls.last_mut()
+            {
                 call.outer.push((name.to_owned(), old));
             }
             // If the value cannot be expanded, the variable stays unset and is reported where it is used.
-            self.variables.extend(new.map(|words| (name.to_owned(), words.join(" "))));
+            if let Ok(words) = new {
+                self.variables.insert(name.to_owned(), words.join(" "));
+            }
             if !hides_change {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -198,8 +203,9 @@ impl<'a> Shell<'a> {
                 _ => ControlFlow::Continue(()),
             });
         }
-        let words = expand(&script::redirections(text).0, &self.variables)
-            .map_err(|cause| format!("{cause}; {RUN_IT}"))?;
+
+        let (command, _) = script::redirections(text);
+        let words = expand(&command, &self.variables).map_err(|cause| format!("{cause}; {RUN_IT}"))?;
         let words: Vec<&str> =
             words.iter().map(String::as_str).skip_while(|word| ["sudo", "exec"].contains(word)).collect();
         let (&path, arguments) = words.split_first().unwrap_or((&"", &[]));
@@ -219,18 +225,29 @@ impl<'a> Shell<'a> {
 
     fn call(&mut self, name: &str, arguments: &[&str]) -> Result<ControlFlow<End>, String> {
         let is_new = self.calls.len() < MAX_CALLS && self.calls.iter().all(|call| call.name != name);
-        let function = self.functions.get_key_value(name).filter(|_| is_new);
+        let function = if is_new { self.functions.get_key_value(name) } else { None };
         let (&name, &function) = function.ok_or_else(|| format!("the function calls itself; {RUN_IT}"))?;
-        let positions = || (1..=9).map(|position: usize| position.to_string());
-        let outer =
-            positions().map(|position| (position.clone(), self.variables.remove(&position))).collect();
-        self.variables.extend(positions().zip(arguments.iter().map(|it| (*it).to_owned())));
-        function.word(0);
+
+        let mut outer = Vec::new();
+        for position in 1..=9_usize {
+            let variable = position.to_string();
+            let outer_value = self.variables.remove(&variable);
+            if let Some(&argument) = arguments.get(position - 1) {
+                self.variables.insert(variable.clone(), argument.to_owned());
+            }
+            outer.push((variable, outer_value));
+        }
+        function.mark_read(0);
         self.calls.push(Call { name, outer });
         let flow = self.run(&function.block);
-        for (name, value) in self.calls.pop().into_iter().flat_map(|call| call.outer).rev() {
-            self.variables.remove(&name);
-            self.variables.extend(value.map(|value| (name, value)));
+
+        // Restore in reverse order: a variable that was saved twice gets the value from before the call.
+        let saved_variables = self.calls.pop().map(|call| call.outer).unwrap_or_default();
+        for (variable, outer_value) in saved_variables.into_iter().rev() {
+            match outer_value {
+                Some(value) => self.variables.insert(variable, value),
+                None => self.variables.remove(&variable),
+            };
         }
         Ok(if matches!(flow, ControlFlow::Break(End::Exit)) { flow } else { ControlFlow::Continue(()) })
     }

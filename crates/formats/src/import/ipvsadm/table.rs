@@ -9,13 +9,21 @@ use crate::import::draft::{Realserver, Service};
 use crate::import::source::Location;
 
 /// An entry with the sequence number of the command that added it, for restoring the order of the file.
-type Numbered<T> = (usize, T);
+struct Numbered<T> {
+    number: usize,
+    value: T,
+}
 
-type Realservers = HashMap<Endpoint, Numbered<Realserver>>;
+struct ServiceEntry {
+    /// The sequence number of the command that added the service.
+    number: usize,
+    service: Service,
+    realservers: HashMap<Endpoint, Numbered<Realserver>>,
+}
 
 #[derive(Default)]
 pub(super) struct Table {
-    services: HashMap<ServiceId, (Numbered<Service>, Realservers)>,
+    services: HashMap<ServiceId, ServiceEntry>,
     changes: usize,
 }
 
@@ -34,30 +42,33 @@ impl Table {
                 return Err("this service exists already");
             }
             Op::AddService(id, settings) => {
-                _ = self
-                    .services
-                    .insert(id, ((self.changes, Service::new(at, Some(id), settings)), HashMap::new()))
+                let service = Service::new(at, Some(id), settings);
+                self.services
+                    .insert(id, ServiceEntry { number: self.changes, service, realservers: HashMap::new() });
             }
             Op::EditService(id, settings) => {
-                let ((_, service), _) = self.services.get_mut(&id).ok_or(NO_SERVICE)?;
-                service.settings = settings;
+                let entry = self.services.get_mut(&id).ok_or(NO_SERVICE)?;
+                entry.service.settings = settings;
             }
-            Op::DeleteService(id) => _ = self.services.remove(&id),
+            Op::DeleteService(id) => {
+                self.services.remove(&id);
+            }
             Op::AddDestination { service, endpoint, destination } => {
-                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                let ServiceEntry { realservers, .. } = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
                 if realservers.contains_key(&endpoint) {
                     return Err("this realserver exists already");
                 }
                 let realserver =
                     Realserver { at: at.clone(), name: None, endpoint, destination, monitors: Vec::new() };
-                realservers.insert(endpoint, (self.changes, realserver));
+                realservers.insert(endpoint, Numbered { number: self.changes, value: realserver });
             }
             Op::EditDestination { service, endpoint, destination } => {
-                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
-                realservers.get_mut(&endpoint).ok_or(NO_REALSERVER)?.1.destination = destination;
+                let ServiceEntry { realservers, .. } = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                let realserver = realservers.get_mut(&endpoint).ok_or(NO_REALSERVER)?;
+                realserver.value.destination = destination;
             }
             Op::DeleteDestination { service, endpoint } => {
-                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                let ServiceEntry { realservers, .. } = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
                 realservers.remove(&endpoint).ok_or(NO_REALSERVER)?;
             }
         }
@@ -66,12 +77,13 @@ impl Table {
 
     pub(super) fn into_services(self) -> Vec<Service> {
         let services = self.services.into_values();
-        in_order(services.map(|((number, service), realservers)| {
-            (number, Service { realservers: in_order(realservers.into_values()), ..service })
+        in_order(services.map(|ServiceEntry { number, service, realservers }| {
+            let realservers = in_order(realservers.into_values());
+            Numbered { number, value: Service { realservers, ..service } }
         }))
     }
 }
 
 fn in_order<T>(items: impl Iterator<Item = Numbered<T>>) -> Vec<T> {
-    items.sorted_by_key(|(number, _)| *number).map(|(_, item)| item).collect()
+    items.sorted_by_key(|item| item.number).map(|item| item.value).collect()
 }

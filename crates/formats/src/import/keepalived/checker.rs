@@ -54,15 +54,15 @@ impl<'a> Checkers<'a> {
             else {
                 continue;
             };
-            checker.word(0);
+            checker.mark_read(0);
             let pace = self.pace(checker, retry, delay.map(Duration::from_secs));
-            let plain = match name {
+            let base_monitors = match name {
                 "TCP_CHECK" => vec![monitor("tcp")],
                 "PING_CHECK" => vec![monitor("ping")],
                 "UDP_CHECK" => vec![udp(checker)],
                 "DNS_CHECK" => vec![dns(checker)],
                 "HTTP_GET" | "SSL_GET" => {
-                    http::monitors(checker, self.setting(checker, "virtualhost", |it| Some(it.word(1))))
+                    http::monitors(checker, self.setting(checker, "virtualhost", |line| Some(line.word(1))))
                 }
                 "SMTP_CHECK" => {
                     let smtp = monitor("smtp").with_some("hello", checker.block.value("helo_name"));
@@ -82,7 +82,7 @@ impl<'a> Checkers<'a> {
                     continue;
                 }
             };
-            monitors.extend(plain.into_iter().map(|monitor| self.connect(monitor, &[checker], pace)));
+            monitors.extend(base_monitors.into_iter().map(|monitor| self.connect(monitor, &[checker], pace)));
         }
         monitors.dedup();
         monitors
@@ -95,22 +95,26 @@ impl<'a> Checkers<'a> {
         name: &str,
         read: impl Fn(&'a Directive) -> Option<T>,
     ) -> Option<T> {
-        let of = |scope: &'a Directive| read(scope.block.find(name)?);
-        let [own, realserver, server] = [checker, self.realserver, self.server].map(of);
-        own.or(realserver).or(server)
+        // All scopes are read, so that an overridden setting is not reported as left out.
+        let values = [checker, self.realserver, self.server].map(|scope| read(scope.block.find(name)?));
+        values.into_iter().flatten().next()
     }
 
     /// Reads the intervals and the retry count of a checker. The caller sets the timeout, which depends on the type of checker.
     fn pace(&self, checker: &'a Directive, retry: u32, delay: Option<Duration>) -> Pace {
-        let interval = self.setting(checker, "delay_loop", |it| time(it, &INTERVALS)).unwrap_or(DELAY_LOOP);
-        let fall = |it: &Directive| Some(limited(it, it.number::<u32>()?.saturating_add(1), &COUNTS));
+        let interval =
+            self.setting(checker, "delay_loop", |line| time(line, &INTERVALS)).unwrap_or(DELAY_LOOP);
+        let read_fall =
+            |line: &Directive| Some(limited(line, line.number::<u32>()?.saturating_add(1), &COUNTS));
         let is_http = checker.name().ends_with("_GET");
-        let former = is_http.then(|| checker.block.find("nb_get_retry").and_then(fall)).flatten();
-        let own = checker.block.find("retry").and_then(fall).or(former);
-        let inherited = self.setting(checker, "retry", fall);
-        let fall = own.or(inherited).unwrap_or(retry + 1);
-        let delays = *INTERVALS.start()..=if fall > 1 { interval } else { Duration::MAX };
-        let delay = self.setting(checker, "delay_before_retry", |it| time(it, &delays)).or(delay);
+        let http_fall = if is_http { checker.block.find("nb_get_retry").and_then(read_fall) } else { None };
+        let own_fall = checker.block.find("retry").and_then(read_fall).or(http_fall);
+        let inherited_fall = self.setting(checker, "retry", read_fall);
+        let fall = own_fall.or(inherited_fall).unwrap_or(retry + 1);
+
+        let max_delay = if fall > 1 { interval } else { Duration::MAX };
+        let delays = *INTERVALS.start()..=max_delay;
+        let delay = self.setting(checker, "delay_before_retry", |line| time(line, &delays)).or(delay);
         Pace { retry_interval: delay.unwrap_or(interval), fall, ..Pace::new(interval, CONNECT_TIMEOUT) }
     }
 
@@ -123,10 +127,12 @@ impl<'a> Checkers<'a> {
         };
         let target = address("connect_ip").filter(|address| *address != self.endpoint.address());
         let port = find("connect_port").and_then(Directive::number).unwrap_or(self.port);
-        let timeouts =
-            scopes.iter().map(|scope| scope.block.find("connect_timeout").and_then(|it| time(it, &TIMEOUTS)));
-        let inherited = self.setting(self.realserver, "connect_timeout", |it| time(it, &TIMEOUTS));
+        let timeouts = scopes
+            .iter()
+            .map(|scope| scope.block.find("connect_timeout").and_then(|line| time(line, &TIMEOUTS)));
+        let inherited = self.setting(self.realserver, "connect_timeout", |line| time(line, &TIMEOUTS));
         let timeout = timeouts.flatten().next().or(inherited).unwrap_or(CONNECT_TIMEOUT);
+
         // With its `port`, a check of an unusual protocol gets no warning. A service without `protocol` may be UDP by mistake.
         let is_unusual = match scopes.last().map(|checker| checker.name()) {
             Some("HTTP_GET") if port == 443 => true,
@@ -142,7 +148,7 @@ impl<'a> Checkers<'a> {
             at_port(monitor, scopes.first().unwrap_or(&self.realserver), port, self.endpoint.port())
                 .with_some("address", target.map(|address| address.to_string()))
                 .with_some("source", address("bindto").map(|address| address.to_string()))
-                .with_some("interface", find("bind_if").map(|it| it.word(1)));
+                .with_some("interface", find("bind_if").map(|line| line.word(1)));
         Pace { timeout, ..pace }.apply(monitor)
     }
 
@@ -152,7 +158,7 @@ impl<'a> Checkers<'a> {
             return None;
         };
         let command = scripts::command(path, scripts::user(checker.block.find("user"), 1, self.director));
-        let timeout = checker.block.find("misc_timeout").and_then(|it| time(it, &TIMEOUTS));
+        let timeout = checker.block.find("misc_timeout").and_then(|line| time(line, &TIMEOUTS));
         let pace =
             Pace { timeout: timeout.unwrap_or_else(|| limited(checker, pace.interval, &TIMEOUTS)), ..pace };
         let weight = checker.block.flag("misc_dynamic").unwrap_or_default().then_some("exit_status");
@@ -182,8 +188,10 @@ pub(super) fn unbind_from_vips(draft: &mut Draft) {
 
 fn dns(checker: &Directive) -> Monitor {
     let known = |name: &str| RECORDS.into_iter().find(|record| record.eq_ignore_ascii_case(name));
-    let record =
-        checker.block.find("type").and_then(|it| it.parse("a type of record that lvsd can ask for", known));
+    let record = checker
+        .block
+        .find("type")
+        .and_then(|line| line.parse("a type of record that lvsd can ask for", known));
     monitor("dns")
         .with("name", checker.block.value("name").unwrap_or("."))
         .with("record", record.unwrap_or("SOA"))

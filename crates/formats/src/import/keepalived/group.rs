@@ -13,11 +13,10 @@ pub(super) fn range(
     text: &str,
     machine: &Machine,
 ) -> Result<impl ExactSizeIterator<Item = IpAddr> + use<>, String> {
+    let is_host_name = text.contains(char::is_alphabetic) && !text.contains(':');
     let (first, last) = if let Ok(network) = text.parse::<IpNet>() {
         (network.addr(), network.broadcast())
-    } else if let (Some((first, last)), false) =
-        (text.split_once('-'), text.contains(char::is_alphabetic) && !text.contains(':'))
-    {
+    } else if !is_host_name && let Some((first, last)) = text.split_once('-') {
         let first = address(first, machine)?;
         let invalid = |_| format!("{last:?} is not a number");
         let last = match (last.parse::<IpAddr>(), first) {

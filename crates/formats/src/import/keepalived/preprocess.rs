@@ -64,18 +64,19 @@ struct Preprocessor<'a> {
 
 impl Preprocessor<'_> {
     fn file(&mut self, source: &Source) -> Result<(), Error> {
-        let outer = std::mem::replace(
-            &mut self.directory,
-            source.path().parent().map(Path::to_owned).unwrap_or_default(),
-        );
+        let directory = source.path().parent().map(Path::to_owned).unwrap_or_default();
+        let outer_directory = std::mem::replace(&mut self.directory, directory);
         self.includes += 1;
+
         let lines = source.lines().filter_map(|(at, line)| {
             let line = words::without_comment(line, &['#', '!'], Syntax::Plain).trim();
             (!line.is_empty()).then_some((at, line))
         });
         for (at, parts) in words::continued(lines) {
             let line = parts.first().copied().unwrap_or_default();
-            if let (Some((name, first)), true) = (definition(line), parts.len() > 1) {
+            if parts.len() > 1
+                && let Some((name, first)) = definition(line)
+            {
                 let first = Some(first).filter(|first| !first.is_empty());
                 let rest = parts.iter().skip(1).copied();
                 let value = first.into_iter().chain(rest).map(str::to_owned).collect();
@@ -84,7 +85,8 @@ impl Preprocessor<'_> {
                 self.line(&at, &parts.join(" "), 0)?;
             }
         }
-        self.directory = outer;
+
+        self.directory = outer_directory;
         self.includes -= 1;
         Ok(())
     }
@@ -128,6 +130,7 @@ impl Preprocessor<'_> {
         if depth > MAX_DEPTH * 10 {
             return Err(endless("this definition contains itself"));
         }
+
         self.result.depends_on_id |= line.starts_with('@') || line.contains("_INSTANCE");
         if let Some(condition) = line.strip_prefix('@') {
             let (id, rest) = condition.split_once(char::is_whitespace).unwrap_or((condition, ""));
@@ -170,13 +173,14 @@ impl Preprocessor<'_> {
                 let (name, rest) = braced.split_at(braced.find(['}', '$'])?);
                 (name, rest.strip_prefix('}')?)
             } else {
-                let end = after.find(|it: char| !is_name_character(it)).unwrap_or(after.len());
+                let end = after.find(|character: char| !is_name_character(character)).unwrap_or(after.len());
                 let (name, rest) = after.split_at(end);
                 if !rest.is_empty() && !rest.starts_with(char::is_whitespace) {
                     return None;
                 }
                 (name, rest)
             };
+
             match name.split_whitespace().next()? {
                 "_INSTANCE" => return Some(vec![format!("{before}{}{rest}", self.id)]),
                 "_PWD" => return Some(vec![format!("{before}{}{rest}", self.directory.display())]),
@@ -247,11 +251,13 @@ fn numbers(arguments: &str) -> Option<(&str, Box<dyn Iterator<Item = i64>>)> {
         [start, step, end] => (start, step, end),
         _ => return None,
     };
-    if start != end && (step == 0 || (end > start) != (step > 0)) {
+
+    let moves_towards_end = if end > start { step > 0 } else { step < 0 };
+    if start != end && !moves_towards_end {
         return None;
     }
     let is_inside = move |number: &i64| if step < 0 { *number >= end } else { *number <= end };
-    let next = move |number: &i64| number.checked_add(step).filter(|_| step != 0);
+    let next = move |number: &i64| if step == 0 { None } else { number.checked_add(step) };
     Some((name, Box::new(std::iter::successors(Some(start), next).take_while(is_inside))))
 }
 
@@ -274,18 +280,23 @@ fn list(arguments: &str) -> Option<impl Iterator<Item = Assignments<'_>>> {
 
 /// Finds files as glob(3) does, with one list in braces. A relative pattern begins in `directory`.
 fn matching_files(directory: &Path, pattern: &str) -> Vec<PathBuf> {
-    let patterns = match pattern
-        .split_once('{')
-        .and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
+    let patterns = if let Some((before, rest)) = pattern.split_once('{')
+        && let Some((list, after)) = rest.split_once('}')
     {
-        Some((before, (list, after))) => list.split(',').map(|part| [before, part, after].concat()).collect(),
-        None => vec![pattern.to_owned()],
+        list.split(',').map(|part| [before, part, after].concat()).collect()
+    } else {
+        vec![pattern.to_owned()]
     };
+
     let directory = PathBuf::from(Pattern::escape(&directory.to_string_lossy()));
     let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
-    // `**` is recursive in the `glob` crate but not in glob(3), so reduce it to `*`.
-    let search = |pattern: &String| {
-        glob_with(&directory.join(pattern.replace("**", "*")).to_string_lossy(), options).ok()
-    };
-    patterns.iter().filter_map(search).flatten().flatten().filter(|path| path.is_file()).collect()
+    let mut files = Vec::new();
+    for pattern in patterns {
+        // `**` is recursive in the `glob` crate but not in glob(3), so reduce it to `*`.
+        let full_pattern = directory.join(pattern.replace("**", "*"));
+        if let Ok(paths) = glob_with(&full_pattern.to_string_lossy(), options) {
+            files.extend(paths.flatten().filter(|path| path.is_file()));
+        }
+    }
+    files
 }

@@ -19,6 +19,7 @@ pub(super) fn add(instances: &[&Directive], group: &mut Group, machine: &Machine
         .flat_map(|instance| ["virtual_routes", "virtual_rules"].map(|name| instance.block.all(name)))
         .flatten()
         .collect();
+
     let mut routes = Vec::new();
     let mut rules = Vec::new();
     let mut commands = Commands::default();
@@ -39,6 +40,7 @@ pub(super) fn add(instances: &[&Directive], group: &mut Group, machine: &Machine
             commands.add(is_route, &words.join(" "));
         }
     }
+
     for (key, tables) in [("routes", routes), ("rules", rules)] {
         if !tables.is_empty() {
             group.routing.set(key, Value::from_iter(tables));
@@ -52,14 +54,15 @@ fn add_route(routes: &mut Vec<Keys>, route: Keys, line: &Directive) {
     let has_same_place =
         |other: &Keys| ["to", "table", "metric"].iter().all(|key| other.get(key) == route.get(key));
     let is_ipv6 = |keys: &Keys| keys.get("via").is_some_and(|via| via.to_string().contains(':'));
-    match routes.iter().find(|other| has_same_place(other) && is_ipv6(other) == is_ipv6(&route)) {
-        Some(other) if *other == route => return,
-        Some(_) => {
-            return line
-                .leave_out("an earlier route has the same destination; add this one with another `metric`");
+    if let Some(earlier) =
+        routes.iter().find(|other| has_same_place(other) && is_ipv6(other) == is_ipv6(&route))
+    {
+        if *earlier != route {
+            line.leave_out("an earlier route has the same destination; add this one with another `metric`");
         }
-        None => {}
+        return;
     }
+
     let is_default =
         ["default", "0.0.0.0/0", "::/0"].iter().any(|to| route.get("to") == Some(&Value::from(*to)));
     if is_default && !route.has("table") && !route.has("metric") {
@@ -88,6 +91,7 @@ fn route(words: &[&str], group: &Group) -> Option<Keys> {
             _ => return None,
         }
     }
+
     let to = match to? {
         "default" if via.is_some() => "default".to_owned(),
         "default" => "0.0.0.0/0".to_owned(),
@@ -97,11 +101,11 @@ fn route(words: &[&str], group: &Group) -> Option<Keys> {
     // Without `dev`, the kernel finds the gateway's interface, whereas lvsd takes the VIP's.
     let neighbour = group.addresses.iter().find(|address| via.is_some_and(|via| address.net.contains(&via)));
     let interface = interface.or_else(|| neighbour.map(|address| address.interface.as_str()))?;
-    let is_default = group.addresses.iter().all(|address| address.interface == interface);
+    let is_vip_interface = group.addresses.iter().all(|address| address.interface == interface);
     let mut keys = Keys::default()
         .with("to", to)
         .with_some("via", via.map(|via| via.to_string()))
-        .with_some("interface", (!is_default).then_some(interface));
+        .with_some("interface", (!is_vip_interface).then_some(interface));
     keys.extend(&options);
     Some(keys)
 }
@@ -122,7 +126,8 @@ fn rule(words: &[&str], earlier: usize) -> Option<Keys> {
         }
     }
     if !keys.has("priority") && earlier > 0 {
-        keys.set("priority", VipRule::DEFAULT_PRIORITY.checked_sub(earlier.try_into().ok()?)?);
+        let offset = earlier.try_into().ok()?;
+        keys.set("priority", VipRule::DEFAULT_PRIORITY.checked_sub(offset)?);
     }
     keys.has("table").then_some(keys)
 }
@@ -167,7 +172,10 @@ fn add_hooks(
     hooks: &mut Keys,
     machine: &Machine,
 ) {
-    let Some(first) = blocks.first().filter(|_| !acquire.is_empty()) else { return };
+    if acquire.is_empty() {
+        return;
+    }
+    let Some(first) = blocks.first() else { return };
     // End with `true`, so that `on_release` does not fail if a route is already gone.
     let release = format!("{}; true", release.join("; "));
     for (key, script) in [("on_acquire", acquire.join(" && ")), ("on_release", release)] {

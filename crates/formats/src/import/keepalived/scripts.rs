@@ -68,7 +68,7 @@ fn shell_script(text: &str) -> Option<String> {
             ';' => is_in_url && next.is_alphanumeric(),
             '|' | '<' | '>' | '$' | '`' => false,
             other => {
-                is_in_url = rest.starts_with("://") || is_in_url && !other.is_whitespace();
+                is_in_url = rest.starts_with("://") || (is_in_url && !other.is_whitespace());
                 continue;
             }
         };
@@ -101,19 +101,18 @@ pub(super) fn hooks(
 ) -> Keys {
     let mut keys = Keys::default();
     for (key, names, state) in HOOKS {
-        let of_name =
+        let lines_named =
             |name| blocks.iter().filter_map(move |owner| owner.block.find(name).map(|line| (owner, line)));
-        for (owner, directive) in names.iter().copied().flat_map(of_name) {
+        for (owner, directive) in names.iter().copied().flat_map(lines_named) {
             let mut arguments = Vec::new();
             if directive.name() == "notify" {
                 let (kind, priority) = if owner.name() == "vrrp_sync_group" {
                     ("GROUP", "0")
                 } else {
-                    let own = owner.block.peek("priority").map_or("100", |it| it.peek(1));
-                    (
-                        "INSTANCE",
-                        priorities.entry(owner.peek(1).to_owned()).or_insert_with(|| own.to_owned()).as_str(),
-                    )
+                    let own_priority = owner.block.peek("priority").map_or("100", |line| line.peek(1));
+                    let first_priority =
+                        priorities.entry(owner.peek(1).to_owned()).or_insert_with(|| own_priority.to_owned());
+                    ("INSTANCE", first_priority.as_str())
                 };
                 arguments = vec![kind, owner.peek(1), state, priority];
             }
@@ -132,9 +131,10 @@ pub(super) fn hooks(
             }
         }
     }
+
     for owner in blocks {
-        if let [Some(fault), Some(backup)] =
-            ["notify_fault", "notify_backup"].map(|name| owner.block.peek(name))
+        if let Some(fault) = owner.block.peek("notify_fault")
+            && let Some(backup) = owner.block.peek("notify_backup")
             && (1..3).all(|index| fault.peek(index) == backup.peek(index))
         {
             fault.excuse("`on_release` also runs after a fault");

@@ -47,23 +47,39 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
     let mut tree = Builder::default();
     for (at, line) in lines {
         let mut words = Vec::new();
-        let take = |words: &mut Vec<String>| {
-            (!words.is_empty()).then(|| Directive::new(at.clone(), std::mem::take(words), " "))
+        let take_directive = |words: &mut Vec<String>| {
+            if words.is_empty() {
+                return None;
+            }
+            Some(Directive::new(at.clone(), std::mem::take(words), " "))
         };
         for Word { text, is_quoted } in split(line) {
-            let opened = text.strip_suffix('{').filter(|_| !is_quoted && !text.contains('$'));
-            if let Some(name) = opened {
-                words.extend(Some(name.to_owned()).filter(|name| !name.is_empty()));
+            if !is_quoted
+                && !text.contains('$')
+                && let Some(name) = text.strip_suffix('{')
+            {
+                if !name.is_empty() {
+                    words.push(name.to_owned());
+                }
                 // A block's opening brace can be on the line after its directive.
-                let directive = take(&mut words).or_else(|| tree.pop());
-                tree.open(directive.ok_or_else(|| {
-                    Error::new(at, "this `{` follows no name", "write the name of the block before it")
-                })?)?;
+                let directive = take_directive(&mut words).or_else(|| tree.pop());
+                let Some(directive) = directive else {
+                    return Err(Error::new(
+                        at,
+                        "this `{` follows no name",
+                        "write the name of the block before it",
+                    ));
+                };
+                tree.open(directive)?;
             } else if !is_quoted && ["}", "{}"].contains(&text.as_str()) {
-                if let Some(directive) = take(&mut words) {
+                if let Some(directive) = take_directive(&mut words) {
                     tree.push(directive);
                 }
-                if text == "}" && !tree.close() {
+                if text == "{}" {
+                    continue;
+                }
+                let was_open = tree.close();
+                if !was_open {
                     return Err(Error::new(
                         at,
                         "this `}` closes nothing",
@@ -74,10 +90,11 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
                 words.push(text);
             }
         }
-        if let Some(directive) = take(&mut words) {
+        if let Some(directive) = take_directive(&mut words) {
             tree.push(directive);
         }
     }
+
     match tree.parent() {
         None => Ok(tree.finish()),
         Some(open) => Err(Error::new(

@@ -22,13 +22,16 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Adds what an instance, or a sync group and its instances, track to their `group`.
 pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &Director, machine: &Machine) {
     let sync_group = blocks.first().filter(|owner| owner.name() == "vrrp_sync_group");
-    let allows_weights = sync_group.is_none_or(|it| {
-        ["sync_group_tracking_weight", "global_tracking"].iter().any(|name| it.block.peek(name).is_some())
+    let allows_weights = sync_group.is_none_or(|owner| {
+        ["sync_group_tracking_weight", "global_tracking"].iter().any(|name| owner.block.peek(name).is_some())
     });
+
     for (owner, (list, kind)) in blocks.iter().flat_map(|owner| LISTS.map(|list| (owner, list))) {
         for line in owner.block.all(list).flat_map(|list| list.block.iter()) {
-            let Some(definition) =
-                director.tree.iter().find(|it| it.name() == kind && it.peek(1) == line.name())
+            let Some(definition) = director
+                .tree
+                .iter()
+                .find(|directive| directive.name() == kind && directive.peek(1) == line.name())
             else {
                 line.leave_out(format!("there is no such {kind}"));
                 continue;
@@ -38,16 +41,18 @@ pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &
                 line.leave_out("keepalived ignores a script with a weight in an instance of a sync group; `monitor` of the [[vip]] can run it");
                 continue;
             }
-            definition.word(1);
+            definition.mark_read(1);
+            let is_required = weight == 0;
             let monitor = match kind {
-                "vrrp_script" => script(definition, weight == 0, director, machine),
-                _ => process(definition, weight == 0),
+                "vrrp_script" => script(definition, is_required, director, machine),
+                _ => process(definition, is_required),
             };
             if let Some(monitor) = monitor {
                 add(group, monitor, source, weight);
             }
         }
     }
+
     for owner in blocks {
         add_interfaces(owner, group, allows_weights || owner.name() != "vrrp_instance");
     }
@@ -102,30 +107,35 @@ pub(super) fn excuse_own_interfaces(blocks: &[&Directive], group: &Group) {
 
 /// Reads the weight from a `line` of a list, or else from the `definition`, and returns it with its source. `None` if it is reversed.
 fn weight<'a>(line: &'a Directive, definition: &'a Directive) -> Option<(&'a Directive, i16)> {
-    let general = definition.block.find("weight").inspect(|it| _ = it.word(2));
-    let (source, index) = match (line.word(1), general) {
-        ("weight", _) => (line, 2),
-        (other, general) => {
-            if !other.is_empty() {
-                line.note("only the first name of a line is tracked");
-            }
-            let Some(general) = general else { return Some((line, 0)) };
-            (general, 1)
+    let default_weight = definition.block.find("weight");
+    if let Some(default_weight) = default_weight {
+        default_weight.mark_read(2);
+    }
+    let (source, index) = if line.word(1) == "weight" {
+        (line, 2)
+    } else {
+        if !line.peek(1).is_empty() {
+            line.note("only the first name of a line is tracked");
         }
+        let Some(default_weight) = default_weight else { return Some((line, 0)) };
+        (default_weight, 1)
     };
-    let direction =
-        Some(source.word(index + 1)).filter(|word| !word.is_empty()).or_else(|| Some(general?.peek(2)));
+
+    let direction = match source.word(index + 1) {
+        "" => default_weight.map(|directive| directive.peek(2)),
+        word => Some(word),
+    };
     if direction == Some("reverse") {
         line.leave_out(
             "with `reverse`, a failure is the good result: add a negated script to `monitor` of the [[vip]]",
         );
         return None;
     }
-    let weight = source
-        .word(index)
-        .parse()
-        .inspect_err(|_| source.note("this is not a weight, so the monitor is required"));
-    Some((source, weight.unwrap_or(0)))
+    let Ok(weight) = source.word(index).parse() else {
+        source.note("this is not a weight, so the monitor is required");
+        return Some((source, 0));
+    };
+    Some((source, weight))
 }
 
 fn script(script: &Directive, is_required: bool, director: &Director, machine: &Machine) -> Option<Monitor> {
@@ -135,13 +145,16 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
         return None;
     };
     let command = command(line, user(block.find("user"), 1, director));
-    let interval = block.find("interval").and_then(|it| time(it, &INTERVALS)).unwrap_or(INTERVAL);
-    let timeout = block.find("timeout").and_then(|it| time(it, &TIMEOUTS));
-    let count = |name| block.find(name).and_then(|it| Some(limited(it, it.number()?, &COUNTS))).unwrap_or(1);
+    let interval = block.find("interval").and_then(|setting| time(setting, &INTERVALS)).unwrap_or(INTERVAL);
+    let timeout = block.find("timeout").and_then(|setting| time(setting, &TIMEOUTS));
+    let count = |name| {
+        block.find(name).and_then(|setting| Some(limited(setting, setting.number()?, &COUNTS))).unwrap_or(1)
+    };
     let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
     let monitor = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) }
         .apply(command.monitor())
         .with_some("required", is_required.then_some(true));
+
     if command.looks_for_keepalived() {
         script.leave_out(
             "it looks for keepalived, so it would fail for ever; lvsd notices the end of its own daemon",
@@ -176,7 +189,8 @@ fn process(definition: &Directive, is_required: bool) -> Option<Monitor> {
                 let checks = seconds(line)?.as_millis().div_ceil(INTERVAL.as_millis());
                 Some(limited(line, u32::try_from(checks + 1).unwrap_or(u32::MAX), &COUNTS))
             };
-            let [fall, rise] = ["terminate_delay", "fork_delay"].map(|name| count(name).unwrap_or(1));
+            let fall = count("terminate_delay").unwrap_or(1);
+            let rise = count("fork_delay").unwrap_or(1);
             let monitor = Pace { fall, rise, ..Pace::new(INTERVAL, INTERVAL) }
                 .apply(monitor("process").with("name", name.as_str()));
             return Some(monitor.with_some("required", is_required.then_some(true)));

@@ -25,6 +25,7 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
     let groups = director.tree.iter().filter(|directive| directive.name() == "virtual_server_group");
     let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
     check_size(director, &groups, machine)?;
+
     let mut services = Vec::new();
     for server in director.tree.all("virtual_server") {
         note_address_scripts(server);
@@ -35,8 +36,8 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
             Some(None) => Err("there is no such virtual_server_group".to_owned()),
             Some(Some(group)) => Ok(reader.group(group)),
         };
-        let new = ids.and_then(|ids| {
-            let pool = pool.filter(|_| ids.len() > 1).map(str::to_owned);
+        let converted: Result<Vec<Service>, String> = ids.and_then(|ids| {
+            let pool = if ids.len() > 1 { pool.map(str::to_owned) } else { None };
             let service = |id| {
                 let service = reader.service(id)?;
                 let max_ports = if pool.is_some() { reader.max_ports(&service) } else { 1 };
@@ -44,10 +45,10 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
             };
             ids.into_iter().map(service).collect()
         });
-        services.append(&mut new.unwrap_or_else(|reason: String| {
-            server.leave_out(reason);
-            Vec::new()
-        }));
+        match converted {
+            Ok(new_services) => services.extend(new_services),
+            Err(reason) => server.leave_out(reason),
+        }
     }
     Ok(services)
 }
@@ -57,16 +58,19 @@ fn check_size(
     groups: &HashMap<&str, &Directive>,
     machine: &Machine,
 ) -> Result<(), Error> {
-    let addresses = |line: &Directive| match line.name() {
+    let count_addresses = |line: &Directive| match line.name() {
         "fwmark" => 1,
         text => group::range(text, machine).map_or(1, |range| range.len()),
     };
     let mut sizes = HashMap::new();
     size::check(director.tree.all("virtual_server").map(|server| {
-        let group = groups.get_key_value(server.peek(2)).filter(|_| server.peek(1) == "group");
-        let services: usize = group.map_or(1, |(name, group)| {
-            *sizes.entry(name).or_insert_with(|| group.block.iter().map(addresses).sum())
-        });
+        let services: usize = if server.peek(1) == "group"
+            && let Some((name, group)) = groups.get_key_value(server.peek(2))
+        {
+            *sizes.entry(name).or_insert_with(|| group.block.iter().map(count_addresses).sum())
+        } else {
+            1
+        };
         let realservers = server.block.iter().filter(|line| line.name() == "real_server").count();
         (&server.at, services.saturating_mul(realservers.max(1)))
     }))
@@ -75,15 +79,22 @@ fn check_size(
 /// Notes `quorum_up` and `quorum_down` scripts that manage the service's address, as setups without VRRP do.
 fn note_address_scripts(server: &Directive) {
     let scripts = ["quorum_up", "quorum_down"].into_iter().filter_map(|name| server.block.peek(name));
-    for script in scripts.filter(|script| ["ip a", "ifconfig"].iter().any(|it| script.peek(1).contains(it))) {
+    for script in
+        scripts.filter(|script| ["ip a", "ifconfig"].iter().any(|command| script.peek(1).contains(command)))
+    {
         script.leave_out("nothing adds this address now: write a [[vip]], with `routed = true` if BGP or OSPF announces it");
     }
 }
 
 /// Reads `protocol`. Without a valid value, keepalived creates a UDP service.
 fn protocol(server: &Directive) -> Protocol {
-    let named = |name: &str| Protocol::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
-    server.block.find("protocol").and_then(|it| it.parse("TCP, UDP or SCTP", named)).unwrap_or(Protocol::Udp)
+    let named =
+        |name: &str| Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name));
+    server
+        .block
+        .find("protocol")
+        .and_then(|line| line.parse("TCP, UDP or SCTP", named))
+        .unwrap_or(Protocol::Udp)
 }
 
 struct Reader<'a> {
@@ -109,12 +120,14 @@ impl Reader<'_> {
 
     /// Parses a firewall-mark service. Unless the file sets an address family, the family of the realservers applies.
     fn mark(&self, mark: &str, family: &str) -> Result<ServiceId, String> {
-        let named = |name: &str| {
-            [("inet", Family::V4), ("inet6", Family::V6)].into_iter().find(|it| it.0 == name).map(|it| it.1)
+        let parse_family = |name: &str| match name {
+            "inet" => Some(Family::V4),
+            "inet6" => Some(Family::V6),
+            _ => None,
         };
         let block = &self.server.block;
-        let family = named(family)
-            .or_else(|| block.find("ip_family")?.parse("inet or inet6", named))
+        let family = parse_family(family)
+            .or_else(|| block.find("ip_family")?.parse("inet or inet6", parse_family))
             .or_else(|| block.peek("real_server")?.peek(1).parse::<IpAddr>().ok().map(Family::from));
         let mark = mark.parse().map_err(|_| format!("{mark:?} is not a firewall mark"))?;
         Ok(ServiceId::Mark { mark, family: family.unwrap_or(Family::V4) })
@@ -128,7 +141,7 @@ impl Reader<'_> {
 
     /// The services of a group: addresses, ranges and firewall marks.
     fn group(&self, group: &Directive) -> Vec<ServiceId> {
-        group.word(1);
+        group.mark_read(1);
         let mut ids = Vec::new();
         for line in group.block.iter() {
             let found = match line.word(0) {
@@ -153,27 +166,34 @@ impl Reader<'_> {
                 "Without `protocol`, keepalived 2 creates a service for UDP. Version 1 used TCP.".to_owned(),
             );
         }
+
         let inhibits = block.flag("inhibit_on_failure").unwrap_or_default();
-        let mut removed = Vec::new();
+        let mut removed_on_failure = Vec::new();
         for line in block.all("real_server") {
             if line.block.flag("inhibit_on_failure").unwrap_or(inhibits) {
                 service.quiesces = true;
             } else {
-                removed.push(line);
+                removed_on_failure.push(line);
             }
             match self.realserver(&service, line, forward) {
                 Ok(realserver) => service.realservers.push(realserver),
                 Err(reason) => line.leave_out(reason),
             }
         }
-        for line in removed.into_iter().filter(|_| service.quiesces) {
-            line.note("after a failure, it gets the weight 0 like the others with `inhibit_on_failure`: `on_failure` applies to all");
+        if service.quiesces {
+            for line in removed_on_failure {
+                line.note("after a failure, it gets the weight 0 like the others with `inhibit_on_failure`: `on_failure` applies to all");
+            }
         }
+
         if let Some(sorry) = block.find("sorry_server") {
             let forward = block.find("sorry_server_lvs_method").map_or(Ok(forward), method);
             let fallback =
                 forward.and_then(|forward| Ok((self.endpoint(&service, sorry, forward)?, forward)));
-            service.fallback = fallback.map_err(|reason| sorry.leave_out(reason)).ok();
+            match fallback {
+                Ok(fallback) => service.fallback = Some(fallback),
+                Err(reason) => sorry.leave_out(reason),
+            }
         }
         Ok(service)
     }
@@ -201,9 +221,10 @@ impl Reader<'_> {
 
     fn settings(&self, id: ServiceId) -> Result<ipvs::Service, String> {
         let block = &self.server.block;
-        let known = |name| Scheduler::KNOWN.into_iter().find(|known| *known == name);
-        let scheduler =
-            block.find_any(&["lvs_sched", "lb_algo"]).and_then(|it| it.parse("a scheduler", known));
+        let parse_scheduler = |name| Scheduler::KNOWN.into_iter().find(|scheduler| *scheduler == name);
+        let scheduler = block
+            .find_any(&["lvs_sched", "lb_algo"])
+            .and_then(|line| line.parse("a scheduler", parse_scheduler));
         let mut settings = ipvs::Service::new(
             Scheduler::new(scheduler.unwrap_or("wlc")).map_err(|error| error.to_string())?,
         );
@@ -213,9 +234,10 @@ impl Reader<'_> {
         if !matches!(id, ServiceId::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. }) {
             settings.one_packet = block.flag("ops").unwrap_or_default();
         }
+
         let engine = block
             .find("persistence_engine")
-            .and_then(|it| it.parse("an engine", |name| EngineName::new(name).ok()));
+            .and_then(|line| line.parse("an engine", |name| EngineName::new(name).ok()));
         let netmask = block.find("persistence_granularity").and_then(|directive| {
             directive.parse("a netmask", |mask| match id.family() {
                 Family::V4 => mask.parse().ok().map(Netmask::v4),
@@ -227,8 +249,9 @@ impl Reader<'_> {
             _ => directive.number().filter(|seconds| *seconds != 0),
         });
         let takes_all_ports = matches!(id, ServiceId::Address { endpoint, .. } if endpoint.port() == 0);
-        let is_needed = takes_all_ports || engine.is_some() || netmask.is_some();
-        if let Some(seconds) = seconds.or_else(|| is_needed.then_some(DEFAULT_PERSISTENCE)) {
+        let needs_persistence = takes_all_ports || engine.is_some() || netmask.is_some();
+        if seconds.is_some() || needs_persistence {
+            let seconds = seconds.unwrap_or(DEFAULT_PERSISTENCE);
             let timeout = PersistenceTimeout::from_seconds(seconds).map_err(|error| error.to_string())?;
             settings.persistence = Some(Persistence { timeout, engine });
             settings.netmask = netmask.unwrap_or(Netmask::Host);
@@ -291,7 +314,7 @@ fn method(directive: &Directive) -> Result<Forward, String> {
 
 fn tunnel(words: &[String]) -> Result<Encapsulation, String> {
     const OPTIONS: [&str; 8] = ["type", "ipip", "gue", "gre", "port", "nocsum", "csum", "remcsum"];
-    let has = |word: &str| words.iter().any(|it| it == word);
+    let has = |word: &str| words.iter().any(|option| option == word);
     let port = words.iter().find_map(|word| word.parse::<NonZeroU16>().ok());
     if let Some(word) =
         words.iter().find(|word| !OPTIONS.contains(&word.as_str()) && word.parse::<u16>().is_err())
@@ -299,10 +322,12 @@ fn tunnel(words: &[String]) -> Result<Encapsulation, String> {
         return Err(format!("{word:?} is not an option of a tunnel"));
     }
     if has("gue") {
-        let checksum = match (has("csum"), has("remcsum")) {
-            (true, _) => GueChecksum::Full,
-            (_, true) => GueChecksum::Remote,
-            _ => GueChecksum::None,
+        let checksum = if has("csum") {
+            GueChecksum::Full
+        } else if has("remcsum") {
+            GueChecksum::Remote
+        } else {
+            GueChecksum::None
         };
         Ok(Encapsulation::Gue { port: port.ok_or("a GUE tunnel needs a port")?, checksum })
     } else if has("gre") {

@@ -36,14 +36,22 @@ pub(super) fn read(
             "add --node NAME=ADDRESS for each director, with the name that `uname -n` prints there",
         ));
     }
-    let mut single: HashMap<&str, &Directive> = instances.iter().rev().map(|it| (it.word(1), *it)).collect();
+
+    let mut ungrouped: HashMap<&str, &Directive> =
+        instances.iter().rev().map(|instance| (instance.word(1), *instance)).collect();
     // Each set fails over as a unit: a sync group followed by its instances, or a single instance.
-    let mut sets: Vec<Vec<&Directive>> = director
-        .tree
-        .all("vrrp_sync_group")
-        .map(|group| [vec![group], members(group, &mut single)].concat())
-        .collect();
-    sets.extend(instances.iter().filter_map(|instance| Some(vec![single.remove(instance.word(1))?])));
+    let mut sets: Vec<Vec<&Directive>> = Vec::new();
+    for sync_group in director.tree.all("vrrp_sync_group") {
+        let mut set = vec![sync_group];
+        set.extend(members(sync_group, &mut ungrouped));
+        sets.push(set);
+    }
+    for instance in &instances {
+        if let Some(instance) = ungrouped.remove(instance.word(1)) {
+            sets.push(vec![instance]);
+        }
+    }
+
     let groups = sets
         .iter()
         .filter_map(|blocks| group(blocks, director, machine, priorities, draft.is_cluster()))
@@ -58,20 +66,19 @@ pub(super) fn read(
 /// Notes signs of a VRRP peer that is not among the nodes. Such a director could hold the VIP at the same time.
 fn note_missing_directors(instance: &Directive, draft: &Draft) {
     const ADVICE: &str = "add --node NAME=ADDRESS for each director, or two of them may have the same VIP";
-    let peers = instance
-        .block
-        .peek("unicast_peer")
-        .into_iter()
-        .flat_map(|list| list.block.iter().map(move |peer| (list, peer)));
     let is_link = |peer: &Directive| {
         let address = peer.name().split('/').next().unwrap_or_default();
         draft.nodes.iter().flat_map(|node| &node.links).any(|link| address.parse() == Ok(*link))
     };
-    let state = instance.block.peek("state").filter(|state| state.peek(1) == "BACKUP" && !draft.is_cluster());
-    for (list, peer) in peers.filter(|(_, peer)| !is_link(peer)) {
-        list.leave_out(format!("no node has the link {}: {ADVICE}", peer.name()));
+    if let Some(list) = instance.block.peek("unicast_peer") {
+        for peer in list.block.iter().filter(|peer| !is_link(peer)) {
+            list.leave_out(format!("no node has the link {}: {ADVICE}", peer.name()));
+        }
     }
-    if let Some(state) = state {
+    if !draft.is_cluster()
+        && let Some(state) = instance.block.peek("state")
+        && state.peek(1) == "BACKUP"
+    {
         state.leave_out(format!("a single director always has its VIPs: {ADVICE}"));
     }
 }
@@ -111,6 +118,7 @@ fn group(
         owner.leave_out("it has no address in `virtual_ipaddress`");
         return None;
     }
+
     let mut group = Group::new(&owner.at, owner.word(1), addresses);
     group.hooks = scripts::hooks(blocks, director, machine, priorities);
     tracking::excuse_own_interfaces(blocks, &group);
@@ -122,8 +130,11 @@ fn group(
         }
         return Some(group);
     }
-    let priority = common(lines("priority").filter_map(|it| Some((it, it.number()?))));
-    if let Some((line, _)) = priority.filter(|_| director.nodes.len() > 1) {
+
+    let priority = common(lines("priority").filter_map(|line| Some((line, line.number()?))));
+    if director.nodes.len() > 1
+        && let Some((line, _)) = priority
+    {
         line.leave_out("no director is preferred: import the files of all directors together, or write `prefer` in the [[vip]]");
     }
     let score = Score::new(priority.map_or(DEFAULT_PRIORITY, |(_, priority)| priority).into());
@@ -158,9 +169,11 @@ fn preemption(blocks: &[&Directive]) -> Keys {
             Some(line)
         })
     };
-    let delay = common(lines("preempt_delay").filter_map(|it| Some((it, seconds(it)?))));
+    let delay = common(lines("preempt_delay").filter_map(|line| Some((line, seconds(line)?))));
+    // Unlike `any`, `count` visits all lines, which marks them as read.
+    let has_nopreempt = lines("nopreempt").count() > 0;
     Keys::default()
-        .with_some("stickiness", (lines("nopreempt").count() > 0).then_some(STICKINESS))
+        .with_some("stickiness", has_nopreempt.then_some(STICKINESS))
         .with_some("preempt_delay", delay.map(|(_, delay)| delay))
 }
 
@@ -186,24 +199,30 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
             net.ok_or_else(|| format!("{length:?} is not a prefix length"))?
         }
     };
+
     let mut interface = default;
     let mut words = line.words_from(1).iter().map(String::as_str).peekable();
-    let mut others = Vec::new();
+    let mut unsupported_words = Vec::new();
     while let Some(word) = words.next() {
         let broadcast = net.broadcast().to_string();
         match word {
             "dev" => interface = words.next(),
-            "scope" if words.next_if_eq(&"global").is_some() => {}
-            "brd" | "broadcast" if words.next_if(|it| ["+", &broadcast].contains(it)).is_some() => {}
-            other => others.push(other),
+            "scope" if words.peek() == Some(&"global") => {
+                words.next();
+            }
+            "brd" | "broadcast" if words.peek().is_some_and(|value| ["+", &broadcast].contains(value)) => {
+                words.next();
+            }
+            other => unsupported_words.push(other),
         }
     }
-    if !others.is_empty() {
+    if !unsupported_words.is_empty() {
         line.note(format!(
             "{:?} is left out: lvsd adds the first address of a line, without labels or options; `ip address` shows it",
-            others.join(" ")
+            unsupported_words.join(" ")
         ));
     }
+
     let (net, interface, advice) = machine.locate(address, Some(net.prefix_len()), interface);
     if let Some(advice) = advice {
         line.note(advice);

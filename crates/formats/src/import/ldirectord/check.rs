@@ -55,7 +55,7 @@ pub(super) struct Target<'a> {
     /// The port in the `real` line, or 0.
     pub(super) port: u16,
     /// The request and the expected response in the `real` line, if any.
-    pub(super) own: Option<(&'a str, &'a str)>,
+    pub(super) own_exchange: Option<(&'a str, &'a str)>,
 }
 
 impl Target<'_> {
@@ -73,15 +73,18 @@ impl<'a> Reader<'a> {
         if ["on", "off"].contains(&kind) || kind == "negotiate" && checked == "none" {
             return None;
         }
+
         let mut pace = self.pace(kind);
         let monitor = match kind {
             "negotiate" => self.negotiate(checked, target),
             "connect" if !target.service.is(Protocol::Udp) => target.connect(),
             "connect" | "ping" => {
                 // An ldirectord ping check fails only after `checkcount` attempts, so multiply `fall` by that count.
-                let count = self.setting("checkcount", |it| Some((it, number::<u32>(it)?)));
-                pace.fall = count
-                    .map_or(pace.fall, |(it, count)| limited(it, pace.fall.saturating_mul(count), &COUNTS));
+                if let Some((line, count)) =
+                    self.setting("checkcount", |line| Some((line, number::<u32>(line)?)))
+                {
+                    pace.fall = limited(line, pace.fall.saturating_mul(count), &COUNTS);
+                }
                 return Some(pace.apply(simple(false)));
             }
             _ => return Some(self.external(kind, target, pace)),
@@ -89,34 +92,35 @@ impl<'a> Reader<'a> {
         if monitor.has("address") {
             return Some(pace.apply(monitor));
         }
+
         // ldirectord checks the port in the `real` line, even if forwarded packets keep the service's port.
-        let usual = PORT_SERVICES.iter().find(|(_, name)| *name == checked).map(|(port, _)| *port);
-        let written = Some(target.port).filter(|port| *port != 0);
-        let port = self.own("checkport").and_then(number).or(written).or(usual);
+        let default_port = PORT_SERVICES.iter().find(|(_, name)| *name == checked).map(|(port, _)| *port);
+        let real_port = Some(target.port).filter(|port| *port != 0);
+        let port = self.directive("checkport").and_then(number).or(real_port).or(default_port);
         Some(pace.apply(at_port(monitor, target.line, port.unwrap_or(0), target.endpoint.port())))
     }
 
     /// Reads `checktype`. A number N means N connect checks between two negotiate checks of the `checked` protocol.
     fn check_type(&self, checked: &str) -> &'static str {
-        let known = |it: &'a Directive| {
-            if word(it).parse::<u32>().is_ok() {
+        let known = |line: &'a Directive| {
+            if word(line).parse::<u32>().is_ok() {
                 if checked == "none" {
                     return Some("connect");
                 }
-                it.note("lvsd negotiates in each check, not only after so many connections; a longer `interval` lessens the load");
+                line.note("lvsd negotiates in each check, not only after so many connections; a longer `interval` lessens the load");
                 return None;
             }
-            it.parse("a type of check", |_| TYPES.into_iter().find(|kind| *kind == word(it)))
+            line.parse("a type of check", |_| TYPES.into_iter().find(|kind| *kind == word(line)))
         };
-        self.own("checktype").and_then(known).unwrap_or("negotiate")
+        self.directive("checktype").and_then(known).unwrap_or("negotiate")
     }
 
     /// The protocol that negotiate checks speak: the value of `service`, or the default for the port.
     fn checked_service(&self, service: &Service) -> &'static str {
         let mut known = PORT_SERVICES.iter().map(|(_, name)| *name).chain(["simpletcp", "none"]);
-        let named = self
-            .own("service")
-            .and_then(|it| it.parse("a service of ldirectord", |_| known.find(|name| *name == word(it))));
+        let named = self.directive("service").and_then(|line| {
+            line.parse("a service of ldirectord", |_| known.find(|name| *name == word(line)))
+        });
         named
             .or_else(|| PORT_SERVICES.iter().find(|(port, _)| *port == service.port()).map(|(_, name)| *name))
             .unwrap_or("none")
@@ -133,20 +137,26 @@ impl<'a> Reader<'a> {
         };
         let timeouts = [&self.server.block, self.globals]
             .map(|block| names.map(|name| time(block.find(name)?, &TIMEOUTS)));
-        let mut own = self.own("checkinterval");
-        if let Some(unused) = own.take_if(|_| self.globals.find("fork").and_then(yes) != Some(true)) {
-            unused.excuse("Without fork=yes, ldirectord uses only the global interval");
-        }
-        let [own, global] = [own, self.globals.find("checkinterval")].map(|it| time(it?, &INTERVALS));
-        let interval = own.or(global);
-        let fall = self.setting("failurecount", |it| Some(limited(it, number(it)?, &COUNTS)));
         let timeout = timeouts.into_iter().flatten().flatten().next().unwrap_or(default);
+
+        let service_interval = match self.directive("checkinterval") {
+            Some(line) if self.globals.find("fork").and_then(yes) == Some(true) => time(line, &INTERVALS),
+            Some(line) => {
+                line.excuse("Without fork=yes, ldirectord uses only the global interval");
+                None
+            }
+            None => None,
+        };
+        let global_interval = self.globals.find("checkinterval").and_then(|line| time(line, &INTERVALS));
+        let interval = service_interval.or(global_interval);
+
+        let fall = self.setting("failurecount", |line| Some(limited(line, number(line)?, &COUNTS)));
         Pace { fall: fall.unwrap_or(1), ..Pace::new(interval.unwrap_or(CHECK_INTERVAL), timeout) }
     }
 
     fn external(&self, kind: &str, target: &Target<'_>, pace: Pace) -> Monitor {
         let substitute = pace.substitute(target.service.is(Protocol::Tcp) && target.endpoint.port() != 0);
-        let line = self.own("checkcommand");
+        let line = self.directive("checkcommand");
         let program = line.map_or("/bin/true", text);
         let line = line.unwrap_or(self.server);
         if kind == "external-perl" {

@@ -24,11 +24,14 @@ impl<'a> Real<'a> {
         let value = text(line);
         let (before, quoted) = value.split_once('"').unwrap_or((value, "\""));
         let (quoted, after) = quoted.rsplit_once('"').ok_or("a quotation mark is missing")?;
-        let check =
-            quoted.split_once('"').and_then(|(request, rest)| Some((request, rest.split_once('"')?.1)));
+        let check = quoted.split_once('"').and_then(|(request, rest)| {
+            let (_, receive) = rest.split_once('"')?;
+            Some((request, receive))
+        });
         if check.is_none() && !quoted.is_empty() {
             return Err("write \"REQUEST\", \"RECEIVE\" after the weight".to_owned());
         }
+
         let mut words = before.split_whitespace().chain(after.split_whitespace());
         let (hosts, port) = split_port(words.next().unwrap_or_default());
         let forward = method(words.next().ok_or("the method is missing: gate, masq or ipip")?)?;
@@ -44,6 +47,7 @@ impl<'a> Real<'a> {
                 _ => weight = Weight::new(number(word)?).map_err(|error| error.to_string())?,
             }
         }
+
         let thresholds = match (upper, lower) {
             (0, 0) => Thresholds::NONE,
             _ => Thresholds::new(upper, lower).map_err(|error| error.to_string())?,

@@ -47,12 +47,18 @@ pub(super) fn word(directive: &Directive) -> &str {
 /// The first number in an ldirectord directive's value. Units are ignored: `600s` and `600m` are both 600.
 pub(super) fn number<T: FromStr>(directive: &Directive) -> Option<T> {
     directive.parse("a valid number", |value| {
-        value.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
+        value
+            .split(|character: char| !character.is_ascii_digit())
+            .find(|digits| !digits.is_empty())?
+            .parse()
+            .ok()
     })
 }
 
 pub(super) fn yes(directive: &Directive) -> Option<bool> {
-    directive.parse("yes or no", |_| {
-        [("yes", true), ("no", false)].into_iter().find(|it| it.0 == word(directive)).map(|it| it.1)
+    directive.parse("yes or no", |_| match word(directive) {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
     })
 }

@@ -34,22 +34,20 @@ impl File<'_> {
         let mut alerts = Vec::new();
         for period in service.block.all("period") {
             // Strip the optional `LABEL:` prefix, which only distinguishes equal periods in mon.
-            let times = period.word(1);
-            let times = times
-                .split_once(':')
-                .filter(|(label, _)| !label.contains('{'))
-                .map_or(times, |(_, times)| times.trim());
+            let times = match period.word(1).split_once(':') {
+                Some((label, times)) if !label.contains('{') => times.trim(),
+                _ => period.word(1),
+            };
             let mut limits =
                 Keys::default().with_some("period", Some(times).filter(|times| !times.is_empty()));
             limits.extend(&self::limits(&period.block, failure_interval.unwrap_or(interval)));
+
             for (lines, occasions) in programs(&period.block) {
                 let Some(first) = lines.first() else { continue };
                 let mut words = split(first.word(1), Syntax::Perl);
                 if words.first().is_some_and(|word| word.starts_with("exit=")) {
-                    first.note(format!(
-                        "{} is left out: the program runs after each failure, whatever the exit status",
-                        words.remove(0)
-                    ));
+                    let exit_option = words.remove(0);
+                    first.note(format!("{exit_option} is left out: the program runs after each failure, whatever the exit status"));
                 }
                 if let Some(program) = words.first_mut() {
                     *program = self.find_program("alertdir", "alert.d", program);
@@ -58,17 +56,24 @@ impl File<'_> {
                 let mut keys = Keys::default().with("on", Value::texts(occasions));
                 keys.extend(&command.keys());
                 keys.extend(&limits);
-                let later = || format!("an [[alert]] with {}", Value::from(keys.clone()));
-                if lines.iter().filter(|line| self.machine.programs.accepts(line, &command, later)).count()
-                    > 0
-                {
+
+                let describe_alert = || format!("an [[alert]] with {}", Value::from(keys.clone()));
+                // `accepts` adds notes to the line, so it is called for all lines.
+                let mut is_accepted = false;
+                for line in &lines {
+                    is_accepted |= self.machine.programs.accepts(line, &command, describe_alert);
+                }
+                if is_accepted {
                     alerts.push((period.at.clone(), keys));
                 }
             }
         }
-        for variable in variables(service).filter(|_| !alerts.is_empty()) {
-            variable.word(1);
-            variable.note("the programs of alerts do not get this variable: if they need it, set it in a script that calls them");
+
+        if !alerts.is_empty() {
+            for variable in variables(service) {
+                variable.mark_read(1);
+                variable.note("the programs of alerts do not get this variable: if they need it, set it in a script that calls them");
+            }
         }
         alerts
     }
@@ -95,8 +100,12 @@ fn limits(period: &Block, interval: Duration) -> Keys {
             directive
                 .note("compare = \"nothing\" also holds back the alert about a new outage within this time");
         }
-        directive.parse("a time, and what to compare", |_| Some((time(every)?, comparison?.1)))
+        directive.parse("a time, and what to compare", |_| {
+            let (_, compare) = comparison?;
+            Some((time(every)?, compare))
+        })
     });
+
     let after = period.find("alertafter").and_then(|directive| {
         directive.parse("a number, a time, or both", |text| match text.split_once(char::is_whitespace) {
             Some((count, within)) => Some(
@@ -108,6 +117,7 @@ fn limits(period: &Block, interval: Duration) -> Keys {
             None => text.parse::<u32>().map(Value::from).ok().or_else(|| time(text).map(Value::from)),
         })
     });
+
     Keys::default()
         .with_some("after", after)
         .with("every", every.map_or(interval, |(every, _)| every).max(MIN_EVERY))
@@ -116,7 +126,7 @@ fn limits(period: &Block, interval: Duration) -> Keys {
         .with_some("limit", period.number::<u32>("numalerts").filter(|limit| *limit > 0))
         .with_some(
             "up_after",
-            period.find("upalertafter").and_then(|it| it.parse("a time such as 30s or 5m", time)),
+            period.find("upalertafter").and_then(|line| line.parse("a time such as 30s or 5m", time)),
         )
         .with_some("always_up", period.flag("no_comp_alerts").filter(|always| *always))
 }

@@ -48,28 +48,36 @@ impl File<'_> {
         let (interval, down_interval) = intervals(service);
         // mon has no timeout for monitors, so use the longest timeout that lvsd accepts.
         let pace = Pace::new(interval, *TIMEOUTS.end());
-        let own = line.word(1).strip_suffix(";;");
-        let mut arguments = split(own.unwrap_or_else(|| line.word(1)), Syntax::Perl);
-        let takes_group = own.is_none();
+        let complete_command = line.word(1).strip_suffix(";;");
+        let mut arguments = split(complete_command.unwrap_or_else(|| line.word(1)), Syntax::Perl);
+        let takes_group = complete_command.is_none();
         let (program, options) = arguments.split_first_mut()?;
         let is_plain = takes_group && words.is_none();
-        if let Some(monitor) = is_plain.then(|| built_in(line, program, options, host, pace)).flatten() {
+        if is_plain && let Some(monitor) = built_in(line, program, options, host, pace) {
             return Some(monitor.with_some("down_interval", down_interval));
         }
+
         *program = self.find_program("mondir", DIRECTORIES, program);
-        arguments.extend(
-            words.filter(|_| takes_group).unwrap_or_default().iter().map(|(_, word)| (*word).to_owned()),
-        );
+        if takes_group && let Some(members) = words {
+            arguments.extend(members.iter().map(|(_, word)| (*word).to_owned()));
+        }
         let command = Command::new(arguments, None);
-        let environment: Keys = variables(service).map(|it| (it.name(), it.word(1))).collect();
+        let environment: Keys =
+            variables(service).map(|variable| (variable.name(), variable.word(1))).collect();
         // `fping.monitor -a` fails only if all hosts fail, so it needs all hosts in one call.
-        let needs_all = command.words.first().is_some_and(|it| it.ends_with("/fping.monitor"))
+        let needs_all = command.words.first().is_some_and(|path| path.ends_with("/fping.monitor"))
             && command.words.contains(&"-a".to_owned());
-        let hosts = if is_plain { needs_all.then(|| Value::from("all")) } else { Some(false.into()) };
+        let hosts = if !is_plain {
+            Some(Value::from(false))
+        } else if needs_all {
+            Some(Value::from("all"))
+        } else {
+            None
+        };
         let wanted = command
             .monitor()
             .with_some("append_host", hosts)
-            .with_some("environment", Some(environment).filter(|it| !it.is_empty()));
+            .with_some("environment", Some(environment).filter(|keys| !keys.is_empty()));
         let wanted = pace.apply(wanted).with_some("down_interval", down_interval);
         Some(self.machine.programs.monitor(line, &command, wanted, pace.substitute(false)))
     }
@@ -84,43 +92,42 @@ fn built_in(
     mut pace: Pace,
 ) -> Option<Monitor> {
     let mut options = options(arguments)?;
-    let mut number =
+    let mut take_number =
         |name, default: u32| options.remove(&name).map_or(Some(default), |text: &str| text.parse().ok());
     let program = program.rsplit('/').next()?.strip_suffix(".monitor")?;
     // The default port and timeout (in seconds) of each of mon's monitor programs.
     let (port, seconds) = match program {
         "fping" => {
-            let milliseconds = number('t', 2000)?;
-            let retries = number('r', 3)?;
+            let milliseconds = take_number('t', 2000)?;
+            let retries = take_number('r', 3)?;
             pace.timeout = limited(line, Duration::from_millis(milliseconds.into()), &TIMEOUTS);
             pace.retry_interval = pace.timeout;
             pace.fall = limited(line, retries.saturating_add(1), &COUNTS);
             return options.is_empty().then(|| pace.apply(simple(false)));
         }
         "ping" => {
-            return options
-                .is_empty()
-                .then(|| Pace { timeout: Duration::from_secs(10), ..pace }.apply(simple(false)));
+            pace.timeout = Duration::from_secs(10);
+            return options.is_empty().then(|| pace.apply(simple(false)));
         }
         "tcp" => (23, 10),
         "ftp" => (21, 30),
         "smtp" => (25, 30),
         "http" => (80, 30),
         "pop3" => (110, 30),
-
         _ => return None,
     };
-    let port = number('p', port)?;
-    pace.timeout = limited(line, Duration::from_secs(number('t', seconds)?.into()), &TIMEOUTS);
-    let (path, pattern) =
-        if program == "http" { (options.remove(&'u'), options.remove(&'m')) } else { (None, None) };
+
+    let port = take_number('p', port)?;
+    pace.timeout = limited(line, Duration::from_secs(take_number('t', seconds)?.into()), &TIMEOUTS);
+    let path = if program == "http" { options.remove(&'u') } else { None };
+    let pattern = if program == "http" { options.remove(&'m') } else { None };
     if !options.is_empty() {
         return None;
     }
+
     let monitor = match program {
         "ftp" => greeting("tcp", "^220"),
         "pop3" => greeting("tcp", r"^\+OK"),
-
         "http" => http(line, host, path.unwrap_or("/"), pattern),
         kind => monitor(kind),
     };

@@ -38,7 +38,8 @@ pub(super) fn parse(source: &Source) -> Block {
             .split_once('=')
             .map(|(name, value)| (name.trim_end(), value))
             .filter(|(name, _)| is_identifier(name));
-        match (BLOCKS.iter().find(|(known, _)| *known == name), assignment) {
+
+        match (BLOCKS.iter().find(|(keyword, _)| *keyword == name), assignment) {
             (Some(("hostgroup" | "alias" | "view", _)), _) => {
                 in_list = true;
                 tree.open_at(0, list());
@@ -48,7 +49,8 @@ pub(super) fn parse(source: &Source) -> Block {
                 tree.open_at(*depth, pair(name, value, " "));
             }
             _ if line.is_empty() => {
-                if std::mem::take(&mut in_list) {
+                if in_list {
+                    in_list = false;
                     tree.close_to(0);
                 }
             }
@@ -67,7 +69,7 @@ pub(super) fn parse(source: &Source) -> Block {
 
 /// Whether a directive sets a variable for programs.
 pub(super) fn is_variable(name: &str) -> bool {
-    is_identifier(name) && !name.contains(|it: char| it.is_ascii_lowercase())
+    is_identifier(name) && !name.contains(|character: char| character.is_ascii_lowercase())
 }
 
 /// Reads a time with its unit, for example `1.5m`.
@@ -75,6 +77,6 @@ pub(super) fn time(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let (_, seconds) = [("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)]
         .into_iter()
-        .find(|it| it.0.eq_ignore_ascii_case(unit))?;
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
     from_seconds(number.parse::<f64>().ok()? * seconds)
 }

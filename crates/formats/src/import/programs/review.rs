@@ -76,16 +76,17 @@ pub(super) fn search(text: &str, is_shell: bool) -> Findings {
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
         let code = if is_shell { without_messages(line) } else { line.into() };
         let code = code.split(" # ").next().unwrap_or_default();
-        let commands = code.split(';').flat_map(|it| it.split("&&")).flat_map(|it| it.split("||"));
-        let whole = [
-            (line.contains("ipvsadm"), Finding::CallsIpvsadm),
-            (is_shell && redirects(code), Finding::UsesFiles),
-        ];
+        let commands = code.split(';').flat_map(|part| part.split("&&")).flat_map(|part| part.split("||"));
+        let mut line_findings: Vec<Finding> = commands.flat_map(command).collect();
+        if line.contains("ipvsadm") {
+            line_findings.push(Finding::CallsIpvsadm);
+        }
+        if is_shell && redirects(code) {
+            line_findings.push(Finding::UsesFiles);
+        }
+
         let mut is_understood = false;
-        for finding in commands
-            .flat_map(command)
-            .chain(whole.into_iter().filter_map(|(applies, it)| applies.then_some(it)))
-        {
+        for finding in line_findings {
             is_understood |= matches!(finding, Finding::Starts(_) | Finding::Stops(_) | Finding::LooksFor(_));
             findings.entry(finding).or_insert(number);
         }
@@ -139,19 +140,19 @@ fn without_messages(line: &str) -> Cow<'_, str> {
         let is_code = |text: &&str| {
             !text.contains(' ') || text.starts_with("-c") || text.contains("$(") || text.contains('`')
         };
-        found.get(0).map(|it| it.as_str()).filter(is_code).unwrap_or("''").to_owned()
+        found.get(0).map(|matched| matched.as_str()).filter(is_code).unwrap_or("''").to_owned()
     })
 }
 
 /// The words of a command, without URLs.
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|it: char| it.is_whitespace() || "\"'`()[]|<>=,".contains(it))
+    text.split(|character: char| character.is_whitespace() || "\"'`()[]|<>=,".contains(character))
         .filter(|word| !word.contains("://"))
 }
 
 /// Searches one command or pipeline.
 fn command(text: &str) -> Vec<Finding> {
-    let stages = text.split(['|', '`']).flat_map(|it| it.split("$("));
+    let stages = text.split(['|', '`']).flat_map(|part| part.split("$("));
     let names: Vec<&str> = stages
         .flat_map(|stage| {
             let names = words(stage).filter_map(|word| word.rsplit('/').next());
@@ -160,35 +161,42 @@ fn command(text: &str) -> Vec<Finding> {
         })
         .collect();
     let has = |wanted: &[&str]| names.iter().any(|name| wanted.contains(name));
-    let lists = has(&["pidof", "pgrep", "pkill", "killall", "ps"]);
+    let lists_processes = has(&["pidof", "pgrep", "pkill", "killall", "ps"]);
+
     let is_named = |old: &&str| {
         names.iter().any(|name| matches!(name.strip_prefix(*old), Some("" | ".service" | ".pid")))
     };
-    let old = OLD_PROGRAMS.into_iter().find(is_named).and_then(|old| {
+    let old_program_finding = OLD_PROGRAMS.into_iter().find(is_named).and_then(|old| {
         if has(&["start", "restart"])
             && (has(&["systemctl", "service", "invoke-rc.d"]) || text.contains("/init.d/"))
         {
             Some(Finding::Starts(old))
         } else if has(&["stop", "kill", "killall", "pkill"]) && !has(&["-0"]) {
             Some(Finding::Stops(old))
+        } else if lists_processes || has(&["kill", "status", "is-active", "reload"]) || text.contains(".pid")
+        {
+            Some(Finding::LooksFor(old))
         } else {
-            (lists || has(&["kill", "status", "is-active", "reload"]) || text.contains(".pid"))
-                .then_some(Finding::LooksFor(old))
+            None
         }
     });
+
     let is_in = |places: &[&str]| words(text).any(|word| places.iter().any(|place| word.starts_with(place)));
     let writes = has(&["touch", "tee", "mkdir", "rm", "mv", "cp", "ln"])
-        || has(&["sed"]) && has(&["-i"])
-        || has(&["open"]) && is_in(&["/var/", "/run/", "/etc/"]);
-    let others = [
-        (is_in(&HIDDEN_BY_UNIT) || writes && !is_in(&WRITABLE), Finding::UsesFiles),
-        (lists && old.is_none(), Finding::ListsProcesses),
-        (
-            has(&["sudo", "su", "mount", "umount", "modprobe", "drbdadm", "chown", "nsenter"]),
-            Finding::NeedsPrivileges,
-        ),
-    ];
-    others.into_iter().filter_map(|(applies, finding)| applies.then_some(finding)).chain(old).collect()
+        || (has(&["sed"]) && has(&["-i"]))
+        || (has(&["open"]) && is_in(&["/var/", "/run/", "/etc/"]));
+    let mut findings = Vec::new();
+    if is_in(&HIDDEN_BY_UNIT) || (writes && !is_in(&WRITABLE)) {
+        findings.push(Finding::UsesFiles);
+    }
+    if lists_processes && old_program_finding.is_none() {
+        findings.push(Finding::ListsProcesses);
+    }
+    if has(&["sudo", "su", "mount", "umount", "modprobe", "drbdadm", "chown", "nsenter"]) {
+        findings.push(Finding::NeedsPrivileges);
+    }
+    findings.extend(old_program_finding);
+    findings
 }
 
 /// Whether a line of a shell script redirects output to a variable path, or to a place that is not writable.

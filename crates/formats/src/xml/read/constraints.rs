@@ -77,9 +77,9 @@ impl Reader {
     pub(super) fn colocation(&mut self, colocation: Element<'_>) -> Result<(), Fault> {
         let mut settings = Settings::of(colocation);
         let id = settings.require("id", name)?;
-        let [vip, with] = if settings.has("rsc") { ["rsc", "with_rsc"] } else { ["from", "to"] };
-        let vip = self.vip(&mut settings, vip)?;
-        let with = self.vip(&mut settings, with)?;
+        let [vip_key, with_key] = if settings.has("rsc") { ["rsc", "with_rsc"] } else { ["from", "to"] };
+        let vip = self.vip(&mut settings, vip_key)?;
+        let with = self.vip(&mut settings, with_key)?;
         let score = settings.require("score", score)?;
         settings.finish()?;
         let (Some(vip), Some(with)) = (vip, with) else { return Ok(()) };
@@ -90,13 +90,14 @@ impl Reader {
         let mut settings = Settings::of(order);
         let id = settings.require("id", name)?;
         let kind = |text| ["before", "after"].into_iter().find(|kind| *kind == text);
-        let [first, then] = match settings.take("type", kind)? {
+        let [first_key, then_key] = match settings.take("type", kind)? {
             _ if settings.has("first") => ["first", "then"],
             Some("before") => ["from", "to"],
             _ => ["to", "from"],
         };
-        let first = self.vip(&mut settings, first)?;
-        let then = self.vip(&mut settings, then)?;
+        let first = self.vip(&mut settings, first_key)?;
+        let then = self.vip(&mut settings, then_key)?;
+
         // lvsd supports only mandatory, symmetrical ordering of starts.
         settings.take("score", only("INFINITY"))?;
         settings.take("kind", only("Mandatory"))?;

@@ -67,6 +67,7 @@ impl Reader {
             .map(|part| Settings::of(*part).require("id", self::name))
             .collect::<Result<Vec<_>, _>>()?;
         self.vips.extend(ids.iter().map(|id| (id.clone(), None)));
+
         let mut addresses = Vec::new();
         let mut members = 0;
         for (&part, id) in parts.iter().zip(&ids).filter(|(part, _)| part.has_tag_name("primitive")) {
@@ -82,20 +83,19 @@ impl Reader {
                 self.ignore(part, format!("resource {id} is ignored"), advice);
                 continue;
             }
-            if let Some(operations) = part
-                .children()
-                .find(|it| it.has_tag_name("operations") && it.children().any(|op| op.is_element()))
-            {
+            let has_operations = |child: &Element<'_>| {
+                child.has_tag_name("operations") && child.children().any(|operation| operation.is_element())
+            };
+            if let Some(operations) = part.children().find(has_operations) {
                 let advice = "left out: lvsd restores an address at once, and moves it after `migration_threshold` failures";
                 self.lose(operations, format!("operations of {id}"), advice);
             }
             if part == resource {
                 addresses.push(address(&mut settings)?);
             } else {
-                let mut settings = Settings::of(part);
-                addresses.push(address(&mut settings)?);
-
-                self.finish(settings);
+                let mut member_settings = Settings::of(part);
+                addresses.push(address(&mut member_settings)?);
+                self.finish(member_settings);
             }
         }
         let Some(first) = addresses.first() else { return Ok(()) };
@@ -103,17 +103,21 @@ impl Reader {
         self.take(&mut settings, "collocated", only("true"))?;
         settings.take("target_role", only("started"))?;
         let meta = self.meta(&mut settings, self.defaults)?;
-        let each = meta.stickiness.unwrap_or_default();
-        let sum = Score::new(each.get().saturating_mul(self.dialect.stickiness_factor(members)));
-        let net = |it: &Address| {
-            it.prefix.and_then(|prefix| IpNet::new(it.ip, prefix).ok()).unwrap_or_else(|| it.ip.into())
+        let member_stickiness = meta.stickiness.unwrap_or_default();
+        let total_stickiness =
+            Score::new(member_stickiness.get().saturating_mul(self.dialect.stickiness_factor(members)));
+        let net = |address: &Address| {
+            address
+                .prefix
+                .and_then(|prefix| IpNet::new(address.ip, prefix).ok())
+                .unwrap_or_else(|| address.ip.into())
         };
         self.imported.cib.declaration.vips.push(Resource {
             name: name.clone(),
             interface: first.interface.clone().unwrap_or_else(|| "eth0".to_owned()),
             addresses: addresses.iter().map(|address| net(address).to_string()).collect(),
             prefer: BTreeMap::new(),
-            stickiness: settings.take("lvsd_stickiness", score)?.unwrap_or(sum),
+            stickiness: settings.take("lvsd_stickiness", score)?.unwrap_or(total_stickiness),
             // 3 failures and 600 s are the defaults of `lvsd.toml`.
             migration_threshold: meta.migration_threshold.unwrap_or(3),
             failure_timeout: meta.failure_timeout.unwrap_or(Duration::from_secs(600)),
@@ -145,13 +149,13 @@ fn address(settings: &mut Settings<'_>) -> Result<Address, Fault> {
         settings.take(name, Some)?;
     }
     let mask = settings.take("cidr_netmask", prefix_length)?.or(settings.take("netmask", prefix_length)?);
-    let parse = |text: &str| match text.parse::<IpNet>() {
-        Ok(net) => Some((net.addr(), Some(net.prefix_len()))),
-        Err(_) => text
-            .parse()
-            .ok()
-            .filter(|address| IpNet::new(*address, mask.unwrap_or(0)).is_ok())
-            .map(|address| (address, mask)),
+    let parse = |text: &str| {
+        if let Ok(net) = text.parse::<IpNet>() {
+            return Some((net.addr(), Some(net.prefix_len())));
+        }
+        let address = text.parse().ok()?;
+        let is_valid = IpNet::new(address, mask.unwrap_or(0)).is_ok();
+        is_valid.then_some((address, mask))
     };
     let (address, prefix) =
         settings.require(if settings.has("ipv6addr") { "ipv6addr" } else { "ip" }, parse)?;

@@ -23,7 +23,9 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
         None => keys.set("address", "none"),
         Some(ServiceId::Mark { mark, family }) => {
             keys.set("fwmark", mark.get());
-            keys.set_if_some("family", (family == Family::V6).then_some("ipv6"));
+            if family == Family::V6 {
+                keys.set("family", "ipv6");
+            }
         }
         Some(ServiceId::Address { protocol, endpoint }) => {
             match vip {
@@ -34,23 +36,30 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
                 [] => keys.set("port", endpoint.port()),
                 more => keys.set("port", [endpoint.port()].iter().chain(more).copied().collect::<Value>()),
             }
-            keys.set_if_some("ftp", service.is_ftp_by_nat().then_some(true));
-            keys.set_if_some("protocol", (protocol != Protocol::Tcp).then_some(protocol.name()));
+            if service.is_ftp_by_nat() {
+                keys.set("ftp", true);
+            }
+            if protocol != Protocol::Tcp {
+                keys.set("protocol", protocol.name());
+            }
         }
     }
+
     let common = Common::of(service);
     if service.id.is_some() {
         scheduling(&mut keys, &service.settings);
         forwarding(&mut keys, common.forward);
     }
-    keys.set_if_some("on_failure", service.quiesces.then_some("quiesce"));
+    if service.quiesces {
+        keys.set("on_failure", "quiesce");
+    }
     if let Some((endpoint, forward)) = service.fallback {
-        let mut own = Keys::default();
+        let mut fallback_keys = Keys::default();
         // A loopback fallback needs no `forward`, because it defaults to local delivery.
         if forward != common.forward && !endpoint.address().is_loopback() {
-            forwarding(&mut own, forward);
+            forwarding(&mut fallback_keys, forward);
         }
-        keys.set("fallback", server(None, endpoint, Some(service.port()), &own));
+        keys.set("fallback", server(None, endpoint, Some(service.port()), &fallback_keys));
     }
     keys.set("monitor", monitors(common.monitors));
     match pool {
@@ -69,9 +78,10 @@ struct Common<'a> {
 impl<'a> Common<'a> {
     fn of(Service { realservers, .. }: &'a Service) -> Self {
         Self {
-            forward: most_frequent(realservers.iter().map(|it| it.destination.forward))
+            forward: most_frequent(realservers.iter().map(|realserver| realserver.destination.forward))
                 .unwrap_or(Forward::Masquerade),
-            monitors: most_frequent(realservers.iter().map(|it| it.monitors.as_slice())).unwrap_or_default(),
+            monitors: most_frequent(realservers.iter().map(|realserver| realserver.monitors.as_slice()))
+                .unwrap_or_default(),
         }
     }
 }
@@ -87,7 +97,7 @@ fn most_frequent<T: Hash + Eq>(values: impl Iterator<Item = T>) -> Option<T> {
 
 fn realservers(service: &Service, implied_port: Option<u16>, common: &Common<'_>) -> Value {
     let mut names = std::collections::HashSet::new();
-    let realserver = |Realserver { name, endpoint, destination, monitors: own, .. }: &Realserver| {
+    let realserver = |Realserver { name, endpoint, destination, monitors: own_monitors, .. }: &Realserver| {
         let Destination { forward, weight, thresholds } = *destination;
         let mut keys = Keys::default();
         keys.set_unless_default("weight", weight.get(), &Weight::ONE.get());
@@ -96,10 +106,16 @@ fn realservers(service: &Service, implied_port: Option<u16>, common: &Common<'_>
         }
         keys.set_unless_default("upper_threshold", thresholds.upper(), &Thresholds::NONE.upper());
         keys.set_unless_default("lower_threshold", thresholds.lower(), &Thresholds::NONE.lower());
-        keys.set_if_some("monitor", (own != common.monitors).then(|| monitors(own)));
+        if own_monitors != common.monitors {
+            keys.set("monitor", monitors(own_monitors));
+        }
         // A host can appear with several ports, but realserver names must be unique, so only the first entry gets the name.
-        let name = name.as_deref().filter(|name| Name::new(name).is_some_and(|name| names.insert(name)));
-        server(name, *endpoint, implied_port, &keys)
+        let is_first_use = match name.as_deref().and_then(Name::new) {
+            Some(valid_name) => names.insert(valid_name),
+            None => false,
+        };
+        let unique_name = if is_first_use { name.as_deref() } else { None };
+        server(unique_name, *endpoint, implied_port, &keys)
     };
     service.realservers.iter().map(realserver).collect()
 }

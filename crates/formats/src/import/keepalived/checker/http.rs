@@ -13,29 +13,38 @@ const OPTIONS: [(&str, &str); 5] =
 /// The monitors for all URLs. `host` is the `virtualhost` of the checker or of its servers.
 pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> {
     let is_encrypted = checker.name() == "SSL_GET";
-    let known = |version| ["1.0", "1.0C", "1.1"].contains(&version).then(|| version.trim_end_matches('C'));
-    let version = checker.block.find("http_protocol").and_then(|it| it.parse("1.0, 1.0C or 1.1", known));
+    let parse_version =
+        |version| ["1.0", "1.0C", "1.1"].contains(&version).then(|| version.trim_end_matches('C'));
+    let version =
+        checker.block.find("http_protocol").and_then(|line| line.parse("1.0, 1.0C or 1.1", parse_version));
     let has_sni = is_encrypted && checker.block.flag("enable_sni").unwrap_or_default();
+
     let mut monitors = Vec::new();
     for url in checker.block.all("url") {
-        let written = url.block.value("path").unwrap_or_default();
+        let written_path = url.block.value("path").unwrap_or_default();
         // If the path is an absolute URL, servers use its host instead of the `Host` header (RFC 9112, section 3.2.2).
-        let whole = ["http://", "https://"].iter().find_map(|scheme| written.strip_prefix(scheme));
-        let (authority, path) = whole.map(|rest| rest.split_once('/').unwrap_or((rest, ""))).unzip();
-        let own = url.block.value("virtualhost");
-        let host = authority.or(own).or(host);
-        let name = host.filter(|_| has_sni).and_then(|host| host.split(':').next());
-        let name = is_encrypted.then(|| checker.block.value("sni_name")).flatten().or(name);
-        let plain = request(is_encrypted, path.unwrap_or(written))
+        let after_scheme =
+            ["http://", "https://"].iter().find_map(|scheme| written_path.strip_prefix(scheme));
+        let (authority, path) = after_scheme.map(|rest| rest.split_once('/').unwrap_or((rest, ""))).unzip();
+        let url_host = url.block.value("virtualhost");
+        let host = authority.or(url_host).or(host);
+        let explicit_sni = if is_encrypted { checker.block.value("sni_name") } else { None };
+        let implied_sni = if has_sni { host.and_then(|host| host.split(':').next()) } else { None };
+        let sni = explicit_sni
+            .or(implied_sni)
+            .filter(|name| name.parse::<IpAddr>().is_err() && !name.starts_with('['));
+        let version = version.unwrap_or("1.0");
+        let plain = request(is_encrypted, path.unwrap_or(written_path))
             .with_some("host", host)
-            .with_some("sni", name.filter(|name| name.parse::<IpAddr>().is_err() && !name.starts_with('[')))
+            .with_some("sni", sni)
             .with("status", statuses(url))
-            .with_some("version", Some(version.unwrap_or("1.0")).filter(|version| *version != "1.1"));
+            .with_some("version", (version != "1.1").then_some(version));
+
         let is_digest = |text: &&str| text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let digest = url
             .block
             .find("digest")
-            .and_then(|it| it.parse("an MD5 digest", |text| Some(text).filter(is_digest)));
+            .and_then(|line| line.parse("an MD5 digest", |text| Some(text).filter(is_digest)));
         // A monitor can check either a digest or a pattern, so a `url` with both becomes two monitors.
         let mut bodies: Vec<_> =
             digest.map(|digest| plain.clone().with("digest", digest)).into_iter().collect();
@@ -58,13 +67,15 @@ fn regex(url: &Directive, plain: &Monitor) -> Option<Monitor> {
         );
         return None;
     }
+
     let pattern = regex.word(1);
-    let is_header = pattern
-        .split_once(':')
-        .is_some_and(|(name, _)| name.chars().all(|it| it.is_ascii_alphabetic() || it == '-'));
+    let is_header = pattern.split_once(':').is_some_and(|(name, _)| {
+        name.chars().all(|character| character.is_ascii_alphabetic() || character == '-')
+    });
     if is_header || pattern.starts_with('^') || pattern.contains("HTTP") {
         regex.note("keepalived began its search in the head, and lvsd searches only the body: for the head, use type = \"tcp\" with `send`");
     }
+
     let mut flags = String::new();
     if let Some(directive) = url.block.find("regex_options") {
         for option in directive.words_from(1) {
@@ -87,10 +98,10 @@ fn statuses(url: &Directive) -> Value {
         None => status(word).map(Value::from),
         Some((first, last)) => (status(first)? <= status(last)?).then(|| word.as_str().into()),
     };
-    let line = |line: &Directive| {
+    let parse_line = |line: &Directive| {
         line.parse("a list of statuses", |_| line.words_from(1).iter().map(range).collect::<Option<Vec<_>>>())
     };
-    let ranges: Vec<Value> = url.block.all("status_code").filter_map(line).flatten().collect();
+    let ranges: Vec<Value> = url.block.all("status_code").filter_map(parse_line).flatten().collect();
     match ranges.as_slice() {
         [] => "200-299".into(),
         [only] => only.clone(),

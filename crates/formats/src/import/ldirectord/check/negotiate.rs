@@ -35,8 +35,9 @@ impl<'a> Reader<'a> {
             },
             "imap" | "imaps" => match self.login() {
                 Some((user, password)) => {
-                    let [user, password] =
-                        [user, password].map(|it| it.replace('\\', r"\\").replace('"', "\\\""));
+                    let escape = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"");
+                    let user = escape(user);
+                    let password = escape(password);
                     greeting(kind, "(?m)^a OK").with_payload(&to_bytes(&format!(
                         "a LOGIN \"{user}\" \"{password}\"\r\nb LOGOUT\r\n"
                     )))
@@ -56,7 +57,7 @@ impl<'a> Reader<'a> {
             "ldap" | "oracle" => &["request", "receive"],
             _ => &[],
         };
-        for line in used.iter().filter_map(|name| self.own(name)) {
+        for line in used.iter().filter_map(|name| self.directive(name)) {
             line.leave_out("the monitor sends no such request; one with type = \"exec\" can");
         }
         self.substitute(target, &format!("lvsd has no check for {service}"))
@@ -66,34 +67,37 @@ impl<'a> Reader<'a> {
         let monitor = target.connect();
         let kind = monitor.get("type").map(ToString::to_string).unwrap_or_default();
         let advice = format!("{reason}, so the monitor is {kind}: for more, write one with type = \"exec\"");
-        self.own("service").unwrap_or(self.server).note(advice);
+        self.directive("service").unwrap_or(self.server).note(advice);
         monitor
     }
 
     /// Returns `request` without its leading slash, and `receive`. A missing setting is empty.
     fn exchange(&self, target: &Target<'a>) -> (&'a str, Setting<'a>) {
-        let [request, receive] =
-            ["request", "receive"].map(|name| self.own(name).map_or((self.server, ""), |it| (it, text(it))));
-        let (request, receive) =
-            target.own.map_or((request.1, receive), |(request, receive)| (request, (target.line, receive)));
+        let mut request = self.directive("request").map_or("", text);
+        let mut receive = self.directive("receive").map_or((self.server, ""), |line| (line, text(line)));
+        if let Some((own_request, own_receive)) = target.own_exchange {
+            request = own_request;
+            receive = (target.line, own_receive);
+        }
         (request.strip_prefix('/').unwrap_or(request), receive)
     }
 
     fn login(&self) -> Option<(&'a str, &'a str)> {
-        Some((text(self.own("login")?), self.own("passwd").map_or("", text)))
+        Some((text(self.directive("login")?), self.directive("passwd").map_or("", text)))
     }
 
     fn http(&self, scheme: &str, target: &Target<'a>) -> Monitor {
         let (path, (line, receive)) = self.exchange(target);
-        let mut host = self.own("virtualhost").map(|it| text(it).to_owned());
-        let url = path
-            .strip_prefix(scheme)
-            .and_then(|rest| rest.strip_prefix("://"))
-            .filter(|_| target.own.is_some());
-        let (authority, path) = url.map_or((None, path), |url| {
-            let (authority, path) = url.split_once('/').unwrap_or((url, ""));
-            (Some(split_port(authority)), path)
-        });
+        let mut host = self.directive("virtualhost").map(|setting| text(setting).to_owned());
+        let after_scheme = path.strip_prefix(scheme).and_then(|rest| rest.strip_prefix("://"));
+        let (authority, path) = match after_scheme {
+            Some(url) if target.own_exchange.is_some() => {
+                let (authority, path) = url.split_once('/').unwrap_or((url, ""));
+                (Some(split_port(authority)), path)
+            }
+            _ => (None, path),
+        };
+
         let mut monitor = request(scheme == "https", path);
         if let Some((name, port)) = authority {
             // With a full URL, the check connects to the URL's host, while the `Host` header still defaults to the realserver.
@@ -104,14 +108,18 @@ impl<'a> Reader<'a> {
                 }
                 Err(reason) => target.line.note(format!("the check goes to the realserver, since {reason}")),
             }
-            host = host
-                .or_else(|| Some(target.endpoint.address()).filter(IpAddr::is_ipv4).map(|it| it.to_string()));
+            if host.is_none() && target.endpoint.address().is_ipv4() {
+                host = Some(target.endpoint.address().to_string());
+            }
         }
-        let is_head = |it: &'a Directive| {
-            it.parse("GET or HEAD", |_| ["GET", "HEAD"].iter().position(|m| m.eq_ignore_ascii_case(word(it))))
+
+        let parse_method = |setting: &'a Directive| {
+            setting.parse("GET or HEAD", |_| {
+                ["GET", "HEAD"].into_iter().find(|method| method.eq_ignore_ascii_case(word(setting)))
+            })
         };
         let monitor = monitor.with_some("host", host).with("status", "200-299").with("redirects", REDIRECTS);
-        if self.own("httpmethod").and_then(is_head) != Some(1) {
+        if self.directive("httpmethod").and_then(parse_method) != Some("HEAD") {
             return expecting(monitor, line, receive, "");
         }
         if !receive.is_empty() {
@@ -129,18 +137,22 @@ impl<'a> Reader<'a> {
         if target.service.is(Protocol::Tcp) {
             self.server.note("lvsd sends the query over UDP; to check TCP as well, write monitor = [{ type = \"dns\", ... }, \"tcp\"]");
         }
+
         let expected = receive.trim_start_matches('^').trim_end_matches('$').replace(r"\.", ".");
-        let (record, is_exact) = match (name.parse::<IpAddr>(), expected.parse::<IpAddr>()) {
-            (Ok(_), _) => (
-                Some("PTR"),
-                is_host_name(&expected) && (receive.starts_with('^') || expected.matches('.').count() > 1),
-            ),
-            (_, Ok(address)) => (address.is_ipv6().then_some("AAAA"), true),
-            _ => (None, false),
-        };
+        let mut record = None;
+        let mut is_exact = false;
+        if name.parse::<IpAddr>().is_ok() {
+            record = Some("PTR");
+            is_exact =
+                is_host_name(&expected) && (receive.starts_with('^') || expected.matches('.').count() > 1);
+        } else if let Ok(address) = expected.parse::<IpAddr>() {
+            record = address.is_ipv6().then_some("AAAA");
+            is_exact = true;
+        }
         if !is_exact && !receive.is_empty() {
             line.note("any answer without an error passes, since lvsd compares whole records: write one in `expect`");
         }
+
         // With its `port`, the monitor causes no second note about UDP.
         let names_port = target.service.is(Protocol::Tcp) && target.endpoint.port() != 0;
         monitor("dns")
@@ -155,27 +167,31 @@ impl<'a> Reader<'a> {
         let Some((user, password)) = self.login() else {
             return self.substitute(target, "without `login`, there is no user to log in");
         };
-        if let Some(query) =
-            self.own("request").filter(|it| !text(it).trim_end_matches(';').eq_ignore_ascii_case("select 1"))
+        if let Some(query) = self
+            .directive("request")
+            .filter(|line| !text(line).trim_end_matches(';').eq_ignore_ascii_case("select 1"))
         {
             query.leave_out("lvsd logs in, but does not send this query; `role` of the monitor tests for a primary or a replica");
         }
-        if let Some(expected) = self.own("receive") {
+        if let Some(expected) = self.directive("receive") {
             expected.leave_out("lvsd compares no result of a query; a monitor with type = \"exec\" can");
         }
-        let file = (kind == "mysql" || !password.is_empty()).then(|| {
-            let service = word(self.server).replace(|it: char| !it.is_ascii_alphanumeric() && it != '.', "-");
+
+        let needs_password = kind == "mysql" || !password.is_empty();
+        let file = needs_password.then(|| {
+            let service = word(self.server)
+                .replace(|character: char| !character.is_ascii_alphanumeric() && character != '.', "-");
             format!("{kind}-{service}.password")
         });
         if let Some(file) = &file {
-            self.own("passwd").unwrap_or(self.server).note(format!(
+            self.directive("passwd").unwrap_or(self.server).note(format!(
                 "write the password of {user} into /etc/lvsd/{file} on each director, with mode 600; until then, lvsd refuses the result"
             ));
         }
         monitor(kind)
             .with("user", user)
             .with_some("password_file", file)
-            .with_some("database", self.own("database").map(text))
+            .with_some("database", self.directive("database").map(text))
     }
 
     /// Converts an FTP check. Without `receive`, ldirectord accepts a failed login, so only the greeting is checked.
