@@ -82,7 +82,9 @@ impl Config {
 
     /// The realservers of all services.
     pub fn realservers(&self) -> impl Iterator<Item = (&VirtualService, &Realserver)> {
-        self.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)))
+        self.services
+            .iter()
+            .flat_map(|service| service.realservers.iter().map(move |realserver| (service, realserver)))
     }
 
     /// The firewall marks that lvsd sets for all services.
@@ -132,22 +134,7 @@ impl Config {
     pub fn for_witness(self) -> Self {
         Self {
             cluster: self.cluster.map(|cluster| Cluster { ping: None, monitors: Vec::new(), ..cluster }),
-            vips: self
-                .vips
-                .into_iter()
-                .map(|vip| Vip {
-                    snat: Vec::new(),
-                    on_acquire: None,
-                    retry: false,
-                    verify: None,
-                    on_release: None,
-                    routes: Vec::new(),
-                    rules: Vec::new(),
-                    arp_probe: true,
-                    new_keys: Vec::new(),
-                    ..vip
-                })
-                .collect(),
+            vips: self.vips.into_iter().map(vip_for_witness).collect(),
             routed_vips: Vec::new(),
             services: Vec::new(),
             discovered: Discovered::new(),
@@ -164,5 +151,21 @@ impl Config {
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         checksum(self.text.expose())
+    }
+}
+
+/// Removes the settings that only the owner of a VIP uses.
+fn vip_for_witness(vip: Vip) -> Vip {
+    Vip {
+        snat: Vec::new(),
+        on_acquire: None,
+        retry: false,
+        verify: None,
+        on_release: None,
+        routes: Vec::new(),
+        rules: Vec::new(),
+        arp_probe: true,
+        new_keys: Vec::new(),
+        ..vip
     }
 }

@@ -36,7 +36,8 @@ fn absolute(path: PathBuf) -> PathBuf {
 /// Reads a file of at most `limit` bytes, a whole number of MiB. The limit guards against endless devices such as `/dev/zero`.
 pub fn read_limited(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    if File::open(path)?.take(limit as u64 + 1).read_to_end(&mut content)? > limit {
+    File::open(path)?.take(limit as u64 + 1).read_to_end(&mut content)?;
+    if content.len() > limit {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
             format!("it is larger than the limit of {} MiB", limit >> 20),

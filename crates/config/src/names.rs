@@ -20,8 +20,15 @@ pub fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
 }
 
+/// The UID and the primary GID of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UserIds {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}
+
 /// The UID and primary GID of a user according to `getent`. Always `None` unless this is a static musl build.
-pub(crate) fn user(name: &str) -> Option<(u32, u32)> {
+pub(crate) fn user(name: &str) -> Option<UserIds> {
     parse_user(&system_database("passwd", name)?, name)
 }
 
@@ -60,10 +67,15 @@ fn parse_addresses(lines: &str) -> Vec<IpAddr> {
 }
 
 /// Parses a passwd(5) line into UID and GID. The name must match, because `getent` also finds users by UID.
-fn parse_user(line: &str, name: &str) -> Option<(u32, u32)> {
+fn parse_user(line: &str, name: &str) -> Option<UserIds> {
     let mut fields = line.trim_end().split(':');
-    (fields.next()? == name).then_some(())?;
-    Some((fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?))
+    if fields.next()? != name {
+        return None;
+    }
+    let _password = fields.next()?;
+    let uid = fields.next()?.parse().ok()?;
+    let gid = fields.next()?.parse().ok()?;
+    Some(UserIds { uid, gid })
 }
 
 /// Looks up a port name in `/etc/services`, assuming that the name has the same port for all protocols.
@@ -89,7 +101,7 @@ impl Services {
             Some(Service {
                 names: std::iter::once(name).chain(words).map(str::to_owned).collect(),
                 port: port.parse().ok()?,
-                protocol: Protocol::ALL.into_iter().find(|known| known.name() == protocol)?,
+                protocol: Protocol::ALL.into_iter().find(|candidate| candidate.name() == protocol)?,
             })
         };
         Self(file.lines().filter_map(service).collect())
@@ -97,16 +109,16 @@ impl Services {
 
     #[must_use]
     pub fn port(&self, name: &str, protocol: Protocol) -> Option<u16> {
-        let found = |service: &&Service| {
-            service.protocol == protocol && service.names.iter().any(|known| known == name)
+        let is_match = |service: &&Service| {
+            service.protocol == protocol && service.names.iter().any(|candidate| candidate == name)
         };
-        self.0.iter().find(found).map(|service| service.port)
+        self.0.iter().find(is_match).map(|service| service.port)
     }
 
     #[must_use]
     pub fn name(&self, port: u16, protocol: Protocol) -> Option<&str> {
-        let found = |service: &&Service| service.protocol == protocol && service.port == port;
-        let service = self.0.iter().find(found)?;
+        let is_match = |service: &&Service| service.protocol == protocol && service.port == port;
+        let service = self.0.iter().find(is_match)?;
         service.names.first().map(String::as_str)
     }
 }
@@ -134,7 +146,7 @@ sctp-only 9899/sctp
     fn hosts_and_users_are_found_as_by_other_programs() {
         let addresses = parse_addresses(&getent("ahosts", "localhost").unwrap());
         assert!(addresses.iter().all(IpAddr::is_loopback) && !addresses.is_empty(), "{addresses:?}");
-        assert_eq!(parse_user(&getent("passwd", "root").unwrap(), "root"), Some((0, 0)));
+        assert_eq!(parse_user(&getent("passwd", "root").unwrap(), "root"), Some(UserIds { uid: 0, gid: 0 }));
         assert_eq!(parse_user(&getent("passwd", "0").unwrap(), "0"), None);
         assert_eq!(getent("passwd", "nobody.example"), None);
     }

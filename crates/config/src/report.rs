@@ -14,7 +14,7 @@ use regex::Regex;
 
 use crate::diagnostic::{Diagnostic, Place, Span};
 use crate::text::{nearest, shell_word};
-use excerpt::Source;
+use excerpt::{Position, Source};
 
 /// Why a configuration value is invalid, and how to correct it.
 #[derive(Clone, Debug)]
@@ -101,18 +101,20 @@ impl Problems {
 
     /// Records that a secret is written inline at `span`.
     pub(crate) fn note_secret(&self, span: Span) {
-        self.first_secret.set(self.first_secret.get().into_iter().chain([span]).min());
+        if self.first_secret.get().is_none_or(|first| span < first) {
+            self.first_secret.set(Some(span));
+        }
     }
 
     /// Returns the number of the first line with an inline secret. `text` is the content of the file.
     pub(crate) fn first_secret(&self, text: &str) -> Option<usize> {
-        self.first_secret.get().map(|span| Source::new(text).position(span.start).0)
+        self.first_secret.get().map(|span| Source::new(text).position(span.start).line)
     }
 
     /// Returns the warnings, with line numbers instead of spans. `text` is the content of the file.
     pub(crate) fn into_warnings(self, text: &str) -> Vec<Diagnostic> {
         let source = Source::new(text);
-        let line = |span: Span| Place::Line(source.position(span.start).0);
+        let line = |span: Span| Place::Line(source.position(span.start).line);
         let warnings = self.warnings.into_inner().into_iter();
         warnings
             .map(|warning| Diagnostic { place: warning.span().map_or(warning.place, line), ..warning })
@@ -197,8 +199,11 @@ impl Report {
     #[must_use]
     pub fn by_line(&self) -> Vec<(usize, String)> {
         let source = Source::new(self.text.expose());
-        let line = |problem: &Diagnostic| problem.span().map_or(0, |span| source.position(span.start).0);
-        self.problems.iter().map(|it| (line(it), format!("{}; {}", it.message, it.help))).collect()
+        let line = |problem: &Diagnostic| problem.span().map_or(0, |span| source.position(span.start).line);
+        self.problems
+            .iter()
+            .map(|problem| (line(problem), format!("{}; {}", problem.message, problem.help)))
+            .collect()
     }
 
     /// Formats the report with excerpts of the file, which only the caller of `lvsd check`, `plan` or `reload` may see.
@@ -230,7 +235,7 @@ impl Report {
     fn place(&self, source: &Source<'_>, span: Option<Span>) -> String {
         let path = self.path.display();
         match span.map(|span| source.position(span.start)) {
-            Some((line, column)) => format!("{path}:{line}:{column}"),
+            Some(Position { line, column }) => format!("{path}:{line}:{column}"),
             None => path.to_string(),
         }
     }
@@ -279,13 +284,15 @@ impl Rendered<'_> {
             without_quotations(&problem.message)
         };
         writeln!(f, "{place}{at}:{end} {what}")?;
-        if let Some(span) = problem.span().filter(|_| self.has_excerpts) {
+        if let Some(span) = problem.span()
+            && self.has_excerpts
+        {
             let excerpt = source.excerpt(span.start..span.end);
             writeln!(f, "    {}", excerpt.line)?;
             writeln!(f, "    {}{caret}{}{end}", excerpt.indent, excerpt.carets)?;
         }
-        if let Place::Span(_, earlier @ Some(_)) = problem.place {
-            writeln!(f, "    the other one: {}", self.report.place(source, earlier))?;
+        if let Place::Span(_, Some(earlier)) = problem.place {
+            writeln!(f, "    the other one: {}", self.report.place(source, Some(earlier)))?;
         }
         // Borrowed help texts are constants and safe to log. Formatted help texts can contain a value from the file.
         if self.has_excerpts || matches!(problem.help, Cow::Borrowed(_)) {

@@ -49,7 +49,7 @@ pub fn nearest<'c>(
     let distances = candidates
         .into_iter()
         .filter(is_possible)
-        .map(|it| (strsim::osa_distance(&word, &it.to_lowercase()), it));
+        .map(|candidate| (strsim::osa_distance(&word, &candidate.to_lowercase()), candidate));
     distances.filter(|(distance, _)| *distance <= max_distance).min().map(|(_, candidate)| candidate)
 }
 

@@ -29,32 +29,46 @@ impl Config {
         if let Some(cluster) = &self.cluster {
             warnings.extend(cluster.warnings());
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
-            warnings.extend(self.services.iter().filter_map(|service| self.combined_warning(service)));
+            warnings.extend(
+                self.services.iter().filter_map(|service| self.director_as_realserver_warning(service)),
+            );
             warnings.extend(self.separate_gateways().iter().map(SeparateGateway::warning));
             warnings.extend(self.source_nat_warnings());
-            warnings.extend(sync::warning(&self.services).filter(|_| self.sync.is_none()));
+            if self.sync.is_none() {
+                warnings.extend(sync::warning(&self.services));
+            }
         }
-        let unknown = self.discovered.iter().filter(|(_, servers)| servers.is_empty());
-        let unknown = unknown.map(|(source, _)| format!("the realservers of {source} are unknown"));
-        warnings.extend(unknown.map(|what| Diagnostic::warning(Place::File, what, "")));
+
+        for (source, servers) in &self.discovered {
+            if servers.is_empty() {
+                let what = format!("the realservers of {source} are unknown");
+                warnings.push(Diagnostic::warning(Place::File, what, ""));
+            }
+        }
         warnings.extend(self.services.iter().flat_map(VirtualService::warnings));
         warnings.extend(self.services.iter().flat_map(VirtualService::mistakes));
         warnings.extend(self.routed_vips.iter().flat_map(|vip| vip.warnings(&self.services)));
-        if self.status.is_some() {
-            warnings.extend(self.files.0.page_warnings.get().into_iter().flatten().cloned());
+        if self.status.is_some()
+            && let Some(page_warnings) = self.files.entries.page_warnings.get()
+        {
+            warnings.extend_from_slice(page_warnings);
         }
         warnings.extend(self.line_warnings.iter().cloned());
         warnings
     }
 
     /// Warns about a director that is a realserver by another method than direct routing.
-    fn combined_warning(&self, service: &VirtualService) -> Option<Diagnostic> {
+    fn director_as_realserver_warning(&self, service: &VirtualService) -> Option<Diagnostic> {
         let is_routed = self.routed_vips.iter().any(|vip| vip.has_service(service));
-        let servers =
-            service.servers().filter(|_| !service.ids.is_empty() && !service.source_nat && !is_routed);
-        let mut others = servers.filter(|(_, destination)| destination.forward != ipvs::Forward::Route);
-        let (server, node) =
-            others.find_map(|(it, _)| Some((it.address(), self.director_at(it.address())?)))?;
+        if service.ids.is_empty() || service.source_nat || is_routed {
+            return None;
+        }
+
+        let (server, node) = service
+            .servers()
+            .filter(|(_, destination)| destination.forward != ipvs::Forward::Route)
+            .map(|(endpoint, _)| endpoint.address())
+            .find_map(|address| Some((address, self.director_at(address)?)))?;
         let what = format!(
             "{server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; without that, \
              its clients may hang while another director owns the vip",
@@ -66,7 +80,11 @@ impl Config {
     /// Warns if the file contains a secret and is world-readable. Group access is accepted, because a witness needs it.
     #[must_use]
     pub fn permission_warning(&self) -> Option<Diagnostic> {
-        fs::metadata(&self.path).ok().filter(|file| file.is_file() && file.mode() & 0o004 != 0)?;
+        let metadata = fs::metadata(&self.path).ok()?;
+        let is_world_readable = metadata.is_file() && metadata.mode() & 0o004 != 0;
+        if !is_world_readable {
+            return None;
+        }
         let path = self.path.to_string_lossy();
         let help =
             format!("run `chmod o= {}`, or keep secrets in files of their own", text::shell_word(&path));

@@ -51,13 +51,13 @@ impl Difference {
         if old != new {
             comparison.tables(&[], Some(&Value::parse(old)), Some(&Value::parse(new)));
         }
-        comparison.0
+        comparison.differences
     }
 
     /// Replaces any differences by a single entry, which says only that `object` has changed.
     #[must_use]
     pub fn conceal(differences: &[Self], object: &str) -> Vec<Self> {
-        differences.iter().take(1).map(|_| Self::without_details(object.to_owned())).collect()
+        if differences.is_empty() { Vec::new() } else { vec![Self::without_details(object.to_owned())] }
     }
 
     const fn without_details(object: String) -> Self {
@@ -92,19 +92,26 @@ impl Config {
 
 /// Collects differences. A `path` has the object, and then the keys that lead to a value.
 #[derive(Default)]
-struct Comparison(Vec<Difference>);
+struct Comparison {
+    differences: Vec<Difference>,
+}
 
 impl Comparison {
     fn tables(&mut self, path: &[&str], old: Option<&Value>, new: Option<&Value>) {
         let keys: BTreeSet<&str> = old.into_iter().chain(new).flat_map(Value::keys).collect();
         for key in keys {
-            let [old, new] = [old, new].map(|table| table?.get(key));
-            if old == new {
+            let old_value = old.and_then(|table| table.get(key));
+            let new_value = new.and_then(|table| table.get(key));
+            if old_value == new_value {
                 continue;
             }
-            match [old, new].map(|list| list.map_or(Some(&[][..]), Value::as_tables)) {
-                [Some(old), Some(new)] if old != new => self.lists(path, key, old, new),
-                _ => self.values(&[path, &[key]].concat(), old, new),
+            if let Some(old_list) = list_of_tables(old_value)
+                && let Some(new_list) = list_of_tables(new_value)
+                && old_list != new_list
+            {
+                self.lists(path, key, old_list, new_list);
+            } else {
+                self.values(&joined(path, key), old_value, new_value);
             }
         }
     }
@@ -128,29 +135,26 @@ impl Comparison {
     /// Compares two lists of tables. A table continues the former table that is equal, or else the first that has the same name. Among
     /// monitors and alerts, which have no names, the same type or recipient comes first.
     fn lists(&mut self, path: &[&str], key: &str, old: &[Value], new: &[Value]) {
-        let mut former = vec![None; new.len()];
-        pair(old, new, &mut former, |table| table);
-        pair(old, new, &mut former, |table| {
+        let mut old_positions = vec![None; new.len()];
+        pair(old, new, &mut old_positions, |table| table);
+        pair(old, new, &mut old_positions, |table| {
             (table.name(key), ["type", "run", "mail", "webhook"].map(|key| table.get(key)))
         });
-        pair(old, new, &mut former, |table| table.name(key));
+        pair(old, new, &mut old_positions, |table| table.name(key));
 
         let noun = key.strip_suffix('s').unwrap_or(key);
         let label = |position: usize, table: &Value| {
             format!("{noun} {}", table.name(key).unwrap_or_else(|| (position + 1).to_string()))
         };
-        for (position, table) in unpaired(old, &former) {
-            self.values(&[path, &[&label(position, table)]].concat(), Some(table), None);
+        for (position, removed_table) in unpaired(old, &old_positions) {
+            self.values(&joined(path, &label(position, removed_table)), Some(removed_table), None);
         }
-        for (position, (table, former)) in new.iter().zip(&former).enumerate() {
-            self.values(
-                &[path, &[&label(position, table)]].concat(),
-                former.and_then(|it| old.get(it)),
-                Some(table),
-            );
+        for (position, (new_table, old_position)) in new.iter().zip(&old_positions).enumerate() {
+            let old_table = old_position.and_then(|index| old.get(index));
+            self.values(&joined(path, &label(position, new_table)), old_table, Some(new_table));
         }
-        if !former.iter().flatten().is_sorted() {
-            self.push(&[path, &[&format!("{noun}s")]].concat(), Change::Reordered, None, None);
+        if !old_positions.iter().flatten().is_sorted() {
+            self.push(&joined(path, &format!("{noun}s")), Change::Reordered, None, None);
         }
     }
 
@@ -165,31 +169,53 @@ impl Comparison {
                 value.to_string()
             }
         };
-        let [old, new] = [old, new].map(|value| value.map(text));
-        self.0.push(Difference { object: (*object).to_owned(), key: keys.join(" "), change, old, new });
+        let old = old.map(text);
+        let new = new.map(text);
+        self.differences.push(Difference {
+            object: (*object).to_owned(),
+            key: keys.join(" "),
+            change,
+            old,
+            new,
+        });
     }
 }
 
-/// Fills the gaps in `former`, the position in `old` of each new table, with the remaining tables of the same `identity`.
+fn joined<'a>(path: &[&'a str], key: &'a str) -> Vec<&'a str> {
+    [path, &[key]].concat()
+}
+
+/// An absent value counts as an empty list. `None` for any value other than a list of tables.
+fn list_of_tables(value: Option<&Value>) -> Option<&[Value]> {
+    match value {
+        Some(value) => value.as_tables(),
+        None => Some(&[]),
+    }
+}
+
+/// Fills the gaps in `old_positions`, the position in `old` of each new table, with the remaining tables of the same `identity`.
 fn pair<'a, I: Eq + std::hash::Hash>(
     old: &'a [Value],
     new: &'a [Value],
-    former: &mut [Option<usize>],
+    old_positions: &mut [Option<usize>],
     identity: impl Fn(&'a Value) -> I,
 ) {
+    // In reverse, so that `pop` returns the first table of an identity.
     let mut positions: HashMap<I, Vec<usize>> = HashMap::new();
-    for (position, table) in unpaired(old, former).rev() {
+    for (position, table) in unpaired(old, old_positions).rev() {
         positions.entry(identity(table)).or_default().push(position);
     }
-    for (table, former) in new.iter().zip(former).filter(|(_, former)| former.is_none()) {
-        *former = positions.get_mut(&identity(table)).and_then(Vec::pop);
+    for (table, old_position) in new.iter().zip(old_positions) {
+        if old_position.is_none() {
+            *old_position = positions.get_mut(&identity(table)).and_then(Vec::pop);
+        }
     }
 }
 
 fn unpaired<'a>(
     old: &'a [Value],
-    former: &[Option<usize>],
+    old_positions: &[Option<usize>],
 ) -> impl DoubleEndedIterator<Item = (usize, &'a Value)> + use<'a> {
-    let paired: HashSet<usize> = former.iter().flatten().copied().collect();
+    let paired: HashSet<usize> = old_positions.iter().flatten().copied().collect();
     old.iter().enumerate().filter(move |(position, _)| !paired.contains(position))
 }

@@ -57,17 +57,20 @@ impl fmt::Display for Pair {
 /// Reads only the nodes of a file. Returns `None` if the file has no cluster, or invalid nodes.
 #[must_use]
 pub fn nodes(bytes: &[u8]) -> Option<Vec<Node>> {
-    let (text, problems, files) = (text::decode(bytes), Problems::default(), FileCache::default());
+    let text = text::decode(bytes);
+    let problems = Problems::default();
+    let files = FileCache::default();
     let file = source::document(&text, &problems).ok()?;
     let directory = Directory {
         base: "".as_ref(),
-        cache: &files.0,
+        cache: &files.entries,
         has_secrets: false,
         is_witness: true,
         problems: &problems,
     };
     let root = Section::new(&FILE, Span { start: 0, end: 0 }, &file, &problems, directory);
-    node::nodes(&root.table("cluster", &CLUSTER).ok()??, &mut ClusterContext::without_cluster()).ok()
+    let Ok(Some(cluster)) = root.table("cluster", &CLUSTER) else { return None };
+    node::nodes(&cluster, &mut ClusterContext::without_cluster()).ok()
 }
 
 /// Appends a cluster of one node to a file without a cluster.
@@ -82,39 +85,42 @@ pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Result<Vec<u8>, Ed
 /// Gives a file these nodes, with their ids and keys. A node that the file has keeps its place, links and role. The preferences of VIPs
 /// for other nodes are removed.
 pub fn with_nodes(bytes: &[u8], nodes: &[Node]) -> Result<Vec<u8>, EditError> {
-    let edited = edit(&text::decode(bytes), nodes).ok_or(EditError::NoNodes)?;
+    let edited = edit_nodes(&text::decode(bytes), nodes).ok_or(EditError::NoNodes)?;
     expected::verify(text::encode_like(bytes, &edited), &expected::with_nodes(bytes, nodes))
 }
 
-fn edit(text: &str, nodes: &[Node]) -> Option<String> {
+fn edit_nodes(text: &str, nodes: &[Node]) -> Option<String> {
     let file = DeTable::parse(text).ok()?.into_inner();
     let mut tokens = Tokens::new(text);
     for vip in file.get("vip").into_iter().flat_map(one_or_many) {
         remove_preferences(&mut tokens, vip, nodes);
     }
+
     let list = file.get("cluster")?.get_ref().get("nodes")?;
     let tables = list.get_ref().as_array()?;
+    // `None` if the nodes are a list in brackets, and not tables with the header `[[cluster.nodes]]`.
     let end_of_tables =
         tables.last().filter(|table| tokens.has_header(table)).map(|table| tokens.end_of_table(table));
-    let mut new: Vec<_> = nodes.iter().collect();
-    let mut staying = Vec::new();
+    let mut new_nodes: Vec<_> = nodes.iter().collect();
+    let mut kept_tables = Vec::new();
     for table in tables {
         let name = table.get_ref().get("name")?.get_ref().as_str()?;
         if let Some(node) = find(nodes, name) {
-            identify(&mut tokens, table, node);
-            new.retain(|other| other.name != node.name);
-            staying.push(table);
+            set_identity(&mut tokens, table, node);
+            new_nodes.retain(|other| other.name != node.name);
+            kept_tables.push(table);
         } else {
             tokens.remove_element(table);
         }
     }
+
     if let Some(end) = end_of_tables {
-        for node in new {
+        for node in new_nodes {
             tokens.add_lines(end, &format!("[[cluster.nodes]]\n{}", pairs(node).join("\n")));
         }
     } else {
-        let new: Vec<_> = new.into_iter().map(inline_table).collect();
-        tokens.extend_array(list, &staying, &new);
+        let new_tables: Vec<_> = new_nodes.into_iter().map(inline_table).collect();
+        tokens.extend_array(list, &kept_tables, &new_tables);
     }
     Some(tokens.into_text())
 }
@@ -132,7 +138,7 @@ fn remove_preferences(tokens: &mut Tokens<'_>, vip: &Value<'_>, nodes: &[Node]) 
     }
 }
 
-fn identify(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
+fn set_identity(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
     let mut missing = Vec::new();
     for pair in identity(node) {
         match table.get_ref().get(pair.key) {

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use healthcheck::{REDACTED, passwords};
-use toml::de::{DeTable, DeValue};
+use toml::de::{DeArray, DeTable, DeValue};
 
 use crate::text;
 
@@ -12,7 +12,7 @@ const SECRET_KEYS: [&str; 8] =
     ["args", "environment", "headers", "routing_key", "send", "send_hex", "smtp", "webhook"];
 
 #[derive(PartialEq, Eq, Hash)]
-pub(crate) enum Value {
+pub(super) enum Value {
     Text(String),
     Secret(String),
     /// A number, a boolean or a time.
@@ -24,9 +24,10 @@ pub(crate) enum Value {
 
 impl Value {
     /// Parses the content of a valid configuration file.
-    pub(crate) fn parse(bytes: &[u8]) -> Self {
+    pub(super) fn parse(bytes: &[u8]) -> Self {
         let text = text::decode(bytes);
-        Self::new("", &DeValue::Table(DeTable::parse_recoverable(&text).0.into_inner()), false)
+        let (file, _errors) = DeTable::parse_recoverable(&text);
+        Self::new("", &DeValue::Table(file.into_inner()), false)
     }
 
     fn new(key: &str, value: &DeValue<'_>, is_secret: bool) -> Self {
@@ -38,32 +39,38 @@ impl Value {
             DeValue::Float(number) => Self::Literal(number.to_string()),
             DeValue::Boolean(flag) => Self::Literal(flag.to_string()),
             DeValue::Datetime(time) => Self::Literal(time.to_string()),
-            DeValue::Array(list) => {
-                let items = list.iter().enumerate().map(|(position, item)| {
-                    match Self::new("", item.get_ref(), is_secret) {
-                        Self::Text(argument) if key == "command" && position > 0 => Self::Secret(argument),
-                        address @ Self::Text(_) if key == "realservers" => {
-                            Self::Table(vec![("address".to_owned(), address)])
-                        }
-                        item => item,
-                    }
-                });
-                Self::List(items.collect())
-            }
-            DeValue::Table(table) => {
-                // Any other table in the place of a secret only names the secret's file.
-                let is_secret = matches!(key, "environment" | "headers");
-                let entries = table.iter().map(|(key, value)| {
-                    (
-                        key.get_ref().escape_debug().to_string(),
-                        Self::new(key.get_ref(), value.get_ref(), is_secret),
-                    )
-                });
-                let mut entries: Vec<_> = entries.collect();
-                entries.sort_by(|a, b| a.0.cmp(&b.0));
-                Self::Table(entries)
-            }
+            DeValue::Array(list) => Self::list(key, list, is_secret),
+            DeValue::Table(table) => Self::table(key, table),
         }
+    }
+
+    fn list(key: &str, list: &DeArray<'_>, is_secret: bool) -> Self {
+        let mut items = Vec::with_capacity(list.len());
+        for (position, element) in list.iter().enumerate() {
+            let item = match Self::new("", element.get_ref(), is_secret) {
+                // The arguments of a program can contain secrets.
+                Self::Text(argument) if key == "command" && position > 0 => Self::Secret(argument),
+                // Both ways to write a realserver must compare equal.
+                address @ Self::Text(_) if key == "realservers" => {
+                    Self::Table(vec![("address".to_owned(), address)])
+                }
+                item => item,
+            };
+            items.push(item);
+        }
+        Self::List(items)
+    }
+
+    fn table(key: &str, table: &DeTable<'_>) -> Self {
+        // Any other table in the place of a secret only names the secret's file.
+        let has_secrets = matches!(key, "environment" | "headers");
+        let mut entries = Vec::with_capacity(table.len());
+        for (name, value) in table {
+            let value = Self::new(name.get_ref(), value.get_ref(), has_secrets);
+            entries.push((name.get_ref().escape_debug().to_string(), value));
+        }
+        entries.sort_by(|(name, _), (other_name, _)| name.cmp(other_name));
+        Self::Table(entries)
     }
 
     fn entries(&self) -> &[(String, Self)] {
@@ -74,7 +81,7 @@ impl Value {
         self.entries().iter().map(|(key, _)| key.as_str())
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
+    pub(super) fn get(&self, key: &str) -> Option<&Self> {
         let position = self.entries().binary_search_by_key(&key, |(key, _)| key).ok()?;
         self.entries().get(position).map(|(_, value)| value)
     }
@@ -96,7 +103,8 @@ impl Value {
             "nodes" | "pool" | "service" | "vip" => text("name"),
             "realservers" => text("name").or_else(|| {
                 let port = text("port").map(|port| format!(" port {port}"));
-                Some(text("address").or_else(|| text("file"))? + &port.unwrap_or_default())
+                let source = text("address").or_else(|| text("file"))?;
+                Some(source + &port.unwrap_or_default())
             }),
             _ => None,
         }

@@ -49,28 +49,31 @@ impl Config {
         purpose: &Purpose,
         path: &Path,
         bytes: &[u8],
-        known: &Discovered,
+        discovered: &Discovered,
         files: &FileCache,
     ) -> Result<Self, Report> {
         let text = &*text::decode(bytes);
         let problems = Problems::default();
-        match Self::read(purpose, path, text, known, files, &problems) {
-            Ok(config) if problems.is_empty() => {
-                if let Some(page) = config.status.as_ref().filter(|_| *purpose != Purpose::Description) {
-                    files.0.page_warnings.get_or_init(|| page.examine(&config.services));
-                }
-                let first_secret = problems.first_secret(text);
-                let line_warnings = problems.into_warnings(text);
-                Ok(Self {
-                    text: Secret::new(bytes.to_owned()),
-                    path: path.to_owned(),
-                    line_warnings,
-                    first_secret,
-                    ..config
-                })
-            }
-            _ => Err(problems.into_report(path, text.to_owned())),
+        let config = match Self::read(purpose, path, text, discovered, files, &problems) {
+            // Some errors, such as an unknown key, do not keep a reader from returning its value.
+            Ok(config) if problems.is_empty() => config,
+            _ => return Err(problems.into_report(path, text.to_owned())),
+        };
+
+        if let Some(page) = &config.status
+            && *purpose != Purpose::Description
+        {
+            files.entries.page_warnings.get_or_init(|| page.examine(&config.services));
         }
+        let first_secret = problems.first_secret(text);
+        let line_warnings = problems.into_warnings(text);
+        Ok(Self {
+            text: Secret::new(bytes.to_owned()),
+            path: path.to_owned(),
+            line_warnings,
+            first_secret,
+            ..config
+        })
     }
 
     /// Builds the configuration from the decoded text. The caller sets [`Config::text`] and [`Config::path`].
@@ -78,7 +81,7 @@ impl Config {
         purpose: &Purpose,
         path: &Path,
         text: &str,
-        known: &Discovered,
+        discovered: &Discovered,
         files: &FileCache,
         problems: &Problems,
     ) -> Result<Self, Reported> {
@@ -93,22 +96,26 @@ impl Config {
             let what = "this file was reduced for a witness, and lacks the services";
             return Err(problems.add_to_file(what, "copy the full lvsd.toml from a director"));
         }
+
         let directory = Directory {
             base: path.parent().unwrap_or_else(|| Path::new("")),
-            cache: &files.0,
+            cache: &files.entries,
             problems,
             has_secrets: !is_witness && *purpose != Purpose::Description,
             is_witness,
         };
         let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems, directory);
         let monitors = MonitorContext::default();
-        let sources = Sources::new(directory, known);
+        let sources = Sources::new(directory, discovered);
         size::check(&root, &sources)?;
+
+        // All these tables are read before the first `?`, so that each reports its errors.
         let (cluster, cluster_context) = cluster::cluster(&root, &monitors);
         let (vips, vip_index) = vip::vips(&root, &cluster_context, &monitors);
-        let realservers = RealserverReader { vips: &vip_index, monitors: &monitors, sources: &sources };
-        let services = service::services(&root, &realservers);
-        let has_vip_monitors = vips.iter().flat_map(|it| &it.owned).any(|vip| !vip.monitors.is_empty());
+        let realserver_reader = RealserverReader { vips: &vip_index, monitors: &monitors, sources: &sources };
+        let services = service::services(&root, &realserver_reader);
+        let has_vip_monitors =
+            vips.as_ref().is_ok_and(|vips| vips.owned.iter().any(|vip| !vip.monitors.is_empty()));
         let alerts = alert::alerts(&root, services.as_deref().ok(), has_vip_monitors);
         let downtime_log = alert::downtime_log(&root);
         let host = host::host(&root);
@@ -117,7 +124,9 @@ impl Config {
         if !is_reduced && root.get("vip").is_none() && root.get("service").is_none() {
             problems.add_to_file("nothing is configured", "add a [[vip]] and a [[service]]");
         }
-        let (cluster, vips) = (cluster?, vips?);
+
+        let cluster = cluster?;
+        let vips = vips?;
         if let Some(cluster) = &cluster {
             cluster::check_cib_size(&root, cluster, &vips.owned)?;
         }

@@ -88,8 +88,12 @@ pub fn reduce_for_witness(text: &[u8]) -> Option<Vec<u8>> {
 fn reduce(key: &str, value: &Value) -> Value {
     match value {
         Value::InlineTable(table) => {
-            let entry = |key: String| table.get(&key).map(|value| reduce(&key, value)).map(|it| (key, it));
-            let mut reduced: InlineTable = allowed_keys(key, table).into_iter().filter_map(entry).collect();
+            let mut reduced = InlineTable::new();
+            for inner_key in allowed_keys(key, table) {
+                if let Some(inner_value) = table.get(&inner_key) {
+                    reduced.insert(&inner_key, reduce(&inner_key, inner_value));
+                }
+            }
             let mandatory: &[&str] = match reduced.get("type").and_then(Value::as_str) {
                 Some("dns") => &["name"],
                 Some("mysql" | "postgresql") => &["user", "password_file"],
@@ -128,7 +132,11 @@ fn full_checksum(text: &[u8]) -> Option<[u8; 32]> {
     let text = str::from_utf8(text.strip_prefix(TITLE.as_bytes())?).ok()?.strip_prefix('\n')?;
     let (hash, rest) = text.strip_prefix(HASH_LABEL)?.split_once('\n')?;
     let (checksum, _) = rest.strip_prefix(CHECKSUM_LABEL)?.split_once('\n')?;
-    hexadecimal(checksum).ok().filter(|_| hash == hex(&Sha256::digest(rest)))?.try_into().ok()
+    let is_edited = hash != hex(&Sha256::digest(rest));
+    if is_edited {
+        return None;
+    }
+    hexadecimal(checksum).ok()?.try_into().ok()
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::Hash;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use failover::Role;
 use failover::keys::{KeyRing, ReadError};
@@ -22,12 +22,21 @@ use crate::report::Fault;
 
 /// The files that a configuration has read. Clones share the entries. All caches compare equal, so they do not affect `Config` equality.
 #[derive(Clone, Default)]
-pub struct FileCache(pub(crate) Arc<Entries>);
+pub struct FileCache {
+    pub(crate) entries: Arc<Entries>,
+}
+
+#[derive(Clone)]
+pub(crate) struct FileContent {
+    /// The permissions of the file.
+    pub(super) mode: u32,
+    pub(super) bytes: Arc<[u8]>,
+}
 
 #[derive(Default)]
 pub(crate) struct Entries {
     /// Secrets and certificates, with the permissions of their files.
-    pub(crate) contents: Cache<PathBuf, (u32, Arc<[u8]>)>,
+    pub(crate) contents: Cache<PathBuf, FileContent>,
     /// Validated CA files, each with its warning. Thousands of monitors can name the same bundle.
     pub(crate) authorities: Cache<PathBuf, Option<Fault>>,
     /// The cluster's signing keys, cached by file path and by whether a director reads them.
@@ -50,14 +59,16 @@ impl Entries {
 impl FileCache {
     /// The keys of the cluster as they were when the configuration was loaded.
     pub fn keys(&self, path: &Path, role: Role) -> Result<KeyRing, ReadError> {
-        self.0.keys(path, role)
+        self.entries.keys(path, role)
     }
 
     /// The files with secrets, certificates or keys that both configurations have read, with different contents.
     #[must_use]
     pub fn changed_since(&self, earlier: &Self) -> BTreeSet<PathBuf> {
-        let keys = self.0.keys.differing(&earlier.0.keys, PartialEq::ne).into_iter().map(|(path, _)| path);
-        keys.chain(self.0.contents.differing(&earlier.0.contents, |(_, new), (_, old)| new != old)).collect()
+        let key_files = self.entries.keys.differing(&earlier.entries.keys, PartialEq::ne);
+        let other_files =
+            self.entries.contents.differing(&earlier.entries.contents, |new, old| new.bytes != old.bytes);
+        key_files.into_iter().map(|(path, _)| path).chain(other_files).collect()
     }
 }
 
@@ -67,12 +78,11 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     /// Returns the cached value, or calls `read`. Errors are not cached. `read` runs unlocked, since a disk or a directory service can
     /// hang.
     pub(crate) fn get_or_read<E>(&self, key: K, read: impl FnOnce() -> Result<V, E>) -> Result<V, E> {
-        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(value) = entries().get(&key) {
+        if let Some(value) = self.lock().get(&key) {
             return Ok(value.clone());
         }
         let value = read()?;
-        entries().insert(key, value.clone());
+        self.lock().insert(key, value.clone());
         Ok(value)
     }
 
@@ -80,7 +90,7 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     where
         K: Clone,
     {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
+        self.lock().keys().cloned().collect()
     }
 
     fn differing(&self, other: &Self, differ: impl Fn(&V, &V) -> bool) -> Vec<K>
@@ -88,12 +98,16 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
         K: Clone,
     {
         // Both can be the same cache, so only one lock is held at a time.
-        let [own, other] =
-            [self, other].map(|cache| cache.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
-        own.into_iter()
-            .filter(|(key, value)| other.get(key).is_some_and(|it| differ(value, it)))
-            .map(|(key, _)| key)
-            .collect()
+        let mut entries = self.lock().clone();
+        let other_entries = other.lock().clone();
+        entries.retain(|key, value| {
+            other_entries.get(key).is_some_and(|other_value| differ(value, other_value))
+        });
+        entries.into_keys().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, FxHashMap<K, V>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

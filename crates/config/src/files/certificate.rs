@@ -56,6 +56,7 @@ impl CertificateFiles {
         if private_key.is_err() && key_text.has_encrypted_key() {
             return Err(EncryptedKey(key));
         }
+
         let chain: Result<Vec<_>, _> = certificate_text.certificates().collect();
         let chain = chain.map_err(|_| Damaged(certificate.clone()))?;
         if chain.is_empty() {
@@ -65,6 +66,7 @@ impl CertificateFiles {
             pem::Error::NoItemsFound => NoKey(key.clone()),
             _ => DamagedKey(key.clone()),
         })?;
+
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
         builder.with_single_cert(chain, private_key).map_err(|cause| Mismatch { key, certificate, cause })

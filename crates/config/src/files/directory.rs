@@ -1,7 +1,6 @@
 //! Reads the files that the configuration names, relative to its directory and through the cache.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use failover::Role;
 use healthcheck::User;
@@ -9,7 +8,7 @@ use healthcheck::pem::Pem;
 use nix::unistd::geteuid;
 use rustls::RootCertStore;
 
-use super::cache::Entries;
+use super::cache::{Entries, FileContent};
 use super::certificate::skipped_certificate;
 use super::program::{Runnable, check_libraries};
 use super::{MAX_BYTES, absolute, mode, read_limited};
@@ -31,55 +30,61 @@ pub(crate) struct Directory<'c> {
 
 impl Directory<'_> {
     /// Reads a password: the only line of a file that only its owner can access. Blank lines do not count.
-    pub(crate) fn secret(self, text: &str, help: &'static str) -> Result<String, Fault> {
-        let path = self.path(text);
-        let (mode, bytes) = self.read(text, help)?;
+    pub(crate) fn secret(self, written_path: &str, help: &'static str) -> Result<String, Fault> {
+        let path = self.path(written_path);
+        let FileContent { mode, bytes } = self.read(written_path, help)?;
         if mode & 0o077 != 0 {
-            let what = format!("{} is open to others than its owner", quoted(text));
+            let what = format!("{} is open to others than its owner", quoted(written_path));
             return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
         }
+
         let content = text::decode(&bytes);
         let mut lines: Vec<_> = content.split(['\r', '\n']).filter(|line| !line.is_empty()).collect();
         // A single line of spaces is a valid secret.
         if lines.len() > 1 {
             lines.retain(|line| !line.trim().is_empty());
         }
-        let remedy = match lines.as_slice() {
-            [] => return Err(Fault::new(format!("{} is empty", quoted(text)), help)),
-            [line] if line.contains(text::is_raw) => "save the file as UTF-8",
-            [line] if line.contains(char::is_control) => "remove tabs and other control characters",
-            [line] => {
-                if line.starts_with(is_invisible) || line.ends_with(is_invisible) {
-                    let what = "the secret begins or ends with a space or another invisible character";
-                    self.problems.warn_of_file(
-                        &path,
-                        what,
-                        "remove that character, unless it belongs to the secret",
-                    );
-                }
-                return Ok((*line).to_owned());
+        let not_one_line =
+            |remedy| Fault::new(format!("{} is not one line of text", quoted(written_path)), remedy);
+        let line = match *lines.as_slice() {
+            [] => return Err(Fault::new(format!("{} is empty", quoted(written_path)), help)),
+            [line] => line,
+            _ => {
+                return Err(not_one_line(
+                    "keep only the line with the secret; the file cannot have comments",
+                ));
             }
-            _ => "keep only the line with the secret; the file cannot have comments",
         };
-        Err(Fault::new(format!("{} is not one line of text", quoted(text)), remedy))
+
+        if line.contains(text::is_raw) {
+            return Err(not_one_line("save the file as UTF-8"));
+        }
+        if line.contains(char::is_control) {
+            return Err(not_one_line("remove tabs and other control characters"));
+        }
+        if line.starts_with(is_invisible) || line.ends_with(is_invisible) {
+            let what = "the secret begins or ends with a space or another invisible character";
+            self.problems.warn_of_file(&path, what, "remove that character, unless it belongs to the secret");
+        }
+        Ok(line.to_owned())
     }
 
     /// Checks that a PEM file contains a CA certificate, and returns the absolute path.
-    pub(crate) fn authorities(self, text: &str) -> Result<PathBuf, Fault> {
+    pub(crate) fn authorities(self, written_path: &str) -> Result<PathBuf, Fault> {
         const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
                             file is";
-        let path = self.path(text);
+        let path = self.path(written_path);
         if self.is_witness {
             return Ok(path);
         }
         let warning = self.cache.authorities.get_or_read(path.clone(), || {
-            let (_, bytes) = self.read(text, HELP)?;
+            let bytes = self.read(written_path, HELP)?.bytes;
             let pem = Pem::decode(&bytes);
             let (usable, unusable) =
                 RootCertStore::empty().add_parsable_certificates(pem.certificates().flatten());
             if usable == 0 {
                 let help = skipped_certificate(&pem).map_or_else(|| HELP.into(), |fault| fault.help);
-                return Err(Fault::new(format!("{} holds no certificate", quoted(text)), help));
+                return Err(Fault::new(format!("{} holds no certificate", quoted(written_path)), help));
             }
             Ok(bundle_warning(&pem, unusable))
         })?;
@@ -91,26 +96,28 @@ impl Directory<'_> {
 
     /// Validates the cluster's key file. A missing or unreadable file, or a wrong owner or mode, is tolerated: the configuration may be
     /// checked on another machine or by another user.
-    pub(crate) fn keys(self, text: &str, role: Role) -> Result<PathBuf, Fault> {
-        let path = self.path(text);
+    pub(crate) fn keys(self, written_path: &str, role: Role) -> Result<PathBuf, Fault> {
+        let path = self.path(written_path);
         match self.cache.keys(&path, role).err().and_then(|error| error.fault()) {
             None => Ok(path),
-            Some((what, help)) => Err(Fault::new(format!("{}: {what}", quoted(text)), help)),
+            Some((what, help)) => Err(Fault::new(format!("{}: {what}", quoted(written_path)), help)),
         }
     }
 
     /// Checks that a program can be run, and selects its user; see [`Runnable::validate`].
     pub(crate) fn program(
         self,
-        text: &str,
+        written_path: &str,
         user: Option<&User>,
         help: &'static str,
     ) -> Result<Runnable, Fault> {
         if self.is_witness {
-            return Ok(Runnable { path: self.path(text), user: None, warning: None, defect: None });
+            return Ok(Runnable { path: self.path(written_path), user: None, warning: None, defect: None });
         }
-        let key = (text.to_owned(), user.cloned());
-        self.cache.programs.get_or_read(key, || Runnable::validate(self.path(text), text, user, help))
+        let key = (written_path.to_owned(), user.cloned());
+        self.cache
+            .programs
+            .get_or_read(key, || Runnable::validate(self.path(written_path), written_path, user, help))
     }
 
     /// If root runs the program, checks that other users cannot change the files named by a loader variable such as `LD_LIBRARY_PATH`.
@@ -126,16 +133,19 @@ impl Directory<'_> {
     }
 
     /// Returns the permissions and the content of a regular file.
-    fn read(self, text: &str, help: &'static str) -> Result<(u32, Arc<[u8]>), Fault> {
-        let path = self.path(text);
-        let unreadable = |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(text)), help);
+    fn read(self, written_path: &str, help: &'static str) -> Result<FileContent, Fault> {
+        let path = self.path(written_path);
+        let unreadable =
+            |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(written_path)), help);
         self.cache.contents.get_or_read(path.clone(), || {
-            Ok((mode(&path, text, "read", help)?, read_limited(&path, MAX_BYTES).map_err(unreadable)?.into()))
+            let mode = mode(&path, written_path, "read", help)?;
+            let bytes = read_limited(&path, MAX_BYTES).map_err(unreadable)?;
+            Ok(FileContent { mode, bytes: bytes.into() })
         })
     }
 
-    pub(crate) fn path(self, text: &str) -> PathBuf {
-        absolute(self.base.join(text))
+    pub(crate) fn path(self, written_path: &str) -> PathBuf {
+        absolute(self.base.join(written_path))
     }
 }
 

@@ -28,8 +28,10 @@ const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
 
 /// The user that runs programs without a `user` key. `None` if this process cannot switch users, or no default user exists.
 pub(crate) fn default_user() -> Option<User> {
-    let mut names = DEFAULT_USERS.iter().filter(|_| can_change_user());
-    names.find_map(|name| users::find(name).ok().flatten())
+    if !can_change_user() {
+        return None;
+    }
+    DEFAULT_USERS.iter().find_map(|name| users::find(name).ok().flatten())
 }
 
 /// An external program whose path and user have been validated.
@@ -50,32 +52,49 @@ impl Runnable {
     pub(super) fn validate(
         path: PathBuf,
         text: &str,
-        named: Option<&User>,
+        user: Option<&User>,
         help: &'static str,
     ) -> Result<Self, Fault> {
         let name = quoted(text);
         let access = executable(&path, text, help)?;
-        if let Some(user) = named {
-            let warning =
-                no_capability(&format!("the user {} cannot run {name}", user.name)).filter(|_| user.uid != 0);
-            return fault(&name, &access, named)
-                .map_or_else(|| Ok(Self::examine(path, named.cloned(), warning)), Err);
-        }
-        let default = default_user();
-        if default.is_none() && can_change_user() {
+        let Some(user) = user else { return Self::for_default_user(path, &name, &access) };
+
+        check_access(&name, &access, Some(user))?;
+        let warning = if user.uid == 0 {
+            None
+        } else {
+            capability_warning(&format!("the user {} cannot run {name}", user.name))
+        };
+        Ok(Self::examine(path, Some(user.clone()), warning))
+    }
+
+    /// Selects the default user, or root if only root can run the program.
+    fn for_default_user(path: PathBuf, name: &str, access: &Access) -> Result<Self, Fault> {
+        let user = default_user();
+        if user.is_none() && can_change_user() {
             let what = "there is no user to run programs: neither `_lvsd` nor `nobody` exists";
             return Err(Fault::new(what, "create one with `useradd --system _lvsd`"));
         }
-        let closed = default.as_ref().and_then(|user| closed(&name, &access, user));
-        let (user, warning) = match (replaceable(&name, &access), closed) {
-            (None, None) => (default, no_capability(&format!("root runs {name}"))),
-            (Some(fault), None) if !is_unprivileged_root() => (default, Some(fault)),
-            (None, Some(Fault { what, help })) if access.closed_to(&root()).is_none() => {
-                let help = format!("{help}, or write user = \"root\"");
-                (None, Some(Fault::new(format!("{what}, so root runs it"), help)))
+        let denial = user.as_ref().and_then(|user| permission_fault(name, access, user));
+
+        if let Some(fault) = replacement_fault(name, access) {
+            let would_run_as_root = denial.is_some() || is_unprivileged_root();
+            if would_run_as_root {
+                return Err(fault);
             }
-            (Some(fault), _) | (None, Some(fault)) => return Err(fault),
-        };
+            return Ok(Self::examine(path, user, Some(fault)));
+        }
+
+        if let Some(fault) = denial {
+            if access.closed_to(&root()).is_some() {
+                return Err(fault);
+            }
+            let what = format!("{}, so root runs it", fault.what);
+            let help = format!("{}, or write user = \"root\"", fault.help);
+            return Ok(Self::examine(path, None, Some(Fault::new(what, help))));
+        }
+
+        let warning = capability_warning(&format!("root runs {name}"));
         Ok(Self::examine(path, user, warning))
     }
 
@@ -99,17 +118,25 @@ fn executable(path: &Path, text: &str, help: &'static str) -> Result<Access, Fau
     Access::follow(path).map_err(|cause| Fault::new(format!("{name} cannot be run: {cause}"), help))
 }
 
-/// Why a user must not run a program, or cannot.
-fn fault(name: &str, access: &Access, user: Option<&User>) -> Option<Fault> {
-    replaceable(name, access).or_else(|| closed(name, access, user?))
+/// Fails if other users can replace a program, or if `user` cannot run it.
+fn check_access(name: &str, access: &Access, user: Option<&User>) -> Result<(), Fault> {
+    if let Some(fault) = replacement_fault(name, access) {
+        return Err(fault);
+    }
+    if let Some(user) = user
+        && let Some(fault) = permission_fault(name, access, user)
+    {
+        return Err(fault);
+    }
+    Ok(())
 }
 
-fn replaceable(name: &str, access: &Access) -> Option<Fault> {
+fn replacement_fault(name: &str, access: &Access) -> Option<Fault> {
     let Obstacle { at, remedy } = access.replaceable()?;
     Some(Fault::new(format!("other users can replace {name}, because they can change {at:?}"), remedy))
 }
 
-fn closed(name: &str, access: &Access, user: &User) -> Option<Fault> {
+fn permission_fault(name: &str, access: &Access, user: &User) -> Option<Fault> {
     let Obstacle { at, remedy } = access.closed_to(user)?;
     let what = format!("the user {} cannot run {name}, because {at:?} is closed to it", user.name);
     Some(Fault::new(what, remedy))
@@ -121,7 +148,7 @@ fn is_unprivileged_root() -> bool {
 }
 
 /// Warns about a `consequence` if this process is root but cannot run programs as another user.
-fn no_capability(consequence: &str) -> Option<Fault> {
+fn capability_warning(consequence: &str) -> Option<Fault> {
     let what = format!("{consequence}, because lvsd has no CAP_SETUID or no CAP_SETGID");
     is_unprivileged_root().then(|| Fault::new(what, "install the lvsd.service of this version"))
 }
@@ -135,16 +162,14 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
     let user = match user {
         None => default_user(),
         Some(name) => {
-            Some(users::find(name).ok().flatten().ok_or_else(|| format!("there is no user {name}"))?)
+            let account = users::find(name).ok().flatten();
+            Some(account.ok_or_else(|| format!("there is no user {name}"))?)
         }
     };
     let text = path.to_string_lossy();
     let path = absolute(PathBuf::from(&*text));
-    let fault = match executable(&path, &text, "") {
-        Ok(access) => fault(&quoted(&text), &access, user.as_ref()),
-        Err(fault) => Some(fault),
-    };
-    fault.map_or(Ok(()), |fault| Err(fault.what))
+    let access = executable(&path, &text, "").map_err(|fault| fault.what)?;
+    check_access(&quoted(&text), &access, user.as_ref()).map_err(|fault| fault.what)
 }
 
 /// Checks that only root can change the files in the value of a loader variable.

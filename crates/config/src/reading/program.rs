@@ -26,16 +26,16 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
     const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
                         this file is, and arguments stand in `args`";
     let arguments = section.each("args", "write args = [\"--to\", \"oncall\"]", value::argument);
-    let named = named_user(section);
+    let configured_user = named_user(section);
+    let valid_user = configured_user.as_ref().ok().and_then(Option::as_ref);
     let run = section.required_at("run", HELP, |value| {
-        section.directory.program(
-            value::text(value, HELP)?,
-            named.as_ref().ok().and_then(Option::as_ref),
-            HELP,
-        )
+        section.directory.program(value::text(value, HELP)?, valid_user, HELP)
     });
-    let (path, user) = accept(run?, section);
-    named?;
+
+    let run = run?;
+    warn_of_program(&run, section);
+    let Runnable { path, user, .. } = run.value;
+    configured_user?;
     let arguments = arguments?.unwrap_or_default();
     if passwords::in_arguments(&arguments).next().is_some() {
         section.problems.note_secret(section.key_or_table_span("args"));
@@ -47,7 +47,9 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
 pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported> {
     const HELP: &str = "write user = \"_lvsd\"";
     if section.directory.is_witness {
-        return section.optional("user", |value| value::text(value, HELP)).map(|_| None);
+        // The user need not exist on a witness, so only the type of the value is checked.
+        section.optional("user", |value| value::text(value, HELP))?;
+        return Ok(None);
     }
     section.optional("user", |value| {
         let name = value::text(value, HELP)?;
@@ -64,27 +66,28 @@ pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported
     })
 }
 
-/// Reports the warnings about the program of `section`, and returns the program's path and user.
-pub(crate) fn accept(at: At<Runnable>, section: &Section<'_>) -> (PathBuf, Option<User>) {
-    let Runnable { path, user, warning, defect } = at.value;
+/// Reports the warnings about the program of `section`.
+pub(crate) fn warn_of_program(program: &At<Runnable>, section: &Section<'_>) {
+    let Runnable { path, user, warning, defect } = &program.value;
     let problems = section.problems;
     match defect {
         None => {}
         Some(Defect::NotInPath(_)) if sets_search_path(section) => {}
         Some(defect) => {
-            let Fault { what, help } = defect.describe(&path);
-            problems.warn(at.span, &what, help);
+            let Fault { what, help } = defect.describe(path);
+            problems.warn(program.span, &what, help);
         }
     }
     if let Some(Fault { what, help }) = warning {
-        problems.warn(at.span, &what, help);
-    } else if let Some(User { name, .. }) = user.as_ref().filter(|user| users::is_unanswered(&user.name)) {
+        problems.warn(program.span, what, help.clone());
+    } else if let Some(User { name, .. }) = user
+        && users::is_unanswered(name)
+    {
         let what = format!(
             "a directory service does not answer, so {name} may lack groups until the service answers"
         );
-        problems.warn(at.span, &what, "");
+        problems.warn(program.span, &what, "");
     }
-    (path, user)
 }
 
 fn sets_search_path(section: &Section<'_>) -> bool {

@@ -35,9 +35,9 @@ pub(crate) fn secret<T>(
     parse: impl Fn(&str) -> Result<T, Fault>,
 ) -> impl Fn(&DeValue<'_>) -> Result<Secret<T>, Fault> {
     move |value| match value {
-        DeValue::Table(table) => match table.get("file").filter(|_| table.len() == 1) {
-            Some(path) => file(directory, path.get_ref(), &parse),
-            None => Err(Fault::new(
+        DeValue::Table(table) => match table.get("file") {
+            Some(path) if table.len() == 1 => file(directory, path.get_ref(), &parse),
+            _ => Err(Fault::new(
                 "this table must have only the key `file`",
                 "write { file = \"PATH\" }, or a string",
             )),
@@ -54,7 +54,7 @@ pub(crate) fn file<T>(
 ) -> Result<Secret<T>, Fault> {
     let path = value::text(path, FILE_HELP)?;
     let placeholder =
-        PLACEHOLDERS.iter().filter(|_| !directory.has_secrets).find_map(|text| parse(text).ok());
+        if directory.has_secrets { None } else { PLACEHOLDERS.iter().find_map(|text| parse(text).ok()) };
     let value = match placeholder {
         Some(placeholder) => placeholder,
         None => parse(&directory.secret(path, FILE_HELP)?)?,

@@ -38,6 +38,15 @@ pub(crate) fn read<'a, T>(
     }
 }
 
+/// Converts each of `values` with `reader`, and records all failures.
+pub(crate) fn read_all<'a, T>(
+    problems: &Problems,
+    values: &'a [Value<'a>],
+    reader: impl Fn(&'a DeValue<'a>) -> Result<T, Fault>,
+) -> Result<Vec<T>, Reported> {
+    collect_all(values.iter().map(|value| Ok(read(problems, value, &reader)?.value)))
+}
+
 /// The elements of a list, or the value itself if it is no list.
 pub(crate) fn one_or_many<'a>(value: &'a Value<'a>) -> &'a [Value<'a>] {
     value.get_ref().as_array().map_or_else(|| slice::from_ref(value), AsRef::as_ref)
@@ -48,10 +57,16 @@ pub(crate) fn one_or_many<'a>(value: &'a Value<'a>) -> &'a [Value<'a>] {
 pub(crate) fn collect_all<T, C: FromIterator<T>>(
     results: impl IntoIterator<Item = Result<T, Reported>>,
 ) -> Result<C, Reported> {
-    let mut outcome = Ok(());
-    let values = results.into_iter().filter_map(|result| result.map_err(|error| outcome = Err(error)).ok());
-    let values = values.collect();
-    outcome.map(|()| values)
+    let mut results = results.into_iter().fuse();
+    let collection = results.by_ref().collect();
+    // `collect` stops at the first error. The remaining elements report their problems when they are evaluated.
+    for _result in results {}
+    collection
+}
+
+/// [`collect_all`] for checks that yield no value.
+pub(crate) fn check_all(results: impl IntoIterator<Item = Result<(), Reported>>) -> Result<(), Reported> {
+    collect_all(results)
 }
 
 /// The keys that a TOML table accepts, and the texts for errors about the table.
@@ -121,7 +136,8 @@ impl<'a> Section<'a> {
     ) -> Self {
         let mut section = Self { schema, span, problems, directory, table, misspelt: Vec::new() };
         for key in table.keys() {
-            let (name, span) = (key.get_ref().as_ref(), key.span().into());
+            let name = key.get_ref().as_ref();
+            let span = key.span().into();
             if !schema.keys.contains(&name) {
                 section.report_unknown(name, span);
             }
@@ -132,13 +148,16 @@ impl<'a> Section<'a> {
     fn report_unknown(&mut self, key: &str, span: Span) {
         let Schema { title, keys, .. } = self.schema;
         let what = format!("{title} has no key {}", quoted(key));
-        let is_file = keys.contains(&"service") && keys.contains(&"cluster");
-        if let Some((_, help)) = NESTED.iter().find(|(nested, _)| is_file && *nested == key) {
+        let is_top_level = keys.contains(&"service") && keys.contains(&"cluster");
+        if is_top_level && let Some((_, help)) = NESTED.iter().find(|(nested, _)| *nested == key) {
             self.problems.add(span, what, *help);
             return;
         }
-        let is_equivalent = |(own, others): &&(&str, &[&str])| keys.contains(own) && others.contains(&key);
-        if let Some((meant, _)) = EQUIVALENTS.iter().find(is_equivalent) {
+
+        let equivalent = EQUIVALENTS
+            .iter()
+            .find(|(lvsd_key, foreign_keys)| keys.contains(lvsd_key) && foreign_keys.contains(&key));
+        if let Some((meant, _)) = equivalent {
             let help = match *meant {
                 "monitor" => "it belongs to a monitor, such as monitor = { type = \"http\", path = \"/\", interval = \"5s\" }".to_owned(),
                 _ => format!("lvsd has `{meant}` for this; `lvsd import` converts whole files"),
@@ -147,6 +166,7 @@ impl<'a> Section<'a> {
             self.misspelt.push((meant, reported));
             return;
         }
+
         match self.problems.nearest(key, keys.iter().copied()) {
             Some(meant) => {
                 let reported = self.problems.add(span, what, did_you_mean(meant));
@@ -282,10 +302,13 @@ impl<'a> Section<'a> {
         &self,
         kind: &str,
         name: At<&str>,
-        known: impl Iterator<Item = &'n str>,
+        candidates: impl Iterator<Item = &'n str>,
     ) -> Reported {
-        let help =
-            self.problems.help_for_unknown(name.value, known, "add it, or use the name of one in the file");
+        let help = self.problems.help_for_unknown(
+            name.value,
+            candidates,
+            "add it, or use the name of one in the file",
+        );
         self.problems.add(name.span, format!("there is no [[{kind}]] called {}", quoted(name.value)), help)
     }
 
@@ -303,9 +326,8 @@ impl<'a> Section<'a> {
 
     /// Reports two keys that exclude each other.
     pub(crate) fn exclusive(&self, a: &'static str, b: &'static str) -> Result<(), Reported> {
-        let (Some(one), Some(other)) = (self.key_span(a), self.key_span(b)) else {
-            return Ok(());
-        };
+        let Some(one) = self.key_span(a) else { return Ok(()) };
+        let Some(other) = self.key_span(b) else { return Ok(()) };
         let what = format!("`{a}` and `{b}` exclude each other");
         Err(self.problems.add_collision(one.max(other), one.min(other), what, "keep one of them"))
     }
@@ -331,8 +353,7 @@ impl<'a> Section<'a> {
         if self.get(key).is_none() {
             return Ok(None);
         }
-        let elements = self.list(key, help)?.iter();
-        collect_all(elements.map(|value| Ok(read(self.problems, value, &reader)?.value))).map(Some)
+        read_all(self.problems, self.list(key, help)?, reader).map(Some)
     }
 
     /// Reads an optional list of tables, each with `reader`.
@@ -393,7 +414,10 @@ impl<K: Hash + Eq> Unique<K> {
 
     /// Claims `key` for the item at `span`. If the key is taken, returns the span of the earlier item.
     pub(crate) fn claim(&mut self, key: K, span: Span) -> Result<(), Span> {
-        self.0.insert(key, span).map_or(Ok(()), Err)
+        match self.0.insert(key, span) {
+            Some(earlier) => Err(earlier),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<Span> {

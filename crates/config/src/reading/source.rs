@@ -12,7 +12,7 @@ use toml_parser::lexer::TokenKind;
 
 use crate::diagnostic::Span;
 use crate::files::read_limited;
-use crate::report::{Problems, Report, Reported, quoted};
+use crate::report::{Fault, Problems, Report, Reported, quoted};
 use crate::text::find_raw;
 
 /// The maximum size of the file in bytes. A hundred thousand realservers take less.
@@ -59,12 +59,13 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
 
 /// Parses TOML. Duplicate keys are reported, but the rest of the file is still checked.
 pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Reported> {
-    if text.bytes().filter(|byte| matches!(byte, b',' | b'=' | b'[' | b'{' | b'\n')).count() > MAX_SEPARATORS
-    {
+    let separators = text.bytes().filter(|byte| matches!(byte, b',' | b'=' | b'[' | b'{' | b'\n')).count();
+    if separators > MAX_SEPARATORS {
         let what = format!("the file has more values and lines than the limit of {MAX_SEPARATORS}");
         return Err(problems.add_to_file(what, "move realservers into a [[pool]] or a `file`"));
     }
     check_tables(text, problems)?;
+
     let parsed = DeTable::parse(text);
     if let Some(span) = first_raw_byte(text, parsed.as_ref().ok().map(Spanned::get_ref)) {
         return Err(problems.add(
@@ -73,42 +74,47 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
             "save the file as UTF-8, or is it the right one?",
         ));
     }
-    let first = match parsed {
-        Ok(file) => return Ok(file.into_inner()),
-        Err(error) => error,
-    };
-    if text.len() > MAX_RECOVERABLE_BYTES {
-        return Err(syntax(text, &first, problems));
+    match parsed {
+        Ok(file) => Ok(file.into_inner()),
+        Err(error) if text.len() > MAX_RECOVERABLE_BYTES => Err(report_syntax_error(text, &error, problems)),
+        Err(_) => recover(text, problems),
     }
+}
+
+/// Reports all syntax errors of an invalid text. Still returns its values if the only errors are single duplicate keys.
+fn recover<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Reported> {
     let (file, mut errors) = DeTable::parse_recoverable(text);
     errors.sort_by_key(start);
     // Each list that is still open at the end of the file has the same error.
     errors.dedup_by(|a, b| (a.span(), a.message()) == (b.span(), b.message()));
-    let mut readable = Ok(());
+
+    // Without its header, a table repeats the keys of the table above. One message replaces the errors about those keys.
+    let mut outcome = Ok(());
     for table in joined_tables(text, &errors) {
         let is_inside = |error: &mut Error| error.message() == DUPLICATE && table.contains(&start(error));
-        if let Some(span) = errors.extract_if(.., is_inside).filter_map(|it| it.span()).map(Span::from).min()
-        {
+        let duplicates: Vec<_> = errors.extract_if(.., is_inside).collect();
+        if let Some(span) = duplicates.iter().filter_map(Error::span).map(Span::from).min() {
             let what = "this table has a second `name`: the header of a new table seems to be missing";
             let help = "begin each service with a line [[service]], each vip with [[vip]], and each pool with [[pool]]";
-            readable = Err(problems.add(span, what, help));
+            outcome = Err(problems.add(span, what, help));
         }
     }
+
     let mut line_end = 0;
     for error in &errors {
-        let fatal = error.message() != DUPLICATE;
-        if fatal && start(error) < line_end {
+        let is_fatal = error.message() != DUPLICATE;
+        if is_fatal && start(error) < line_end {
             continue;
         }
-        let reported = syntax(text, error, problems);
-        if fatal {
-            readable = Err(reported);
+        let reported = report_syntax_error(text, error, problems);
+        if is_fatal {
+            outcome = Err(reported);
             // Skip the rest of the line: further errors there mostly follow from the first error.
             let rest = text.get(start(error)..).unwrap_or_default();
             line_end = start(error) + rest.find('\n').unwrap_or(rest.len()) + 1;
         }
     }
-    readable.map(|()| file.into_inner())
+    outcome.map(|()| file.into_inner())
 }
 
 /// Refuses a file whose tables would take much more memory than those of any valid file of its size, or more than this process can get.
@@ -126,6 +132,7 @@ fn check_tables(text: &str, problems: &Problems) -> Result<(), Reported> {
         bytes += token.span().len();
         previous = token.kind();
     }
+
     let limit = MIN_TABLE_LIMIT.max(bytes / BYTES_PER_TABLE);
     if tables > limit {
         let what = format!(
@@ -162,8 +169,10 @@ fn joined_tables(text: &str, errors: &[Error]) -> Vec<Range<usize>> {
         let key = error.span().filter(|span| text.get(span.clone()) == Some("name"))?;
         let begins_line = text.get(..key.start)?.trim_end_matches([' ', '\t']).ends_with('\n');
         let next = headers.partition_point(|header| header.start() < key.start);
-        let header =
-            headers.get(next.checked_sub(1)?).filter(|it| begins_line && it.as_str().ends_with("[["))?;
+        let header = headers.get(next.checked_sub(1)?)?;
+        if !begins_line || !header.as_str().ends_with("[[") {
+            return None;
+        }
         Some(header.end()..headers.get(next).map_or(text.len(), Match::start))
     };
     errors.iter().filter(|error| error.message() == DUPLICATE).filter_map(table).take(Report::SHOWN).collect()
@@ -171,15 +180,16 @@ fn joined_tables(text: &str, errors: &[Error]) -> Vec<Range<usize>> {
 
 /// Finds a non-UTF-8 byte outside comments, which may have any encoding. Without a parsed `file`, comments are guessed from `#`.
 fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
-    let within = |span: Range<usize>| {
+    let raw_byte_in = |span: Range<usize>| {
         let found = find_raw(text.get(span.clone())?)?;
         Some(Span { start: span.start + found.start, end: span.start + found.end })
     };
-    let first = within(0..text.len())?;
+    let first = raw_byte_in(0..text.len())?;
     let Some(file) = file else {
         let line = text.get(..first.start)?.rsplit('\n').next()?;
-        return (!line.contains('#')).then_some(first);
+        return if line.contains('#') { None } else { Some(first) };
     };
+
     let mut strings: Vec<_> = file.keys().map(Spanned::span).collect();
     let mut values: Vec<_> = file.values().collect();
     while let Some(value) = values.pop() {
@@ -192,7 +202,7 @@ fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
             _ => strings.push(value.span()),
         }
     }
-    strings.into_iter().filter_map(within).min()
+    strings.into_iter().filter_map(raw_byte_in).min()
 }
 
 /// The error message of [`toml`]'s parser for a duplicate key.
@@ -203,7 +213,7 @@ fn start(error: &Error) -> usize {
     error.span().map_or(0, |span| span.start)
 }
 
-fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
+fn report_syntax_error(text: &str, error: &Error, problems: &Problems) -> Reported {
     const GRAMMAR: &str = "see https://toml.io for the grammar";
     let Some(span) = error.span() else {
         return problems.add_to_file(error.message(), GRAMMAR);
@@ -213,17 +223,15 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
         let what = format!("the key {key} is here a second time");
         return problems.add(span.into(), what, "take one of the two out");
     }
+
     let (before, rest) = text.split_at_checked(span.start).unwrap_or_default();
-    let line = [before.rsplit('\n').next(), rest.lines().next()].map(Option::unwrap_or_default).concat();
-    // Search only outside quotes: strings may contain typographic quotes and no-break spaces.
-    let mut outside = line.split(['"', '\'']).step_by(2);
-    let lookalike = |part: &str| LOOKALIKES.iter().find(|(characters, ..)| part.contains(*characters));
-    if let Some((_, what, help)) = outside.find_map(lookalike).filter(|_| !line.contains('#')) {
-        return problems.add(span.into(), *what, *help);
+    let line_head = before.rsplit('\n').next().unwrap_or_default();
+    let line_tail = rest.lines().next().unwrap_or_default();
+    let line = format!("{line_head}{line_tail}");
+    if let Some(fault) = lookalike(&line).or_else(|| foreign_syntax(&line, error)) {
+        return problems.add(span.into(), fault.what, fault.help);
     }
-    if let Some((what, help)) = foreign_syntax(&line, error) {
-        return problems.add(span.into(), what, help);
-    }
+
     let Some((span, word)) = bare_word(before, rest) else {
         return problems.add(span.into(), error.message(), GRAMMAR);
     };
@@ -235,40 +243,50 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
     problems.add(span, format!("{} is not a value", quoted(&word)), help)
 }
 
-/// Recognises the syntax of other formats in the line of an error. Returns the problem and the remedy.
-fn foreign_syntax(line: &str, error: &Error) -> Option<(&'static str, &'static str)> {
+/// Recognises the syntax of other formats in the line of an error.
+fn foreign_syntax(line: &str, error: &Error) -> Option<Fault> {
     static COMMENT: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"^\s*(!|//)|^([^"'#]|"([^"\\]|\\.)*"|'[^']*')*(;|\s//|\s!)"#).expect("a valid pattern")
     });
     if line.trim_start().starts_with("```") {
-        Some(("this line is a code fence of Markdown", "take it out"))
-    } else if line.contains('\\') && ["escape", "unicode"].iter().any(|it| error.message().contains(it)) {
-        Some((
+        Some(Fault::new("this line is a code fence of Markdown", "take it out"))
+    } else if line.contains('\\') && ["escape", "unicode"].iter().any(|word| error.message().contains(word)) {
+        Some(Fault::new(
             "in double quotes, a backslash begins an escape sequence, and this is not one",
             r"use single quotes, which keep backslashes: matches = '\d+'",
         ))
-    } else {
-        COMMENT.is_match(line).then_some((
+    } else if COMMENT.is_match(line) {
+        Some(Fault::new(
             "`;`, `//` and `!` have no meaning in this file",
             "comments begin with `#`, and each key has its own line",
         ))
+    } else {
+        None
     }
 }
 
-/// What web pages and word processors put in place of ASCII: the characters, the problem and the remedy.
-const LOOKALIKES: [(&[char], &str, &str); 2] = [
-    (
-        &['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'],
-        "this line has typographic quotes",
-        "replace them by \"",
-    ),
-    (&['\u{a0}', '\u{202f}'], "this line has a no-break space", "replace it by an ordinary blank"),
-];
+/// Recognises the characters that web pages and word processors put in place of ASCII. Comments and strings may contain them.
+fn lookalike(line: &str) -> Option<Fault> {
+    if line.contains('#') {
+        return None;
+    }
+    let unquoted_parts = line.split(['"', '\'']).step_by(2);
+    for part in unquoted_parts {
+        if part.contains(['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}']) {
+            return Some(Fault::new("this line has typographic quotes", "replace them by \""));
+        }
+        if part.contains(['\u{a0}', '\u{202f}']) {
+            return Some(Fault::new("this line has a no-break space", "replace it by an ordinary blank"));
+        }
+    }
+    None
+}
 
 /// Returns the unquoted word that spans the boundary of `before` and `rest`, if the word stands where TOML expects a value.
 fn bare_word(before: &str, rest: &str) -> Option<(Span, String)> {
-    let ends = |c: char| c.is_whitespace() || "=,[]{}#\"'".contains(c);
-    let (head, tail) = (before.rsplit(ends).next()?, rest.split(ends).next()?);
+    let is_delimiter = |c: char| c.is_whitespace() || "=,[]{}#\"'".contains(c);
+    let head = before.rsplit(is_delimiter).next()?;
+    let tail = rest.split(is_delimiter).next()?;
     let span = Span { start: before.len() - head.len(), end: before.len() + tail.len() };
     let is_value = before.get(..span.start)?.trim_end().ends_with(['=', ',', '[']);
     let word = [head, tail].concat();

@@ -104,7 +104,8 @@ pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>
 
 /// Reads the name of an enum variant.
 pub(crate) fn variant<T: VariantArray + Copy + Into<&'static str>>(value: &DeValue<'_>) -> Result<T, Fault> {
-    word(&T::VARIANTS.iter().map(|&variant| (variant.into(), variant)).collect::<Vec<_>>())(value)
+    let words: Vec<_> = T::VARIANTS.iter().map(|&variant| (variant.into(), variant)).collect();
+    word(&words)(value)
 }
 
 /// Reads an argument for a program.
@@ -143,7 +144,7 @@ pub(crate) fn duration(value: &DeValue<'_>) -> Result<Duration, Fault> {
     let text = text(value, HELP)?;
     match parse_duration(text) {
         None => Err(Fault::new(format!("{} is not a time", quoted(text)), HELP)),
-        duration if duration > parse_duration(MAX_DURATION) => {
+        Some(duration) if Some(duration) > parse_duration(MAX_DURATION) => {
             Err(Fault::new(format!("{} is too long", quoted(text)), "the longest time is \"31d\""))
         }
         Some(duration) => Ok(duration),
@@ -157,10 +158,12 @@ pub(crate) fn duration_between(
 ) -> impl Fn(&DeValue<'_>) -> Result<Duration, Fault> {
     move |value| {
         let duration = duration(value)?;
-        let what = match Some(duration) {
-            duration if duration < parse_duration(min) => "this is too short",
-            duration if duration > parse_duration(max) => "this is too long",
-            _ => return Ok(duration),
+        let what = if Some(duration) < parse_duration(min) {
+            "this is too short"
+        } else if Some(duration) > parse_duration(max) {
+            "this is too long"
+        } else {
+            return Ok(duration);
         };
         Err(Fault::new(what, format!("use \"{min}\" to \"{max}\"")))
     }
@@ -169,7 +172,8 @@ pub(crate) fn duration_between(
 /// Parses a whole number and a unit, such as `300s`.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (digits, unit) = text.split_at_checked(text.find(|c: char| !c.is_ascii_digit())?)?;
+    let unit_start = text.find(|c: char| !c.is_ascii_digit())?;
+    let (digits, unit) = text.split_at_checked(unit_start)?;
     let milliseconds: u64 = match unit {
         "ms" => 1,
         "s" => 1000,

@@ -16,6 +16,12 @@ pub(super) struct Source<'a> {
     lines: Vec<usize>,
 }
 
+/// Both numbers start at 1, and columns count characters.
+pub(super) struct Position {
+    pub(super) line: usize,
+    pub(super) column: usize,
+}
+
 pub(super) struct Excerpt {
     pub(super) line: String,
     pub(super) indent: String,
@@ -29,11 +35,10 @@ impl<'a> Source<'a> {
         Self { text, lines }
     }
 
-    /// Returns the line and the column of `offset`. Both start at 1, and columns count characters.
-    pub(super) fn position(&self, offset: usize) -> (usize, usize) {
+    pub(super) fn position(&self, offset: usize) -> Position {
         let (number, start) = self.line_start(offset);
         let before = self.text.get(start..self.floor(offset)).unwrap_or_default();
-        (number, before.chars().count() + 1)
+        Position { line: number, column: before.chars().count() + 1 }
     }
 
     pub(super) fn excerpt(&self, span: Range<usize>) -> Excerpt {
@@ -42,11 +47,12 @@ impl<'a> Source<'a> {
         let before = self.text.get(line_start..start).unwrap_or_default();
         let rest = self.text.get(start..).unwrap_or_default();
         let rest = rest.split('\n').next().unwrap_or_default().trim_end_matches('\r');
-        let marked = self.floor(span.end).saturating_sub(start).min(rest.len());
-        let (marked, after) = rest.split_at_checked(marked).unwrap_or((rest, ""));
+        let marked_bytes = self.floor(span.end).saturating_sub(start).min(rest.len());
+        let (marked, after) = rest.split_at_checked(marked_bytes).unwrap_or((rest, ""));
 
-        let short = before.len() + rest.len() <= WIDTH;
-        let (room_before, room_after) = if short { (WIDTH, WIDTH) } else { (BEFORE, AFTER) };
+        let is_short = before.len() + rest.len() <= WIDTH;
+        let room_before = if is_short { WIDTH } else { BEFORE };
+        let room_after = if is_short { WIDTH } else { AFTER };
         let before = Visible::last(before, room_before);
         let marked = Visible::first(marked, room_after);
         let after = if marked.cut {
@@ -97,7 +103,7 @@ impl Visible {
                 visible.cut = true;
                 break;
             }
-            visible.text.push_str(shown.encode_utf8(&mut [0; 4]));
+            visible.text.push(shown);
             visible.width += width;
         }
         visible
@@ -106,12 +112,16 @@ impl Visible {
     /// Takes at most `room` columns from the end of `text`.
     fn last(text: &str, room: usize) -> Self {
         let mut width = 0;
-        let fits = |&c: &char| {
-            width += visible_char(c).1;
-            width <= room
-        };
-        let kept: usize = text.chars().rev().take_while(fits).map(char::len_utf8).sum();
-        let start = text.len() - kept;
+        let mut start = text.len();
+        for (offset, c) in text.char_indices().rev() {
+            let (_, char_width) = visible_char(c);
+            width += char_width;
+            if width > room {
+                break;
+            }
+            start = offset;
+        }
+
         let mut visible = Self::first(text.get(start..).unwrap_or_default(), room);
         if start > 0 {
             visible.text.insert(0, '…');

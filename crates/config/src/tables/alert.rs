@@ -267,8 +267,14 @@ fn alert(
     let up_after = section.optional("up_after", value::duration);
     let always_up = section.optional("always_up", value::boolean);
     let append_every = section.optional("append_every", value::boolean);
-    let (on, every, compare) = (on?, every?, compare?);
-    if let Some(at) = compare.filter(|at| at.value == Compare::Nothing && every.is_none()) {
+
+    let on = on?;
+    let every = every?;
+    let compare = compare?;
+    if let Some(at) = compare
+        && at.value == Compare::Nothing
+        && every.is_none()
+    {
         let what = "without `every`, an alert that compares nothing would be sent once and never again";
         return Err(section.problems.add(at.span, what, "add every = \"10m\""));
     }
@@ -298,12 +304,7 @@ fn occasions(section: &Section<'_>, has_vip_monitors: bool) -> Result<BTreeSet<O
         })
     };
     match section.each("on", HELP, occasion)? {
-        None => {
-            let further = MONITOR_EVENTS.into_iter().filter(|_| has_vip_monitors);
-            let events =
-                DEFAULT_EVENTS.into_iter().chain(further).filter(|_| section.get("services").is_none());
-            Ok([Occasion::Down, Occasion::Up].into_iter().chain(events.map(Occasion::Event)).collect())
-        }
+        None => Ok(default_occasions(section, has_vip_monitors)),
         Some(occasions) if occasions.is_empty() => {
             Err(section.problems.add(section.key_or_table_span("on"), "this alert is for no occasion", HELP))
         }
@@ -311,34 +312,54 @@ fn occasions(section: &Section<'_>, has_vip_monitors: bool) -> Result<BTreeSet<O
     }
 }
 
+fn default_occasions(section: &Section<'_>, has_vip_monitors: bool) -> BTreeSet<Occasion> {
+    let mut occasions = BTreeSet::from([Occasion::Down, Occasion::Up]);
+    if section.get("services").is_none() {
+        occasions.extend(DEFAULT_EVENTS.map(Occasion::Event));
+        if has_vip_monitors {
+            occasions.extend(MONITOR_EVENTS.map(Occasion::Event));
+        }
+    }
+    occasions
+}
+
 fn action(section: &Section<'_>) -> Result<Action, Reported> {
     const ACTIONS: [&str; 3] = ["run", "webhook", "mail"];
     let problems = section.problems;
-    let mut given = ACTIONS.into_iter().filter_map(|key| Some((section.key_span(key)?, key)));
-    let Some((span, action)) = given.next() else {
+    let mut methods = ACTIONS.into_iter().filter_map(|key| Some((section.key_span(key)?, key)));
+    let Some((span, method)) = methods.next() else {
         let help = "add mail = \"oncall@example.com\", run = \"alert.d/page-oncall\", \
                     or webhook = \"https://alerts.example.com/lvsd\"";
         return Err(section.missing_one_of(&ACTIONS, "[[alert]] tells nobody", help));
     };
-    if let Some((other_span, other)) = given.next() {
-        let what = format!("`{action}` and `{other}` exclude each other");
+    if let Some((other_span, other)) = methods.next() {
+        let what = format!("`{method}` and `{other}` exclude each other");
         let help = "keep one, and write another [[alert]]";
         return Err(problems.add_collision(span.max(other_span), span.min(other_span), what, help));
     }
-    let foreign = DETAILS.into_iter().filter(|(_, owner)| *owner != action);
-    let allowed = foreign.map(|(key, owner)| match section.key_span(key) {
-        Some(span) => {
-            Err(problems.add(span, format!("`{key}` belongs to `{owner}`"), format!("take `{key}` out")))
-        }
-        None => Ok(()),
-    });
-    let allowed = collect_all::<(), ()>(allowed);
-    let action = match action {
+
+    let details_check = check_details(section, method);
+    let action = match method {
         "run" => program(section).map(Action::Program),
         "webhook" => webhook::webhook(section).map(Action::Webhook),
         _ => mail::mail(section).map(Action::Mail),
     };
-    allowed.and(action)
+    details_check?;
+    action
+}
+
+/// Reports the keys that belong to another delivery method than `method`.
+fn check_details(section: &Section<'_>, method: &str) -> Result<(), Reported> {
+    let mut outcome = Ok(());
+    for (key, owner) in DETAILS {
+        if owner != method
+            && let Some(span) = section.key_span(key)
+        {
+            let what = format!("`{key}` belongs to `{owner}`");
+            outcome = Err(section.problems.add(span, what, format!("take `{key}` out")));
+        }
+    }
+    outcome
 }
 
 fn service_names(
@@ -354,9 +375,9 @@ fn service_names(
         if services.iter().any(|service| service.name == name) {
             return Ok(name);
         }
-        let known = services.iter().map(|service| service.name.as_str());
+        let candidates = services.iter().map(|service| service.name.as_str());
         let help = "use the name of one in the file";
-        let help = section.problems.help_for_unknown(name.as_str(), known, help);
+        let help = section.problems.help_for_unknown(name.as_str(), candidates, help);
         Err(Fault::new(format!("there is no [[service]] called {}", quoted(name.as_str())), help))
     })?;
     if names.as_ref().is_some_and(Vec::is_empty) {

@@ -127,7 +127,7 @@ impl Cluster {
     /// Returns the part of the cluster document (CIB) that `lvsd.toml` declares.
     #[must_use]
     pub fn declares(&self, vips: &[Vip]) -> Declaration {
-        let vip = |vip: &Vip| Resource {
+        let resource = |vip: &Vip| Resource {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
             interface: vip.declared_interface.to_string(),
@@ -144,7 +144,7 @@ impl Cluster {
         Declaration {
             policy: self.policy,
             nodes: self.nodes.iter().map(|node| (node.name.to_string(), node.role)).collect(),
-            vips: vips.iter().map(vip).collect(),
+            vips: vips.iter().map(resource).collect(),
             multiplier,
         }
     }
@@ -158,7 +158,8 @@ pub(crate) fn cluster(
     match root.table("cluster", &CLUSTER) {
         Ok(Some(section)) => {
             let mut context = ClusterContext::without_cluster();
-            (read_cluster(&section, monitors, &mut context).map(Some), context)
+            let cluster = read_cluster(&section, monitors, &mut context);
+            (cluster.map(Some), context)
         }
         Ok(None) => (Ok(None), ClusterContext::without_cluster()),
         Err(reported) => (Err(reported), ClusterContext::invalid(reported)),
@@ -167,19 +168,21 @@ pub(crate) fn cluster(
 
 fn read_cluster(
     section: &Section<'_>,
-    monitors: &MonitorContext,
+    monitor_context: &MonitorContext,
     context: &mut ClusterContext,
 ) -> Result<Cluster, Reported> {
     let name = section.required("name", "add name = \"web\"", value::name);
     let nodes = node::nodes(section, context);
     let port = section.optional("port", value::port);
     let keys = keys(section, nodes.as_deref().unwrap_or_default());
-    let times = times(section);
-    let policy = section.optional("no_quorum_policy", value::word(&POLICIES.map(|it| (it.name(), it))));
+    let timers = timers(section);
+    let policy =
+        section.optional("no_quorum_policy", value::word(&POLICIES.map(|policy| (policy.name(), policy))));
     let ping = ping(section, context);
-    let monitors = director_monitor::of_cluster(section, monitors);
+    let monitors = director_monitor::of_cluster(section, monitor_context);
     let tie_break = tie_break(section, &nodes, context.has_ids, &ping);
-    let [keepalive, warntime, deadtime, initdead] = times?;
+
+    let Timers { keepalive, warntime, deadtime, initdead } = timers?;
     Ok(Cluster {
         name: name?,
         nodes: nodes?,
@@ -208,22 +211,32 @@ fn keys(section: &Section<'_>, nodes: &[Node]) -> Result<PathBuf, Reported> {
     let path = path?.unwrap_or(At { value: DEFAULT_KEYS, span: section.span });
     // This node may be a witness, so apply the laxer ownership rule if the cluster has one. The daemon checks the key file again with the
     // real role of the node.
-    let role = nodes.iter().map(|node| node.role).find(|role| *role == Role::Witness).unwrap_or_default();
+    let has_witness = nodes.iter().any(|node| node.role == Role::Witness);
+    let role = if has_witness { Role::Witness } else { Role::Director };
     section
         .directory
         .keys(path.value, role)
         .map_err(|fault| section.problems.add(path.span, fault.what, fault.help))
 }
 
-/// Reads `keepalive`, `warntime`, `deadtime` and `initdead`, in this order.
-fn times(section: &Section<'_>) -> Result<[Duration; 4], Reported> {
+/// The fields of the same names in [`Cluster`].
+struct Timers {
+    keepalive: Duration,
+    warntime: Duration,
+    deadtime: Duration,
+    initdead: Duration,
+}
+
+fn timers(section: &Section<'_>) -> Result<Timers, Reported> {
     let problems = section.problems;
     // `keepalive` is limited to half the longest `deadtime`, because `deadtime` must be more than twice as long.
     let keepalive_at = section.optional_at("keepalive", value::duration_between("10ms", "30s"));
     let deadtime_at = section.optional_at("deadtime", value::duration_between("10ms", "60s"));
     let warntime_at = section.optional_at("warntime", value::duration);
     let initdead_at = section.optional_at("initdead", value::duration);
-    let (keepalive_at, deadtime_at) = (keepalive_at?, deadtime_at?);
+
+    let keepalive_at = keepalive_at?;
+    let deadtime_at = deadtime_at?;
     let keepalive = keepalive_at.map_or(DEFAULT_KEEPALIVE, |at| at.value);
     let deadtime = deadtime_at.map_or(DEFAULT_DEADTIME, |at| at.value);
     if deadtime <= keepalive * 2 {
@@ -236,6 +249,7 @@ fn times(section: &Section<'_>) -> Result<[Duration; 4], Reported> {
         let help = "use a longer deadtime, or a shorter keepalive: a fifth of it is good";
         return Err(problems.add(span, what, help));
     }
+
     let default_warntime = deadtime / 2;
     let warntime = warntime_at.and_then(|at| match at {
         None => Ok(default_warntime),
@@ -250,6 +264,7 @@ fn times(section: &Section<'_>) -> Result<[Duration; 4], Reported> {
             Err(problems.add(at.span, what, format!("use \"{}\", or take it out", Time(default_warntime))))
         }
     });
+
     let default_initdead = MIN_DEFAULT_INITDEAD.max(deadtime * 2);
     let initdead = initdead_at.and_then(|at| match at {
         None => Ok(default_initdead),
@@ -259,7 +274,7 @@ fn times(section: &Section<'_>) -> Result<[Duration; 4], Reported> {
             Err(problems.add(at.span, what, format!("use \"{}\", or take it out", Time(default_initdead))))
         }
     });
-    Ok([keepalive, warntime?, deadtime, initdead?])
+    Ok(Timers { keepalive, warntime: warntime?, deadtime, initdead: initdead? })
 }
 
 fn ping(section: &Section<'_>, context: &mut ClusterContext) -> Result<Option<Ping>, Reported> {

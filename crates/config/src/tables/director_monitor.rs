@@ -13,7 +13,7 @@ use super::node::ClusterContext;
 use crate::reading::section::{Section, collect_all};
 use crate::report::Reported;
 
-/// So many characters always fit into the 256 bytes of a value in the cluster's document.
+/// This many characters always fit into the 256 bytes of a value in the cluster's document.
 const MAX_NAME: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl VipMonitor {
             }
             _ => describe_monitor(&self.monitor),
         };
-        name.chars().filter(|it| !it.is_control()).take(MAX_NAME).collect()
+        name.chars().filter(|character| !character.is_control()).take(MAX_NAME).collect()
     }
 
     pub(crate) fn declared(&self) -> DeclaredMonitor {
@@ -75,9 +75,8 @@ pub(crate) fn of_vip(
     }
     collect_all(specs.into_iter().map(|spec| {
         let MonitorSpec { ref monitor, span, required, .. } = spec;
-        if monitor.origin.via == Some(Via::Vip)
-            || addresses.iter().any(|net| monitor.address == Some(net.addr()))
-        {
+        let has_vip_address = addresses.iter().any(|net| monitor.address == Some(net.addr()));
+        if monitor.origin.via == Some(Via::Vip) || has_vip_address {
             let what = "a check of the vip reaches its owner, and says nothing about the other directors";
             return Err(section.problems.add(span, what, "use address = \"127.0.0.1\", without `via`"));
         }
@@ -104,24 +103,35 @@ pub(crate) fn of_vip(
 /// Completes a monitor that has no realserver from which to inherit an address and a port.
 fn complete(
     section: &Section<'_>,
-    MonitorSpec { mut monitor, span, .. }: MonitorSpec,
+    spec: MonitorSpec,
     context: &MonitorContext,
 ) -> Result<Arc<Monitor>, Reported> {
+    let mut monitor = spec.monitor;
     let kind = monitor.check.name();
-    let needs_port = !matches!(monitor.check, Check::Ping | Check::Exec(_));
     match &mut monitor.check {
-        Check::Exec(exec) if monitor.address.is_none() => exec.hosts = Hosts::None,
-        Check::Exec(exec) if exec.hosts != Hosts::None => exec.hosts = Hosts::Own,
-        Check::Exec(_) | Check::Process(_) | Check::Systemd(_) | Check::Link(_) => {}
-        _ if monitor.address.is_none() || needs_port && monitor.port.is_none() => {
-            let (and_port, port) = if needs_port { (" and a port", ", port = 80") } else { ("", "") };
-            let what = format!("a monitor of type {kind:?} needs an address{and_port} here");
-            let address =
-                if needs_port && section.schema.title == "[[vip]]" { "127.0.0.1" } else { "192.0.2.1" };
-            let help = format!("write {{ type = \"{kind}\", address = \"{address}\"{port} }}");
-            return Err(section.problems.add(span, what, help));
+        Check::Exec(exec) => {
+            if monitor.address.is_none() {
+                exec.hosts = Hosts::None;
+            } else if exec.hosts != Hosts::None {
+                exec.hosts = Hosts::Own;
+            }
         }
-        _ => {}
+        Check::Process(_) | Check::Systemd(_) | Check::Link(_) => {}
+        Check::Ping => {
+            if monitor.address.is_none() {
+                let what = format!("a monitor of type {kind:?} needs an address here");
+                let help = format!("write {{ type = \"{kind}\", address = \"192.0.2.1\" }}");
+                return Err(section.problems.add(spec.span, what, help));
+            }
+        }
+        _ => {
+            if monitor.address.is_none() || monitor.port.is_none() {
+                let what = format!("a monitor of type {kind:?} needs an address and a port here");
+                let example = if section.schema.title == "[[vip]]" { "127.0.0.1" } else { "192.0.2.1" };
+                let help = format!("write {{ type = \"{kind}\", address = \"{example}\", port = 80 }}");
+                return Err(section.problems.add(spec.span, what, help));
+            }
+        }
     }
     Ok(context.share(&monitor))
 }

@@ -62,14 +62,17 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let ip_forward = section.optional("ip_forward", value::boolean);
     let send_redirects = section.optional("send_redirects", value::boolean);
     let masquerade = masquerade(&section);
-    let [conntrack, notrack, keep_source] =
-        ["conntrack", "notrack", "keep_source"].map(|key| section.optional(key, value::boolean));
+    let conntrack = section.optional("conntrack", value::boolean);
+    let notrack = section.optional("notrack", value::boolean);
+    let keep_source = section.optional("keep_source", value::boolean);
     let conn_reuse_mode = section.optional("conn_reuse_mode", value::integer(0..=3));
     let expire_nodest_conn = section.optional("expire_nodest_conn", value::boolean);
     let prepare_realserver = section.optional("prepare_realserver", value::boolean);
-    let [tcp, tcp_fin, udp] = ["tcp_timeout", "tcp_fin_timeout", "udp_timeout"]
-        .map(|key| section.optional(key, timeout).map(Option::unwrap_or_default));
+    let tcp_timeout = section.optional("tcp_timeout", timeout);
+    let tcp_fin_timeout = section.optional("tcp_fin_timeout", timeout);
+    let udp_timeout = section.optional("udp_timeout", timeout);
     let tcx = section.optional("tcx", value::boolean);
+
     Ok(Host {
         ip_forward: ip_forward?,
         send_redirects: send_redirects?,
@@ -80,7 +83,11 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
         conn_reuse_mode: conn_reuse_mode?,
         expire_nodest_conn: expire_nodest_conn?,
         prepare_realserver: prepare_realserver?,
-        timeouts: Timeouts { tcp: tcp?, tcp_fin: tcp_fin?, udp: udp? },
+        timeouts: Timeouts {
+            tcp: tcp_timeout?.unwrap_or_default(),
+            tcp_fin: tcp_fin_timeout?.unwrap_or_default(),
+            udp: udp_timeout?.unwrap_or_default(),
+        },
         tcx: tcx?,
     })
 }

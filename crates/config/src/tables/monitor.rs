@@ -212,7 +212,10 @@ pub(crate) fn monitors(
         return Ok(None);
     };
     let DeValue::Array(list) = value.get_ref() else {
-        return Ok(Some(monitor(section, value, context)?.into_iter().collect()));
+        return match monitor(section, value, context)? {
+            Some(spec) => Ok(Some(vec![spec])),
+            None => Ok(Some(Vec::new())),
+        };
     };
     if list.is_empty() {
         return Err(problems.add(value.span().into(), "no monitor is in this list", MONITOR.help));
@@ -246,13 +249,16 @@ fn monitor(
         DeValue::Table(table) => {
             let section = parent.child(&MONITOR, span, table);
             let kind = section.required("type", "add type = \"http\"", value::variant)?;
-            let allowed = check_keys(&section, kind);
+            let keys_check = check_keys(&section, kind);
             let spec = spec(&section, kind, context);
-            if let Some(span) = section.key_span("required").filter(|_| parent.schema.title != "[[vip]]") {
+            if let Some(span) = section.key_span("required")
+                && parent.schema.title != "[[vip]]"
+            {
                 let help = "take it out, or move the monitor to the [[vip]] that needs it";
                 return Err(problems.add(span, "only a monitor of a [[vip]] can be required", help));
             }
-            allowed.and(spec)
+            keys_check?;
+            spec
         }
         DeValue::String(_) => {
             let kind = read(problems, value, value::variant)?.value;
@@ -293,8 +299,11 @@ fn spec(
     let required = section.optional("required", value::boolean);
     let pace = pace(section, kind);
     let check = check(section, kind, context);
-    let (address, source) = (address?, source?);
-    if let (Some(address), Some(source)) = (address, source)
+
+    let address = address?;
+    let source = source?;
+    if let Some(address) = address
+        && let Some(source) = source
         && address.value.is_ipv4() != source.value.is_ipv4()
     {
         let what = "`address` and `source` are of different families";
@@ -314,6 +323,7 @@ fn spec(
         timeout: timeout?.unwrap_or(DEFAULT_TIMEOUT),
         pace: pace?,
     };
+
     if monitor.origin.via == Some(Via::Vip) {
         check_via_vip(section, &monitor)?;
     }
@@ -331,9 +341,12 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
     if passwords.iter().any(|password| !password.has_file) {
         section.problems.note_secret(section.span);
     }
+
+    let is_loopback = monitor.address.is_some_and(|address| address.is_loopback());
+    if passwords.is_empty() || monitor.check.tls().is_some() || is_loopback {
+        return;
+    }
     let remedy = match &monitor.check {
-        _ if passwords.is_empty() || monitor.check.tls().is_some() => return,
-        _ if monitor.address.is_some_and(|address| address.is_loopback()) => return,
         // The logins of these databases send no password in clear text without TLS.
         Check::Mysql(_) | Check::Postgresql(_) | Check::Exec(_) => return,
         Check::Redis(_) => "tls = true, or an account without rights",
@@ -350,34 +363,38 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
 
 /// Refuses `via = "vip"` for a monitor that cannot test the path through the VIP.
 fn check_via_vip(section: &Section<'_>, monitor: &Monitor) -> Result<(), Reported> {
-    let (key, what, help) = match &monitor.check {
-        Check::Udp(udp) if udp.reply.is_none() => (
-            "via",
-            "a realserver without the vip is silent, and this monitor expects no answer".to_owned(),
-            "add `contains` or `matches`",
-        ),
-        check if !check.can_test_path() => (
-            "via",
-            format!("a monitor of type {:?} cannot go through the vip", check.name()),
-            "take `via` out, and add another monitor: { type = \"tcp\", via = \"vip\" }",
-        ),
-        _ if monitor.origin.interface.is_some() => {
-            ("interface", "IPVS chooses the interface of a check through the vip".to_owned(), "take it out")
-        }
-        _ => return Ok(()),
-    };
-    Err(section.problems.add(section.key_or_table_span(key), what, help))
+    let problems = section.problems;
+    let via_span = section.key_or_table_span("via");
+    if let Check::Udp(udp) = &monitor.check
+        && udp.reply.is_none()
+    {
+        let what = "a realserver without the vip is silent, and this monitor expects no answer";
+        return Err(problems.add(via_span, what, "add `contains` or `matches`"));
+    }
+    if !monitor.check.can_test_path() {
+        let what = format!("a monitor of type {:?} cannot go through the vip", monitor.check.name());
+        let help = "take `via` out, and add another monitor: { type = \"tcp\", via = \"vip\" }";
+        return Err(problems.add(via_span, what, help));
+    }
+    if monitor.origin.interface.is_some() {
+        let what = "IPVS chooses the interface of a check through the vip";
+        return Err(problems.add(section.key_or_table_span("interface"), what, "take it out"));
+    }
+    Ok(())
 }
 
 fn pace(section: &Section<'_>, kind: Kind) -> Result<CheckTiming, Reported> {
-    let interval = |key| section.optional_at(key, value::duration_between("10ms", "1d"));
-    let (interval, fast, down) = (interval("interval"), interval("fast_interval"), interval("down_interval"));
-    let count = |key, default| {
+    let read_interval = |key| section.optional_at(key, value::duration_between("10ms", "1d"));
+    let interval = read_interval("interval");
+    let fast = read_interval("fast_interval");
+    let down = read_interval("down_interval");
+    let read_count = |key, default| {
         let count = section.optional(key, value::integer(1..=100));
         count.map(|count| NonZeroU32::new(count.unwrap_or(default)).unwrap_or(NonZeroU32::MIN))
     };
-    let rise = count("rise", DEFAULT_RISE);
-    let fall = count("fall", if kind == Idle { DEFAULT_IDLE_FALL } else { DEFAULT_FALL });
+    let rise = read_count("rise", DEFAULT_RISE);
+    let fall = read_count("fall", if kind == Idle { DEFAULT_IDLE_FALL } else { DEFAULT_FALL });
+
     let interval = interval?.map_or(DEFAULT_INTERVAL, |at| at.value);
     let fast_interval = match fast? {
         Some(fast) if fast.value > interval => {
@@ -401,7 +418,7 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext) -> Result<
     Ok(match kind {
         Kind::None => Check::Tcp,
         Tcp | Tls => {
-            let tls = (kind == Tls).then(|| http::tls(section)).transpose()?;
+            let tls = if kind == Tls { Some(http::tls(section)?) } else { None };
             match probes::exchange(section, regexes, tls.as_ref())? {
                 Some(exchange) => Check::Exchange(Box::new(exchange)),
                 None => tls.map_or(Check::Tcp, Check::Tls),

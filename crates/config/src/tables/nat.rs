@@ -10,7 +10,7 @@ use strum::{IntoStaticStr, VariantArray};
 use toml::de::DeValue;
 
 use crate::reading::name::Interface;
-use crate::reading::section::{Schema, Section, collect_all, one_or_many, read};
+use crate::reading::section::{At, Schema, Section, one_or_many, read_all};
 use crate::reading::value::{self, wrong_type};
 use crate::report::{Fault, Reported, quoted};
 
@@ -105,14 +105,18 @@ impl fmt::Display for Traffic {
             (ports, None) => write!(f, " to port {}", ports.join(", "))?,
             (ports, Some(destination)) => write!(f, " to port {} of {destination}", ports.join(", "))?,
         }
-        self.out.iter().try_for_each(|out| write!(f, " by {out}"))
+        if let Some(out) = &self.out {
+            write!(f, " by {out}")?;
+        }
+        Ok(())
     }
 }
 
 /// Formats ports as `161` or `1024-2048`.
 #[must_use]
 pub fn port_text(ports: &RangeInclusive<u16>) -> String {
-    let (first, last) = (ports.start(), ports.end());
+    let first = ports.start();
+    let last = ports.end();
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
@@ -124,7 +128,8 @@ pub(crate) fn snat(
     section.each_table("snat", &SNAT, |rule| {
         let to = rule.optional_at("to", value::address);
         let (traffic, family) = traffic(rule)?;
-        let (to, addresses) = (to?, addresses.as_ref()?);
+        let to = to?;
+        let addresses = addresses.as_ref()?;
         let to = match to {
             Some(to) if !addresses.iter().any(|net| net.addr() == to.value) => {
                 let what = format!("{} is not an address of this vip", to.value);
@@ -180,10 +185,14 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
     let out = section.optional("out", outgoing_interface);
     let source = section.optional_at("source", network);
     let destination = section.optional_at("destination", network);
-
     let protocol = section.optional_at("protocol", value::variant::<IpProtocol>);
     let ports = ports(section);
-    let (out, source, destination, protocol, ports) = (out?, source?, destination?, protocol?, ports?);
+
+    let out = out?;
+    let source = source?;
+    let destination = destination?;
+    let protocol = protocol?;
+    let ports = ports?;
 
     if TRAFFIC_KEYS.iter().all(|key| section.get(key).is_none()) {
         let what = "this is for every packet of every connection";
@@ -199,24 +208,13 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
         };
         return Err(section.problems.add(span, what, help));
     }
+
     let families = [
-        source.map(|at| (Family::from(at.value.addr()), at.span)),
-        destination.map(|at| (Family::from(at.value.addr()), at.span)),
-        protocol.and_then(|at| Some((at.value.family()?, at.span))),
+        source.map(|at| At { value: Family::from(at.value.addr()), span: at.span }),
+        destination.map(|at| At { value: Family::from(at.value.addr()), span: at.span }),
+        protocol.and_then(|at| Some(At { value: at.value.family()?, span: at.span })),
     ];
-    let mut families = families.into_iter().flatten();
-    let first = families.next();
-    if let Some((family, span)) = first
-        && let Some((_, other)) = families.find(|(other, _)| *other != family)
-    {
-        let what = "one of these is of IPv4 and one of IPv6: no packet is both";
-        return Err(section.problems.add_collision(
-            span.max(other),
-            span.min(other),
-            what,
-            "make it two rules",
-        ));
-    }
+    let family = common_family(section, families.into_iter().flatten())?;
     let traffic = Traffic {
         out,
         source: source.map(|at| at.value),
@@ -224,7 +222,22 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
         protocol: protocol.map(|at| at.value),
         ports,
     };
-    Ok((traffic, first.map(|(family, _)| family)))
+    Ok((traffic, family))
+}
+
+/// The address family on which the keys of a rule agree; `None` if no key implies one.
+fn common_family(
+    section: &Section<'_>,
+    mut families: impl Iterator<Item = At<Family>>,
+) -> Result<Option<Family>, Reported> {
+    let Some(first) = families.next() else { return Ok(None) };
+    if let Some(other) = families.find(|other| other.value != first.value) {
+        let what = "one of these is of IPv4 and one of IPv6: no packet is both";
+        let earlier = first.span.min(other.span);
+        let later = first.span.max(other.span);
+        return Err(section.problems.add_collision(later, earlier, what, "make it two rules"));
+    }
+    Ok(Some(first.value))
 }
 
 /// Reads an interface whose name has no special meaning to nft.
@@ -266,14 +279,18 @@ fn ports(section: &Section<'_>) -> Result<Vec<RangeInclusive<u16>>, Reported> {
     if values.is_empty() {
         return Err(section.problems.add(value.span().into(), "this is no port", PORT_HELP));
     }
-    let ranges = values.iter().map(|value| Ok(read(section.problems, value, port_range)?.value));
-    let mut ranges: Vec<RangeInclusive<u16>> = collect_all(ranges)?;
+    let mut ranges = read_all(section.problems, values, port_range)?;
+
     ranges.sort_by_key(|ports| *ports.start());
     let mut merged: Vec<RangeInclusive<u16>> = Vec::new();
     for ports in ranges {
-        match merged.last_mut().filter(|last| *ports.start() <= last.end().saturating_add(1)) {
-            Some(last) => *last = *last.start()..=*last.end().max(ports.end()),
-            None => merged.push(ports),
+        if let Some(last) = merged.last_mut()
+            && *ports.start() <= last.end().saturating_add(1)
+        {
+            let end = *last.end().max(ports.end());
+            *last = *last.start()..=end;
+        } else {
+            merged.push(ports);
         }
     }
     Ok(merged)
@@ -286,8 +303,10 @@ pub(crate) fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fau
         other => return Err(Fault::new(wrong_type("a port", other), PORT_HELP)),
     };
     let port = |text: &str| {
-        let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u16>().ok().filter(|port| digits && *port > 0)
+        if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        text.parse::<u16>().ok().filter(|port| *port > 0)
     };
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (port(first), port(last)) {

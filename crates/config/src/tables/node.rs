@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::diagnostic::Span;
 use crate::reading::name::Name;
-use crate::reading::section::{At, Schema, Section, Unique, collect_all, read};
+use crate::reading::section::{At, Schema, Section, Unique, check_all, collect_all, read};
 use crate::reading::value;
 use crate::report::{Fault, Problems, Reported, listed, quoted};
 
@@ -132,29 +132,36 @@ impl ClusterContext {
 
 /// Reads the `nodes` list of `[cluster]`, and records the nodes in `context` for validating VIPs.
 pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec<Node>, Reported> {
-    let nodes = node_specs(section, context);
-    context.nodes = match &nodes {
-        Ok(nodes) => Ok(Some(nodes.iter().map(|node| (node.name.clone(), node.role)).collect())),
+    let specs = node_specs(section, context);
+    context.nodes = match &specs {
+        Ok(specs) => Ok(Some(specs.iter().map(|spec| (spec.name.clone(), spec.role)).collect())),
         Err(reported) => Err(*reported),
     };
-    let nodes = nodes?;
-    context.has_ids = nodes.iter().any(|node| node.id.is_some());
-    let (ids, keys) = (check_ids(&nodes, section.problems), check_keys(&nodes, section.problems));
-    if let Some((first, others)) = nodes.split_first() {
-        collect_all::<_, ()>(others.iter().map(|other| first.check_links(other, section.problems)))?;
+    let specs = specs?;
+    context.has_ids = specs.iter().any(|spec| spec.id.is_some());
+
+    let problems = section.problems;
+    check_all([check_ids(&specs, problems), check_keys(&specs, problems), check_links(&specs, problems)])?;
+
+    let positions = (0..).map_while(NodeId::new);
+    let mut nodes = Vec::new();
+    for (spec, position) in specs.into_iter().zip(positions) {
+        nodes.push(Node {
+            name: spec.name,
+            links: spec.links.value.iter().map(|link| link.value).collect(),
+            role: spec.role,
+            id: spec.id.map_or_else(|| MemberId::of_slot(position), |id| id.value),
+            key: spec.key.map(|key| key.value),
+        });
     }
-    ids.and(keys)?;
-    let node = |(node, position): (NodeSpec, NodeId)| Node {
-        name: node.name,
-        links: node.links.value.iter().map(|link| link.value).collect(),
-        role: node.role,
-        id: node.id.map_or_else(|| MemberId::of_slot(position), |id| id.value),
-        key: node.key.map(|key| key.value),
-    };
-    let mut nodes: Vec<_> = nodes.into_iter().zip((0..).map_while(NodeId::new)).map(node).collect();
     // With ids, the order in the file has no meaning.
-    nodes.sort_by_key(|it| it.id);
+    nodes.sort_by_key(|node| node.id);
     Ok(nodes)
+}
+
+fn check_links(nodes: &[NodeSpec], problems: &Problems) -> Result<(), Reported> {
+    let Some((first, others)) = nodes.split_first() else { return Ok(()) };
+    check_all(others.iter().map(|other| first.check_links(other, problems)))
 }
 
 /// Checks that all nodes or none have an id, and that each id has its own slot.
@@ -197,8 +204,10 @@ fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
         let section = section.open(&NODE, value)?;
         node_spec(&section, &mut names, context)
     }));
+
     let span = section.key_or_table_span("nodes");
-    if values.len() < MIN_NODES && values.iter().all(|node| node.get_ref().get("id").is_none()) {
+    let has_ids = values.iter().any(|node| node.get_ref().get("id").is_some());
+    if values.len() < MIN_NODES && !has_ids {
         let what = format!("a cluster of {} is none", values.len());
         return Err(section.problems.add(span, what, "add a node, or take [cluster] out"));
     }
@@ -229,7 +238,8 @@ fn node_spec(
     });
     let role = section.optional("role", value::word(&ROLES));
     let links = links(section, context);
-    let (id, key) = (section.optional_at("id", member_id), section.optional_at("key", public_key));
+    let id = section.optional_at("id", member_id);
+    let key = section.optional_at("key", public_key);
     Ok(NodeSpec {
         name: name?,
         role: role?.unwrap_or_default(),
@@ -264,9 +274,10 @@ fn host_name(value: &DeValue<'_>) -> Result<Name, Fault> {
             && !label.starts_with('-')
             && !label.ends_with('-')
     };
-    Name::new(text)
-        .filter(|_| text.split('.').all(is_label))
-        .ok_or_else(|| Fault::new(format!("{} is not a host name", quoted(text)), HELP))
+    match Name::new(text) {
+        Some(name) if text.split('.').all(is_label) => Ok(name),
+        _ => Err(Fault::new(format!("{} is not a host name", quoted(text)), HELP)),
+    }
 }
 
 fn links(section: &Section<'_>, context: &mut ClusterContext) -> Result<At<Vec<At<IpAddr>>>, Reported> {
@@ -301,6 +312,7 @@ impl NodeSpec {
                 "give all nodes as many: the first link of one talks to the first of each other, and so on";
             return Err(problems.add_collision(other.links.span, self.links.span, what, help));
         }
+
         let pairs = self.links.value.iter().zip(&other.links.value);
         collect_all(pairs.map(|(link, peer)| {
             if link.value.is_ipv4() == peer.value.is_ipv4() {
@@ -317,9 +329,12 @@ impl NodeSpec {
 /// readers open. The readers report invalid values later.
 pub(crate) fn role(file: &DeTable<'_>, name: &str) -> Option<Role> {
     let Some(cluster) = file.get("cluster") else { return Some(Role::Director) };
-    cluster.get_ref().get("nodes")?.get_ref().as_array()?.iter().find_map(|node| {
+    let nodes = cluster.get_ref().get("nodes")?.get_ref().as_array()?;
+    for node in nodes {
         let text = |key: &str| node.get_ref().get(key)?.get_ref().as_str();
-        let role = if text("role") == Some("witness") { Role::Witness } else { Role::Director };
-        text("name")?.eq_ignore_ascii_case(name).then_some(role)
-    })
+        if text("name").is_some_and(|node_name| node_name.eq_ignore_ascii_case(name)) {
+            return Some(if text("role") == Some("witness") { Role::Witness } else { Role::Director });
+        }
+    }
+    None
 }

@@ -141,8 +141,11 @@ impl VirtualService {
     /// 10.0.0.1:443 in the second IPVS service, or 10.0.0.1:0 in that of a mark.
     #[must_use]
     pub fn destination(&self, id: ServiceId, server: Endpoint) -> Endpoint {
-        let is_kept = self.keeps_ports() && server.port() == self.ports.first();
-        if is_kept { server.with_port(id.endpoint().map_or(0, Endpoint::port)) } else { server }
+        if self.keeps_ports() && server.port() == self.ports.first() {
+            server.with_port(id.endpoint().map_or(0, Endpoint::port))
+        } else {
+            server
+        }
     }
 
     /// The [destination](Self::destination) of a server in each IPVS service.
@@ -161,15 +164,17 @@ impl VirtualService {
     #[must_use]
     pub fn definition_of(&self, id: ServiceId) -> Service {
         let mut definition = self.definition.clone();
-        definition.one_packet &=
-            !matches!(id, ServiceId::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. });
+        if matches!(id, ServiceId::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. }) {
+            definition.one_packet = false;
+        }
         definition
     }
 
     /// Where clients reach the IPVS service `id`: at `id` itself or, if lvsd sets its mark, at the first port of each range.
     pub fn entry_points(&self, id: ServiceId) -> impl Iterator<Item = ServiceId> {
         let group = self.marks.get(&id);
-        group.into_iter().flat_map(PortGroup::starts).chain(group.is_none().then_some(id))
+        let unmarked_id = if group.is_none() { Some(id) } else { None };
+        group.into_iter().flat_map(PortGroup::starts).chain(unmarked_id)
     }
 
     /// The addresses that clients use, with the first port.
@@ -197,8 +202,9 @@ impl VirtualService {
 
     /// The monitors of the service, followed by the monitors of individual realservers.
     pub fn all_monitors(&self) -> impl Iterator<Item = &Monitor> {
-        let own = self.realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
-        self.monitors.iter().chain(own).map(AsRef::as_ref)
+        let realserver_monitors =
+            self.realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
+        self.monitors.iter().chain(realserver_monitors).map(AsRef::as_ref)
     }
 
     pub(crate) fn warning(&self, what: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Diagnostic {
@@ -212,24 +218,17 @@ impl VirtualService {
             let what = "verify = false: whoever answers for a realserver is believed";
             warnings.push(self.warning(what, "").into_advice());
         }
-        let only_agents = |monitors: &[Arc<Monitor>]| {
-            !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
-        };
-        if self.realservers.iter().any(|it| only_agents(it.monitors.as_ref().unwrap_or(&self.monitors))) {
+        if self.realservers.iter().any(|realserver| self.has_only_agents(realserver)) {
             let what = "a realserver whose agent does not answer counts as up";
             warnings.push(self.warning(what, "add another monitor, such as \"tcp\""));
         }
-        // A backup realserver is quiesced after it has served. That is harmless with `mh`, which omits the backup from its lookup table.
-        let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
-        if (self.policy.on_failure == OnFailure::Quiesce || has_backups)
-            && policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str())
-            && !self.definition.flags.contains(Flags::FALLBACK)
-        {
+        if self.refuses_clients_of_quiesced_servers() {
             let help =
                 format!("add the flag \"{}-fallback\" to give them another", self.definition.scheduler);
             warnings
                 .push(self.warning("new clients of a quiesced realserver are refused", help).into_advice());
         }
+
         let count = self.realservers.len();
         if let MinServing::Count(minimum) = self.policy.min_serving
             && minimum as usize >= count.max(2)
@@ -241,16 +240,33 @@ impl VirtualService {
             );
             warnings.push(self.warning(what, help));
         }
+
         if let Some(endpoint) = self.one_packet_obstacle {
             let what = format!(
                 "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers"
             );
             warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or write one_packet = \"always\" if realservers do not answer"));
         }
-        warnings.extend(
-            self.first_ids.iter().filter_map(|&id| Some(self.warning(self.fallback?.warning(id)?, ""))),
-        );
+        if let Some(fallback) = self.fallback {
+            for what in self.first_ids.iter().filter_map(|&id| fallback.warning(id)) {
+                warnings.push(self.warning(what, ""));
+            }
+        }
         warnings
+    }
+
+    fn has_only_agents(&self, realserver: &Realserver) -> bool {
+        let monitors = realserver.monitors.as_ref().unwrap_or(&self.monitors);
+        !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
+    }
+
+    fn refuses_clients_of_quiesced_servers(&self) -> bool {
+        // A backup realserver is quiesced after it has served. That is harmless with `mh`, which omits the backup from its lookup table.
+        let has_backups = self.realservers.iter().any(|realserver| realserver.priority > 0);
+        let quiesces_backups = has_backups && !self.definition.uses_maglev();
+        let quiesces = self.policy.on_failure == OnFailure::Quiesce || quiesces_backups;
+        let hashes = policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str());
+        quiesces && hashes && !self.definition.flags.contains(Flags::FALLBACK)
     }
 }
 
@@ -258,8 +274,9 @@ impl Vip {
     /// Whether clients can reach a service at this VIP. A firewall mark can stand for any address of its family.
     #[must_use]
     pub fn has_service(&self, service: &VirtualService) -> bool {
-        let is_at = |id: &ServiceId, address| {
-            id.endpoint().map_or_else(|| id.family() == Family::from(address), |it| it.address() == address)
+        let is_at = |id: &ServiceId, address| match id.endpoint() {
+            Some(endpoint) => endpoint.address() == address,
+            None => id.family() == Family::from(address),
         };
         service.first_ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
     }
@@ -276,7 +293,8 @@ impl RoutedVip {
     pub(crate) fn warnings(&self, services: &[VirtualService]) -> Vec<Diagnostic> {
         let services = services.iter().filter(|service| self.has_service(service));
         let warning = |service: &VirtualService| {
-            let (scheduler, routed) = (&service.definition.scheduler, format!("vip {} is routed", self.name));
+            let scheduler = &service.definition.scheduler;
+            let routed = format!("vip {} is routed", self.name);
             if scheduler.as_str() != "mh" {
                 let what = format!(
                     "{routed}: connections break when routers choose another director, since only scheduler = \"mh\" selects \
@@ -310,12 +328,12 @@ fn accepts_any_certificate(monitor: &Monitor) -> bool {
 /// Reads every `[[service]]`.
 pub(crate) fn services(
     root: &Section<'_>,
-    shared: &RealserverReader<'_>,
+    realserver_reader: &RealserverReader<'_>,
 ) -> Result<Vec<VirtualService>, Reported> {
-    let pools = pool::pools(root, shared);
+    let pools = pool::pools(root, realserver_reader);
     let sections = root.tables("service", &SERVICE);
     let mut reader = ServiceReader {
-        shared,
+        realserver_reader,
         pools,
         names: Unique::new(),
         addresses: AddressReader::new(),
@@ -330,7 +348,7 @@ pub(crate) fn services(
 
 /// State shared while reading all `[[service]]` tables, for resolving references and detecting duplicates.
 struct ServiceReader<'a, 'v> {
-    shared: &'v RealserverReader<'v>,
+    realserver_reader: &'v RealserverReader<'v>,
     pools: Pools<'a>,
     names: Unique<Name>,
     addresses: AddressReader,
@@ -351,33 +369,45 @@ impl ServiceReader<'_, '_> {
         let name = self.names.name(section, "add name = \"http\"");
         let protocols = ports::protocols(section);
         // The rules for UDP are the stricter ones, and apply to the whole service.
-        let protocol = protocols
-            .clone()
-            .map(|all| if all.contains(&Protocol::Udp) { Protocol::Udp } else { Protocol::Tcp });
-        let addresses = self.addresses.read(section, self.shared.vips, protocols);
-        let ids = addresses.as_ref().map(|it| it.first_ids.clone()).map_err(|reported| *reported);
-        let is_routed = ids.iter().flatten().any(|id| self.is_routed(*id));
-        let definition = scheduling(section, &ids, protocol, is_routed);
+        let protocol = match &protocols {
+            Ok(protocols) if protocols.contains(&Protocol::Udp) => Ok(Protocol::Udp),
+            Ok(_) => Ok(Protocol::Tcp),
+            Err(reported) => Err(*reported),
+        };
+        let addresses = self.addresses.read(section, self.realserver_reader.vips, protocols);
+        let first_ids =
+            addresses.as_ref().map(|addresses| addresses.first_ids.clone()).map_err(|reported| *reported);
+        let is_routed = first_ids.iter().flatten().any(|id| self.is_routed(*id));
+        let definition = scheduling(section, &first_ids, protocol, is_routed);
         let scheduler = definition.as_ref().map(|definition| &definition.scheduler);
         let policy = policy::policy(section, protocol, scheduler, is_routed);
         let depends = self.dependencies.read(section);
         let servers = self.servers(section, &addresses);
         let drain_timeout = section.optional("drain_timeout", value::duration);
+
         let Servers { realservers, is_discovered, monitors, fallback, source_nat } = servers?;
-        let own = realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
-        let first_check_grace = policy::first_check_grace(monitors.iter().chain(own).map(AsRef::as_ref));
+        let realserver_monitors =
+            realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
+        let first_check_grace =
+            policy::first_check_grace(monitors.iter().chain(realserver_monitors).map(AsRef::as_ref));
         let name = name?;
-        let (Addresses { ids, first_ids, ports, marks }, definition) = (addresses?, definition?);
-        let has_engine = definition.persistence.as_ref().is_some_and(|it| it.engine.is_some());
+        let Addresses { ids, first_ids, ports, marks } = addresses?;
+        let definition = definition?;
+        let has_engine =
+            definition.persistence.as_ref().is_some_and(|persistence| persistence.engine.is_some());
         if has_engine && ports.protocols.len() > 1 {
-            let (what, help) = (
-                "the engine `sip` works only with UDP",
-                "give the other protocols a [[service]] of their own",
-            );
+            let what = "the engine `sip` works only with UDP";
+            let help = "give the other protocols a [[service]] of their own";
             return Err(section.problems.add(section.key_or_table_span("protocol"), what, help));
         }
-        let service = VirtualService {
-            source_addresses: source_addresses::read(section, source_nat, &first_ids, self.shared.vips)?,
+
+        let mut service = VirtualService {
+            source_addresses: source_addresses::read(
+                section,
+                source_nat,
+                &first_ids,
+                self.realserver_reader.vips,
+            )?,
             group: section.raw_text("pool").and_then(Name::new).unwrap_or_else(|| name.clone()),
             name,
             definition,
@@ -396,12 +426,13 @@ impl ServiceReader<'_, '_> {
             marks,
             ftp: false,
         };
-        Ok(VirtualService { ftp: ftp::read(section, &service)?, ..service })
+        service.ftp = ftp::read(section, &service)?;
+        Ok(service)
     }
 
     /// Whether the service address belongs to a routed VIP.
     fn is_routed(&self, id: ServiceId) -> bool {
-        id.endpoint().is_some_and(|endpoint| self.shared.vips.is_routed(endpoint.address()))
+        id.endpoint().is_some_and(|endpoint| self.realserver_reader.vips.is_routed(endpoint.address()))
     }
 
     fn servers(
@@ -410,9 +441,10 @@ impl ServiceReader<'_, '_> {
         addresses: &Result<Addresses, Reported>,
     ) -> Result<Servers, Reported> {
         let forwarding = forwarding(section);
-        let monitors = monitor::required_monitors(section, self.shared.monitors);
-        let fallback = pool::fallback(section, self.shared.vips);
+        let monitors = monitor::required_monitors(section, self.realserver_reader.monitors);
+        let fallback = pool::fallback(section, self.realserver_reader.vips);
         let list = self.realserver_list(section)?;
+
         let label = match section.raw_text("name") {
             Some(name) => format!("service {}", quoted(name)),
             None => "the service".to_owned(),
@@ -424,13 +456,16 @@ impl ServiceReader<'_, '_> {
             ids: &addresses.first_ids,
             keeps_ports: keeps_ports(&addresses.ports, &addresses.marks),
             forwarding: forwarding?,
-            monitors: self.shared.monitors,
+            monitors: self.realserver_reader.monitors,
         };
+
         let realservers = context.realservers(&list)?;
-        let without_own = realservers.iter().filter(|realserver| realserver.monitors.is_none());
-        let monitors = context.monitors(&monitors?, &without_own.map(|realserver| realserver.endpoint));
+        let inheriting_servers = realservers.iter().filter(|realserver| realserver.monitors.is_none());
+        let monitors =
+            context.monitors(&monitors?, &inheriting_servers.map(|realserver| realserver.endpoint));
         let fallback = fallback?.map(|spec| context.fallback(&spec, &realservers)).transpose();
-        let (monitors, fallback) = (monitors?, fallback?);
+        let monitors = monitors?;
+        let fallback = fallback?;
         let source_nat = context.source_nat(&realservers, fallback)?;
         if context.ids.iter().any(|id| self.is_routed(*id)) {
             context.check_answers_bypass_directors(&realservers, fallback)?;
@@ -441,7 +476,7 @@ impl ServiceReader<'_, '_> {
     fn realserver_list(&self, section: &Section<'_>) -> Result<Cow<'_, RealserverList>, Reported> {
         section.exclusive("pool", "realservers")?;
         if section.get("realservers").is_some() {
-            return pool::realservers(section, self.shared).map(Cow::Owned);
+            return pool::realservers(section, self.realserver_reader).map(Cow::Owned);
         }
         let name = |value| value::text(value, "write the name of a [[pool]]");
         let Some(pool) = section.optional_at("pool", name)? else {

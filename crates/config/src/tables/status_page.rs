@@ -44,11 +44,11 @@ pub struct StatusPage {
 impl StatusPage {
     /// Reads the certificate and the tokens, and returns the warnings about the page.
     pub(crate) fn examine(&self, services: &[VirtualService]) -> Vec<Diagnostic> {
-        let of_tokens = self.token_file.as_ref().and_then(|path| {
-            let services: BTreeSet<_> = services.iter().map(|it| it.name.as_str()).collect();
+        let token_warning = self.token_file.as_ref().and_then(|path| {
+            let services: BTreeSet<_> = services.iter().map(|service| service.name.as_str()).collect();
             tokens::warning(path, |name| services.contains(name))
         });
-        self.tls_warning().into_iter().chain(self.chain_warning()).chain(of_tokens).collect()
+        self.tls_warning().into_iter().chain(self.chain_warning()).chain(token_warning).collect()
     }
 
     fn chain_warning(&self) -> Option<Diagnostic> {
@@ -81,7 +81,8 @@ pub(crate) fn status_page(root: &Section<'_>, has_secrets: bool) -> Result<Optio
     let names = section.each("names", NAMES_HELP, host_name);
     let certificate = certificate(&section);
     let credentials = credentials(&section);
-    let is_exposed = matches!((&listen, &certificate), (Ok(listen), Ok(None)) if !listen.ip().is_loopback());
+    let is_plain_http = matches!(certificate, Ok(None));
+    let is_exposed = is_plain_http && listen.is_ok_and(|address| !address.ip().is_loopback());
     let token_file = section.optional("token_file", |value| {
         let path = value::text(value, "name a file with tokens; a relative path begins where this file is")?;
         if is_exposed {
@@ -90,18 +91,20 @@ pub(crate) fn status_page(root: &Section<'_>, has_secrets: bool) -> Result<Optio
         }
         Ok(section.directory.path(path))
     });
+
+    let token_file = token_file?;
     Ok(Some(StatusPage {
         listen: listen?,
         names: names?.unwrap_or_default(),
         certificate: certificate?,
         credentials: credentials?,
-        token_file: token_file?.filter(|_| !section.directory.is_witness),
+        token_file: if section.directory.is_witness { None } else { token_file },
     }))
 }
 
 fn host_name(value: &DeValue<'_>) -> Result<String, Fault> {
     let is_label = |label: &str| {
-        !label.is_empty() && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     value::text_if(value, "a host name", NAMES_HELP, |text| {
         let name = text.strip_prefix("*.").unwrap_or(text).trim_end_matches('.');

@@ -19,17 +19,20 @@ pub(crate) fn sync(
     services: &[VirtualService],
 ) -> Result<Option<bool>, Reported> {
     let Some(section) = root.table("sync", &SYNC)? else { return Ok(None) };
-    let enabled = section.optional_at("enabled", value::boolean)?;
-    let Some(at) = enabled.filter(|at| at.value) else { return Ok(enabled.map(|at| at.value)) };
+    let Some(enabled) = section.optional_at("enabled", value::boolean)? else { return Ok(None) };
+    if !enabled.value {
+        return Ok(Some(false));
+    }
+
     if cluster.is_none() {
         let what = "there is no other director with which to synchronise connections";
-        return Err(root.problems.add(at.span, what, "add a [cluster], or take [sync] out"));
+        return Err(root.problems.add(enabled.span, what, "add a [cluster], or take [sync] out"));
     }
     if let Some(VirtualService { name, .. }) = mixed_service(services) {
         let what =
             format!("the kernel synchronises no connections while {name} has realservers of another family");
         let help = "use realservers of the service's address family, or write enabled = false";
-        return Err(root.problems.add(at.span, what, help));
+        return Err(root.problems.add(enabled.span, what, help));
     }
     Ok(Some(true))
 }
@@ -38,7 +41,8 @@ pub(crate) fn sync(
 /// synchronises connections.
 pub(crate) fn mixed_service(services: &[VirtualService]) -> Option<&VirtualService> {
     services.iter().find(|service| {
-        let mut tunnelled = service.servers().filter(|(_, it)| matches!(it.forward, Forward::Tunnel(_)));
+        let mut tunnelled =
+            service.servers().filter(|(_, destination)| matches!(destination.forward, Forward::Tunnel(_)));
         tunnelled.any(|(endpoint, _)| service.ids.iter().any(|id| id.family() != endpoint.family()))
     })
 }

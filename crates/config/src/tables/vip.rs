@@ -18,7 +18,7 @@ use super::nat::{self, Snat};
 use super::node::{ClusterContext, Node};
 use crate::diagnostic::{Diagnostic, Place, Span};
 use crate::reading::name::{Interface, Name};
-use crate::reading::section::{At, Schema, Section, Unique, collect_all, read};
+use crate::reading::section::{At, Schema, Section, Unique, check_all, collect_all, read};
 use crate::reading::value::{self, MAX_DURATION, wrong_type};
 use crate::report::{Fault, Reported, quoted};
 use routed::{RoutedVip, routed_vip};
@@ -110,7 +110,8 @@ impl Vip {
     /// Whether two versions of a VIP mean the same interface.
     #[must_use]
     pub fn selects_same_interface(&self, other: &Self) -> bool {
-        let is_shared = |net: &IpNet| other.addresses.iter().any(|known| known.trunc() == net.trunc());
+        let is_shared =
+            |net: &IpNet| other.addresses.iter().any(|other_net| other_net.trunc() == net.trunc());
         self.declared_interface == other.declared_interface
             && (!self.declared_interface.is_auto() || self.addresses.iter().any(is_shared))
     }
@@ -163,7 +164,11 @@ impl<'a> VipIndex<'a> {
         let Ok(address) = name.value.split('/').next().unwrap_or_default().parse::<IpAddr>() else {
             return section.unknown("vip", name, self.by_name.keys().copied());
         };
-        let help = match self.by_name.iter().find(|(_, own)| own.iter().flatten().any(|it| *it == address)) {
+        let owner = self
+            .by_name
+            .iter()
+            .find(|(_, addresses)| addresses.as_ref().is_ok_and(|addresses| addresses.contains(&address)));
+        let help = match owner {
             Some((vip, _)) => format!("write vip = {}, which has this address", quoted(vip)),
             None => format!("add a [[vip]] for it, or write address = \"{address}\" if the system adds it"),
         };
@@ -209,29 +214,37 @@ pub(crate) fn vips<'a>(
     };
     let mut vips = Vips::default();
     let sections = root.tables("vip", &VIP);
-    let count = check_count(&sections, cluster);
-    let read: Result<(), Reported> = collect_all(sections.iter().map(|section| {
+    let count_check = check_count(&sections, cluster);
+
+    let tables_check = check_all(sections.iter().map(|section| {
         let name = names.name(section, "add name = \"web\"").and_then(|name| {
             check_id(section, &name, &mut ids, cluster)?;
             Ok(name)
         });
-        let routed = section.optional("routed", value::boolean).inspect_err(|reported| {
-            index.add(section, Err(*reported));
-        });
-        if routed?.unwrap_or_default() {
+        let is_routed = match section.optional("routed", value::boolean) {
+            Ok(routed) => routed.unwrap_or_default(),
+            Err(reported) => {
+                // The index still gets the name, so that services do not report the VIP as unknown.
+                index.add(section, Err(reported));
+                return Err(reported);
+            }
+        };
+        if is_routed {
             let addresses = addresses(section, &mut index.addresses, cluster, routed::host_address);
             index.routed.extend(addresses.iter().flatten());
             index.add(section, addresses.clone());
             vips.routed.push(routed_vip(section, name, addresses)?);
         } else {
             let addresses = addresses(section, &mut index.addresses, cluster, value::network_address);
-            let single = addresses.as_ref().map(|nets| nets.iter().map(IpNet::addr).collect());
-            index.add(section, single.map_err(Reported::from));
+            let without_prefixes = addresses.as_ref().map(|nets| nets.iter().map(IpNet::addr).collect());
+            index.add(section, without_prefixes.map_err(Reported::from));
             vips.owned.push(vip(section, name, addresses, cluster, monitors, &sections)?);
         }
         Ok(())
     }));
-    (count.and(read).map(|()| vips), index)
+
+    let vips = check_all([count_check, tables_check]).map(|()| vips);
+    (vips, index)
 }
 
 /// Reads the keys of a failover VIP, except for `name` and `addresses`.
@@ -240,8 +253,8 @@ fn vip(
     name: Result<Name, Reported>,
     addresses: Result<Vec<IpNet>, Reported>,
     cluster: &ClusterContext,
-    monitors: &MonitorContext,
-    all: &[Section<'_>],
+    monitor_context: &MonitorContext,
+    all_vips: &[Section<'_>],
 ) -> Result<Vip, Reported> {
     if let Some(span) = section.key_span("withdraw_delay") {
         let what = "only a routed vip has a route to withdraw";
@@ -254,9 +267,9 @@ fn vip(
     let arp_probe = section.optional("arp_probe", value::boolean);
     let programs = programs::programs(section, cluster);
     check_placement_keys(section, cluster)?;
-    let with = with(section, all);
+    let with = with(section, all_vips);
     let monitors =
-        director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), cluster, monitors);
+        director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), cluster, monitor_context);
     let prefer = prefer(section, cluster);
     let stickiness = section.optional("stickiness", stickiness);
     let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));
@@ -297,32 +310,34 @@ fn new_keys(section: &Section<'_>) -> Vec<&'static str> {
     keys
 }
 
-/// Reads `with`, which names one of `all` VIPs.
-fn with(section: &Section<'_>, all: &[Section<'_>]) -> Result<Option<Name>, Reported> {
+/// Reads `with`, which names one of `all_vips`.
+fn with(section: &Section<'_>, all_vips: &[Section<'_>]) -> Result<Option<Name>, Reported> {
     let Some(At { value: name, span }) = section.optional_at("with", value::name)? else { return Ok(None) };
     let problems = section.problems;
-    let Some(leader) = all.iter().find(|it| it.raw_text("name") == Some(name.as_str())) else {
-        let known = all.iter().filter_map(|it| it.raw_text("name"));
-        return Err(section.unknown("vip", At { value: name.as_str(), span }, known));
+    let Some(leader) = all_vips.iter().find(|vip| vip.raw_text("name") == Some(name.as_str())) else {
+        let candidates = all_vips.iter().filter_map(|vip| vip.raw_text("name"));
+        return Err(section.unknown("vip", At { value: name.as_str(), span }, candidates));
     };
-    let own = section.raw_text("name");
-    if own == Some(name.as_str()) {
+
+    let own_name = section.raw_text("name");
+    if own_name == Some(name.as_str()) {
         return Err(problems.add(span, "this is the vip's own name", "name another vip, or take `with` out"));
     }
-    if leader.get("routed").is_some_and(|it| it.get_ref().as_bool() == Some(true)) {
+    if leader.get("routed").is_some_and(|routed| routed.get_ref().as_bool() == Some(true)) {
         let what = format!("{name} is routed, and has no owner to stay with");
         return Err(problems.add(span, what, "name a vip that is not routed, or take `with` out"));
     }
     if let Some(next) = leader.raw_text("with").filter(|next| *next != name.as_str()) {
-        let help = if own == Some(next) {
+        let help = if own_name == Some(next) {
             "take `with` out of one of the two".to_owned()
         } else {
             format!("write with = {}", quoted(next))
         };
         return Err(problems.add(span, format!("{name} has `with` itself"), help));
     }
+
     let misplaced = LEADER_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
-    collect_all::<(), ()>(misplaced.map(|(key, span)| {
+    check_all(misplaced.map(|(key, span)| {
         let what = format!("this vip stays with {name}, so it has no `{key}` of its own");
         Err(problems.add(
             span,
@@ -389,7 +404,7 @@ fn addresses<T: Copy + Into<IpNet>>(
 /// Refuses the [`PLACEMENT_KEYS`] in a file without a cluster.
 fn check_placement_keys(section: &Section<'_>, cluster: &ClusterContext) -> Result<(), Reported> {
     let spans = PLACEMENT_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
-    collect_all::<_, ()>(spans.map(|(key, span)| {
+    check_all(spans.map(|(key, span)| {
         if cluster.has_cluster()? {
             return Ok(());
         }
@@ -420,7 +435,8 @@ fn dotted_rest(value: &DeValue<'_>) -> Option<String> {
 
 fn score(value: &DeValue<'_>) -> Result<Score, Fault> {
     const HELP: &str = "use a number from -1000000 to 1000000 without quotes, \"always\" or \"never\"";
-    let (min, max) = (Score::NEG_INFINITY.get(), Score::INFINITY.get());
+    let min = Score::NEG_INFINITY.get();
+    let max = Score::INFINITY.get();
     match value {
         DeValue::Integer(integer) => match i32::from_str_radix(integer.as_str(), integer.radix()) {
             Ok(number) if (min..=max).contains(&number) => Ok(Score::new(number)),

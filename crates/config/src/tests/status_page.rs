@@ -24,7 +24,8 @@ fn unusable_certificates_and_readable_secrets_cause_warnings() {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
     };
     let new = || rcgen::generate_simple_self_signed(["lb.example.com".to_owned()]).unwrap();
-    let (first, second) = (new(), new());
+    let first = new();
+    let second = new();
     let key = first.signing_key.serialize_pem();
     write("status.crt", &first.cert.pem(), 0o644);
     write("status.key", &key, 0o640);

@@ -62,10 +62,8 @@ impl Cluster {
     fn single_link(&self) -> Option<Diagnostic> {
         let what = "a single heartbeat link: when it fails, directors that live count as dead";
         let help = "give each node a second link, through another network";
-        self.nodes
-            .iter()
-            .all(|node| node.links.len() == 1)
-            .then(|| Diagnostic::warning(Place::File, what, help))
+        let has_single_link = self.nodes.iter().all(|node| node.links.len() == 1);
+        has_single_link.then(|| Diagnostic::warning(Place::File, what, help))
     }
 
     fn loopback_link(&self) -> Option<Diagnostic> {
@@ -116,13 +114,16 @@ impl Cluster {
     /// Returns warnings about cluster timers that cause false alarms or needless failovers.
     #[must_use]
     pub fn timing(&self) -> Vec<Diagnostic> {
-        let [keepalive, warntime, deadtime, initdead] =
-            [self.keepalive, self.warntime, self.deadtime, self.initdead].map(Time);
+        let keepalive = Time(self.keepalive);
+        let warntime = Time(self.warntime);
+        let deadtime = Time(self.deadtime);
+        let initdead = Time(self.initdead);
         let mut warnings = Vec::new();
         let mut warn = |key: &str, what: String, help: String| {
             let warning = Diagnostic::warning(Place::Named(key.to_owned()), what, help);
             warnings.push(Diagnostic { code: Some("timing"), ..warning });
         };
+
         if self.deadtime < self.keepalive * 4 {
             let what = format!(
                 "a deadtime of {deadtime} is less than four times the keepalive of {keepalive}: after a few lost heartbeats a node \

@@ -84,10 +84,18 @@ impl SeparateGateway<'_> {
     fn steps_to_follow(&self, vip: &Vip, target: &Name) -> String {
         let mut steps = vec![format!("write with = \"{target}\" in the [[vip]] {}", vip.name)];
         let mut keys = Vec::new();
-        keys.extend((!vip.prefer.is_empty()).then_some("`prefer`"));
-        keys.extend((vip.stickiness.get() != 0).then_some("`stickiness`"));
-        keys.extend((!vip.preempt_delay.is_zero()).then_some("`preempt_delay`"));
-        keys.extend((!vip.monitors.is_empty()).then_some("`monitor`"));
+        if !vip.prefer.is_empty() {
+            keys.push("`prefer`");
+        }
+        if vip.stickiness.get() != 0 {
+            keys.push("`stickiness`");
+        }
+        if !vip.preempt_delay.is_zero() {
+            keys.push("`preempt_delay`");
+        }
+        if !vip.monitors.is_empty() {
+            keys.push("`monitor`");
+        }
         if !keys.is_empty() {
             steps.push(format!("remove its {}, or merge that into the [[vip]] {target}", keys.join(" and ")));
         }

@@ -19,17 +19,19 @@ impl Config {
     /// Warns about each secret, certificate, file of tokens, list and program that the systemd unit of a director cannot read.
     #[must_use]
     pub fn sandbox_warnings(&self) -> Vec<Diagnostic> {
-        let mut paths: BTreeSet<_> = self.files.0.contents.keys().into_iter().collect();
+        let mut paths: BTreeSet<_> = self.files.entries.contents.keys().into_iter().collect();
         if let Some(page) = &self.status {
             paths.extend(page.token_file.clone());
-            paths.extend(page.certificate.iter().flat_map(|it| [it.certificate.clone(), it.key.clone()]));
+            paths.extend(
+                page.certificate.iter().flat_map(|files| [files.certificate.clone(), files.key.clone()]),
+            );
         }
         paths.extend(self.discovered.keys().filter_map(Source::file).map(Path::to_owned));
         let base = self.path.parent().unwrap_or_else(|| Path::new(""));
         let programs: BTreeSet<_> =
-            self.files.0.programs.keys().into_iter().map(|(path, _)| base.join(path)).collect();
-        let of_programs = programs.iter().filter_map(|path| program_warning(path, &self.path));
-        paths.iter().filter_map(|path| warning(path, &self.path)).chain(of_programs).collect()
+            self.files.entries.programs.keys().into_iter().map(|(path, _)| base.join(path)).collect();
+        let program_warnings = programs.iter().filter_map(|path| program_warning(path, &self.path));
+        paths.iter().filter_map(|path| warning(path, &self.path)).chain(program_warnings).collect()
     }
 }
 
@@ -111,7 +113,7 @@ mod tests {
             let warnings = Config::parse(path, text.as_bytes()).unwrap().sandbox_warnings();
             warnings
                 .into_iter()
-                .map(|it| it.message.replace("the systemd unit of lvsd cannot read ", ""))
+                .map(|warning| warning.message.replace("the systemd unit of lvsd cannot read ", ""))
                 .collect()
         };
         assert_eq!(messages(Path::new("/etc")), ["/tmp"; 3]);

@@ -18,12 +18,16 @@ impl VirtualService {
         let mut misfits = BTreeSet::new();
         for realserver in &self.realservers {
             let monitors = realserver.monitors.as_ref().unwrap_or(&self.monitors);
-            let port = Some(realserver.endpoint.port())
-                .filter(|port| *port != 0)
-                .unwrap_or_else(|| self.ports.first());
+            let port = match realserver.endpoint.port() {
+                0 => self.ports.first(),
+                port => port,
+            };
             misfits.extend(monitors.iter().filter_map(|monitor| misfit(monitor, port)));
         }
-        if self.all_monitors().any(|it| matches!(&it.check, Check::Exec(exec) if expects_expansion(exec))) {
+        if self
+            .all_monitors()
+            .any(|monitor| matches!(&monitor.check, Check::Exec(exec) if expects_expansion(exec)))
+        {
             misfits.insert((
                 "nothing expands variables such as $HOST in `command`",
                 "take it out: lvsd adds the realserver's address as the last argument",
@@ -47,9 +51,14 @@ impl VirtualService {
     }
 
     fn loopback_warning(&self) -> Option<Diagnostic> {
-        let mut by_nat = self.realservers.iter().filter(|it| it.destination.forward == Forward::Masquerade);
-        let endpoint =
-            by_nat.find(|it| !self.ids.is_empty() && it.endpoint.address().is_loopback())?.endpoint;
+        if self.ids.is_empty() {
+            return None;
+        }
+        let mut by_nat = self
+            .realservers
+            .iter()
+            .filter(|realserver| realserver.destination.forward == Forward::Masquerade);
+        let endpoint = by_nat.find(|realserver| realserver.endpoint.address().is_loopback())?.endpoint;
         let what = format!(
             "NAT cannot forward to the loopback address {endpoint}: checks pass, but clients get no answer"
         );
@@ -124,7 +133,9 @@ fn demands_primary(monitor: &Monitor) -> bool {
 fn expects_expansion(exec: &Exec) -> bool {
     static VARIABLE: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(^|[=/@: ])\$\{?[A-Za-z_]{2}").expect("a valid pattern"));
-    let Some(index) = exec.arguments.iter().position(|it| VARIABLE.is_match(it)) else { return false };
+    let Some(index) = exec.arguments.iter().position(|argument| VARIABLE.is_match(argument)) else {
+        return false;
+    };
     let before = exec.arguments.iter().take(index).map(String::as_str).chain(exec.program.to_str());
     !before.filter_map(|path| path.rsplit('/').next()).any(|name| INTERPRETERS.contains(&name))
 }

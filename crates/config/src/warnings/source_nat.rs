@@ -83,6 +83,7 @@ impl Config {
     fn source_remedy(&self, service: &VirtualService, id: ServiceId, vip: &Vip) -> String {
         let candidates =
             self.vips.iter().filter_map(|other| Some((other, other.address_beside(service, id)?)));
+        // `false` sorts first, so a VIP that already moves with `vip` is preferred.
         let Some((other, address)) = candidates.min_by_key(|(other, _)| leader(other) != leader(vip)) else {
             return format!(
                 "add a [[vip]] that has with = \"{}\" and a free address in the realservers' network, and add that address to \

@@ -38,31 +38,44 @@ pub(super) fn without_cluster_key(original: &[u8], key: &str) -> Value {
 
 pub(super) fn with_nodes(original: &[u8], nodes: &[Node]) -> Value {
     let mut file = Value::parse(original);
-    if let Some(Value::List(list)) = entry(&mut file, "cluster").and_then(|cluster| entry(cluster, "nodes")) {
-        let mut new: Vec<_> = nodes.iter().collect();
-        list.retain_mut(|table| {
-            let Some(Value::Text(name)) = table.get("name") else { return false };
-            let Some(node) = find(nodes, name) else { return false };
-            new.retain(|other| other.name != node.name);
-            for pair in identity(node) {
-                merge(table, &pair.to_string());
-            }
-            true
-        });
-        list.extend(new.into_iter().map(|node| Value::parse(pairs(node).join("\n").as_bytes())));
+    if let Some(cluster) = entry(&mut file, "cluster")
+        && let Some(Value::List(tables)) = entry(cluster, "nodes")
+    {
+        set_nodes(tables, nodes);
     }
     if let Some(Value::List(vips)) = entry(&mut file, "vip") {
         for vip in vips {
-            let Some(Value::Table(scores)) = entry(vip, "prefer") else { continue };
-            scores.retain(|(name, _)| find(nodes, name).is_some());
-            if scores.is_empty()
-                && let Value::Table(entries) = vip
-            {
-                entries.retain(|(key, _)| key != "prefer");
-            }
+            remove_preferences(vip, nodes);
         }
     }
     file
+}
+
+fn set_nodes(tables: &mut Vec<Value>, nodes: &[Node]) {
+    let mut new_nodes: Vec<_> = nodes.iter().collect();
+    for mut table in std::mem::take(tables) {
+        let Some(Value::Text(name)) = table.get("name") else { continue };
+        let Some(node) = find(nodes, name) else { continue };
+        new_nodes.retain(|other| other.name != node.name);
+        for pair in identity(node) {
+            merge(&mut table, &pair.to_string());
+        }
+        tables.push(table);
+    }
+    for node in new_nodes {
+        tables.push(Value::parse(pairs(node).join("\n").as_bytes()));
+    }
+}
+
+/// Keeps only the preferences of a VIP for `nodes`.
+fn remove_preferences(vip: &mut Value, nodes: &[Node]) {
+    let Some(Value::Table(scores)) = entry(vip, "prefer") else { return };
+    scores.retain(|(name, _)| find(nodes, name).is_some());
+    if scores.is_empty()
+        && let Value::Table(entries) = vip
+    {
+        entries.retain(|(key, _)| key != "prefer");
+    }
 }
 
 fn entry<'a>(table: &'a mut Value, key: &str) -> Option<&'a mut Value> {

@@ -57,7 +57,8 @@ fn a_single_director_becomes_a_cluster_once() {
 
 #[test]
 fn the_order_of_nodes_with_ids_makes_no_difference() {
-    let (file, expected) = (with_cluster(VIP.as_bytes(), "web", &node(2)).unwrap(), [node(1), node(2)]);
+    let file = with_cluster(VIP.as_bytes(), "web", &node(2)).unwrap();
+    let expected = [node(1), node(2)];
     assert_valid(&with_nodes(&file, &expected).unwrap(), &expected);
 }
 

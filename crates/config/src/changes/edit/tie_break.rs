@@ -19,6 +19,7 @@ pub fn with_tie_break(bytes: &[u8], host: IpAddr) -> Result<Vec<u8>, EditError> 
     let file = DeTable::parse(&original).map_err(|_| EditError::NoNodes)?.into_inner();
     let cluster = file.get("cluster").ok_or(EditError::NoNodes)?.get_ref();
     let name = cluster.get("name").ok_or(EditError::NoNodes)?;
+
     let mut lines = Vec::new();
     if let Some(ping) = cluster.get("ping") {
         // Any ping host breaks a tie, so a further host would not have the effect that the operator expects.
@@ -35,6 +36,7 @@ pub fn with_tie_break(bytes: &[u8], host: IpAddr) -> Result<Vec<u8>, EditError> 
     if lines.is_empty() {
         return Ok(bytes.to_vec());
     }
+
     let mut tokens = Tokens::new(&original);
     for line in &lines {
         tokens.add_line_below(name, line);

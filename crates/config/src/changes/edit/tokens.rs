@@ -102,15 +102,19 @@ impl<'a> Tokens<'a> {
         let mut first = self.first(table);
         let last = if self.has_header(table) { self.last_within(table) } else { self.last(table) };
         let is_last_in_line = self.skip(last + 1, &[Whitespace, Comma, Comment]) == self.line_end(last);
-        while is_last_in_line
-            && self.begins_line(first)
-            && let Some(above) = self.line_start(first).checked_sub(2)
-            && self.kind(above) == Comment
-            && self.begins_line(above)
-        {
-            first = above;
+        if is_last_in_line && self.begins_line(first) {
+            while let Some(comment) = self.comment_line_above(first) {
+                first = comment;
+            }
         }
         self.remove(first..last + 1);
+    }
+
+    /// The comment in the line above a token, if that line has nothing else.
+    fn comment_line_above(&self, index: usize) -> Option<usize> {
+        let newline = self.line_start(index).checked_sub(1)?;
+        let token = newline.checked_sub(1)?;
+        if self.kind(token) == Comment && self.begins_line(token) { Some(token) } else { None }
     }
 
     /// The token behind which [`Self::add_lines`] continues after a table with a header.
@@ -138,6 +142,7 @@ impl<'a> Tokens<'a> {
                 self.append(last, ",");
             }
         }
+
         let bracket = self.last(array);
         let end = if self.begins_line(bracket) {
             self.line_start(bracket) - 1
@@ -153,6 +158,7 @@ impl<'a> Tokens<'a> {
     /// Removes tokens with their comma, and their line if nothing but a comment remains of it.
     fn remove(&mut self, range: Range<usize>) {
         self.clear(range.clone());
+
         let next = self.next_significant(range.end);
         let previous = self.skip_back(range.start, &[Whitespace]).saturating_sub(1);
         if self.kind(next) == Comma {
@@ -160,6 +166,7 @@ impl<'a> Tokens<'a> {
         } else if self.kind(next) == RightCurlyBracket && self.kind(previous) == Comma {
             self.clear(previous..range.start);
         }
+
         let start = self.skip_back(range.start, &[Whitespace]);
         let end = self.skip(range.end, &[Whitespace, Comment]);
         if self.begins_line(start) && matches!(self.kind(end), Newline | Eof) {

@@ -17,7 +17,8 @@ const RANGE_BYTES: usize = 64;
 
 /// Estimates the memory of all values of `matches` without compiling them.
 pub(super) fn check(root: &Section<'_>) -> Result<(), Reported> {
-    let (mut seen, mut total) = (FxHashSet::default(), 0);
+    let mut seen = FxHashSet::default();
+    let mut total = 0;
     let mut values: Vec<_> =
         ["service", "pool", "cluster"].into_iter().filter_map(|key| root.get(key)).collect();
     while let Some(value) = values.pop() {
@@ -26,7 +27,12 @@ pub(super) fn check(root: &Section<'_>) -> Result<(), Reported> {
             DeValue::Table(table) => {
                 values.extend(["realservers", "monitor"].into_iter().filter_map(|key| table.get(key)));
                 let Some(matches) = table.get("matches") else { continue };
-                total += matches.get_ref().as_str().filter(|text| seen.insert(*text)).map_or(0, bytes);
+                let Some(expression) = matches.get_ref().as_str() else { continue };
+                // Equal expressions are compiled only once.
+                let is_new = seen.insert(expression);
+                if is_new {
+                    total += estimated_bytes(expression);
+                }
                 if total > MAX_BYTES {
                     let what =
                         "the regular expressions up to here need more memory than the limit of 512 MiB";
@@ -40,7 +46,7 @@ pub(super) fn check(root: &Section<'_>) -> Result<(), Reported> {
     Ok(())
 }
 
-fn bytes(expression: &str) -> usize {
+fn estimated_bytes(expression: &str) -> usize {
     let parsed = ParserBuilder::new().utf8(false).build().parse(expression);
     parsed.map_or(0, |hir| ranges(&hir).saturating_mul(RANGE_BYTES).min(MAX_SINGLE_BYTES))
 }

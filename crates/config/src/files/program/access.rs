@@ -39,8 +39,8 @@ impl Access {
 
     /// The first path component that someone other than root or the user of this process can change.
     pub(super) fn replaceable(&self) -> Option<Obstacle<'_>> {
-        let own = geteuid().as_raw();
-        self.0.iter().find_map(|component| Some(component.obstacle(component.remedy(own)?)))
+        let own_uid = geteuid().as_raw();
+        self.0.iter().find_map(|component| Some(component.obstacle(component.remedy(own_uid)?)))
     }
 
     /// Whether only root and the user of this process can change or create the target of the path.
@@ -75,23 +75,30 @@ fn components(path: &Path) -> io::Result<Vec<Component>> {
     let reversed = |path: &Path| -> Vec<OsString> {
         path.components().rev().map(|component| component.as_os_str().to_owned()).collect()
     };
-    let (mut components, mut at, mut rest) = (Vec::new(), PathBuf::new(), reversed(path));
-    while let Some(name) = rest.pop() {
+    let mut components = Vec::new();
+    let mut resolved = PathBuf::new();
+    // The names that are still to be resolved, with the next one at the end.
+    let mut pending = reversed(path);
+    while let Some(name) = pending.pop() {
         if name == ".." {
-            at.pop();
+            resolved.pop();
             continue;
         }
         // Pushing `/` resets the path, as an absolute symbolic link requires.
-        at.push(name);
-        let metadata = match at.symlink_metadata() {
+        resolved.push(name);
+        let metadata = match resolved.symlink_metadata() {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => break,
             metadata => metadata?,
         };
-        let (owner, group, mode) = (metadata.uid(), metadata.gid(), metadata.mode());
-        components.push(Component { path: at.clone(), owner, group, mode });
+        components.push(Component {
+            path: resolved.clone(),
+            owner: metadata.uid(),
+            group: metadata.gid(),
+            mode: metadata.mode(),
+        });
         if metadata.is_symlink() {
-            rest.extend(reversed(&at.read_link()?));
-            at.pop();
+            pending.extend(reversed(&resolved.read_link()?));
+            resolved.pop();
         }
         if components.len() > MAX_COMPONENTS {
             return Err(Errno::ELOOP.into());
@@ -149,7 +156,8 @@ mod tests {
 
     #[test]
     fn only_root_and_the_own_user_may_be_able_to_replace_a_program() {
-        let (chown, chmod) = (Some("chown root:root"), Some("chmod go-w"));
+        let chown = Some("chown root:root");
+        let chmod = Some("chmod go-w");
         // (owner, mode, what root must run, what the user 1000 must run)
         let table = [
             (0, S_IFREG | 0o755, None, None),

@@ -83,6 +83,7 @@ impl Defect {
         if command.contains('\r') && !interpreter.ends_with("/perl") {
             return Some(Self::WindowsLineEnds);
         }
+
         // Programs start in the directory `/`.
         let path = Path::new("/").join(OsStr::from_bytes(&text::to_bytes(interpreter)));
         if !is_executable(&path) {
@@ -175,12 +176,15 @@ fn loader(head: &[u8]) -> Option<&str> {
     if !head.starts_with(b"\x7fELF\x02\x01") {
         return None;
     }
+    // Reads a file offset from a field of a header, and returns the bytes from that offset on.
     let follow = |header: &[u8], field: usize| {
         let offset = u64::from_le_bytes(*header.get(field..)?.first_chunk()?);
         head.get(usize::try_from(offset).ok()?..)
     };
+
     let count = u16::from_le_bytes(*head.get(E_PHNUM..)?.first_chunk()?);
     let mut segments = follow(head, E_PHOFF)?.chunks(PHDR_BYTES).take(count.into());
     let segment = segments.find(|segment| segment.starts_with(&nix::libc::PT_INTERP.to_le_bytes()))?;
-    CStr::from_bytes_until_nul(follow(segment, P_OFFSET)?).ok()?.to_str().ok()
+    let path = follow(segment, P_OFFSET)?;
+    CStr::from_bytes_until_nul(path).ok()?.to_str().ok()
 }

@@ -12,7 +12,8 @@ use healthcheck::{Group, User};
 use nix::errno::Errno;
 use nix::unistd::{self, Gid};
 
-use crate::{names, text};
+use crate::names::{self, UserIds};
+use crate::text;
 
 /// How long callers wait for a user account lookup before they use the previous answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,35 +36,49 @@ struct Lookup {
     answer: Option<Answer>,
 }
 
+impl Lookup {
+    fn has_user(&self) -> bool {
+        matches!(self.answer, Some(Ok(Some(_))))
+    }
+
+    /// Whether no new lookup is needed. An answer without a user is never reused.
+    fn is_current(&self, max_age: Duration) -> bool {
+        self.is_running || (self.at.elapsed() < max_age && self.has_user())
+    }
+}
+
 pub(crate) fn find(name: &str) -> Answer {
     set_user_lookup(|name, timeout| answer(name, GROUPS_FRESH, timeout.min(TIMEOUT)).ok().flatten());
     answer(name, FRESH, TIMEOUT)
 }
 
-/// Looks up a user account unless the cached answer is younger than `fresh`. Waits until the lookup has run for `timeout`, so that a lookup
-/// that hangs delays only the first callers.
-fn answer(name: &str, fresh: Duration, timeout: Duration) -> Answer {
-    let mut all = lookups();
-    let is_current =
-        |it: &Lookup| it.is_running || it.at.elapsed() < fresh && matches!(it.answer, Some(Ok(Some(_))));
-    if !all.get(name).is_some_and(is_current) {
-        let wanted = name.to_owned();
+/// Looks up a user account unless the cached answer is younger than `max_age`. Waits until the lookup has run for `timeout`, so that a
+/// lookup that hangs delays only the first callers.
+fn answer(name: &str, max_age: Duration, timeout: Duration) -> Answer {
+    let mut lookups = lookups();
+    let is_current = lookups.get(name).is_some_and(|lookup| lookup.is_current(max_age));
+    if !is_current {
+        // The thread needs the lock for its answer, so it finds the entry that is inserted below.
+        let user_name = name.to_owned();
         thread::Builder::new()
             .name("users".into())
-            .spawn(move || look_up(&wanted))
+            .spawn(move || look_up(&user_name))
             .map_err(|_| Errno::EAGAIN)?;
-        let answer = all.remove(name).and_then(|last| last.answer);
-        all.insert(name.to_owned(), Lookup { at: Instant::now(), is_running: true, answer });
+        let answer = lookups.remove(name).and_then(|previous| previous.answer);
+        lookups.insert(name.to_owned(), Lookup { at: Instant::now(), is_running: true, answer });
     }
-    let left = all.get(name).map_or(timeout, |it| timeout.saturating_sub(it.at.elapsed()));
-    let waited = ANSWERED.wait_timeout_while(all, left, |all| all.get(name).is_some_and(|it| it.is_running));
-    let (all, _) = waited.unwrap_or_else(PoisonError::into_inner);
-    all.get(name).and_then(|it| it.answer.clone()).unwrap_or(Err(Errno::ETIMEDOUT))
+
+    let elapsed = lookups.get(name).map_or(Duration::ZERO, |lookup| lookup.at.elapsed());
+    let wait_result = ANSWERED.wait_timeout_while(lookups, timeout.saturating_sub(elapsed), |lookups| {
+        lookups.get(name).is_some_and(|lookup| lookup.is_running)
+    });
+    let (lookups, _) = wait_result.unwrap_or_else(PoisonError::into_inner);
+    lookups.get(name).and_then(|lookup| lookup.answer.clone()).unwrap_or(Err(Errno::ETIMEDOUT))
 }
 
 /// Whether the lookup of a user is overdue, so that [`find`] has returned a stale or incomplete answer.
 pub(crate) fn is_unanswered(name: &str) -> bool {
-    lookups().get(name).is_some_and(|it| it.is_running && it.at.elapsed() >= TIMEOUT)
+    lookups().get(name).is_some_and(|lookup| lookup.is_running && lookup.at.elapsed() >= TIMEOUT)
 }
 
 fn lookups() -> MutexGuard<'static, BTreeMap<String, Lookup>> {
@@ -71,41 +86,55 @@ fn lookups() -> MutexGuard<'static, BTreeMap<String, Lookup>> {
 }
 
 fn look_up(name: &str) {
-    let complete = |(uid, gid): (u32, u32)| {
-        let file = fs::read("/etc/group").unwrap_or_default();
-        let file = text::decode(&file);
-        let group = |gid, is_named: bool| {
-            let entry = entries(&file)
-                .find(|(name, other, _)| is_named && *other == gid && !name.contains(text::is_raw));
-            Group { gid, name: entry.map(|(name, ..)| name.to_owned()) }
-        };
-        let user = |groups: Vec<u32>| User {
-            name: name.to_owned(),
-            uid,
-            group: group(gid, true),
-            other_groups: groups
-                .into_iter()
-                .filter(|it| *it != gid)
-                .map(|it| group(it, takes_group_names()))
-                .collect(),
-        };
-        // Publish a provisional answer from `/etc/group` first. NSS stops at the first source that knows a user, but asks all sources for
-        // the groups, which can hang.
-        let local = user(local_groups(&file, name));
-        if let Some(lookup) = lookups().get_mut(name).filter(|it| !matches!(it.answer, Some(Ok(Some(_))))) {
-            lookup.answer = Some(Ok(Some(local.clone())));
-        }
-        groups(name, gid).map_or(local, user)
-    };
-    let answer = unistd::User::from_name(name).map(|user| {
-        user.map(|user| (user.uid.as_raw(), user.gid.as_raw())).or_else(|| names::user(name)).map(complete)
-    });
+    let answer = read_user(name);
     if let Some(lookup) = lookups().get_mut(name) {
         // A failed lookup keeps the previous answer.
-        let answer = lookup.answer.take().filter(|_| answer.is_err()).unwrap_or(answer);
-        *lookup = Lookup { at: Instant::now(), is_running: false, answer: Some(answer) };
+        if answer.is_ok() || lookup.answer.is_none() {
+            lookup.answer = Some(answer);
+        }
+        lookup.at = Instant::now();
+        lookup.is_running = false;
     }
     ANSWERED.notify_all();
+}
+
+fn read_user(name: &str) -> Answer {
+    let ids = match unistd::User::from_name(name)? {
+        Some(user) => Some(UserIds { uid: user.uid.as_raw(), gid: user.gid.as_raw() }),
+        None => names::user(name),
+    };
+    let Some(ids) = ids else { return Ok(None) };
+    let bytes = fs::read("/etc/group").unwrap_or_default();
+    let group_file = text::decode(&bytes);
+
+    // Publish a provisional answer from `/etc/group` first. NSS stops at the first source that knows a user, but asks all sources for the
+    // groups, which can hang.
+    let provisional_user = user_with_groups(name, ids, &local_groups(&group_file, name), &group_file);
+    if let Some(lookup) = lookups().get_mut(name)
+        && !lookup.has_user()
+    {
+        lookup.answer = Some(Ok(Some(provisional_user.clone())));
+    }
+
+    match groups(name, ids.gid) {
+        Some(gids) => Ok(Some(user_with_groups(name, ids, &gids, &group_file))),
+        None => Ok(Some(provisional_user)),
+    }
+}
+
+fn user_with_groups(name: &str, ids: UserIds, gids: &[u32], group_file: &str) -> User {
+    let group = Group { gid: ids.gid, name: group_name(group_file, ids.gid) };
+    let mut other_groups = Vec::new();
+    for &gid in gids.iter().filter(|gid| **gid != ids.gid) {
+        let group_name = if takes_group_names() { group_name(group_file, gid) } else { None };
+        other_groups.push(Group { gid, name: group_name });
+    }
+    User { name: name.to_owned(), uid: ids.uid, group, other_groups }
+}
+
+fn group_name(file: &str, gid: u32) -> Option<String> {
+    let entry = entries(file).find(|entry| entry.gid == gid && !entry.name.contains(text::is_raw))?;
+    Some(entry.name.to_owned())
 }
 
 fn groups(name: &str, gid: u32) -> Option<Vec<u32>> {
@@ -115,17 +144,28 @@ fn groups(name: &str, gid: u32) -> Option<Vec<u32>> {
     })
 }
 
-/// The name, the number and the members of each group in a group(5) file.
-fn entries(file: &str) -> impl Iterator<Item = (&str, u32, &str)> {
+/// A line of a group(5) file.
+struct GroupEntry<'a> {
+    name: &'a str,
+    gid: u32,
+    /// User names, separated by commas.
+    members: &'a str,
+}
+
+fn entries(file: &str) -> impl Iterator<Item = GroupEntry<'_>> {
     file.lines().filter_map(|line| {
         let mut fields = line.split(':');
-        Some((fields.next()?, fields.nth(1)?.parse().ok()?, fields.next()?))
+        let name = fields.next()?;
+        let _password = fields.next()?;
+        let gid = fields.next()?.parse().ok()?;
+        let members = fields.next()?;
+        Some(GroupEntry { name, gid, members })
     })
 }
 
 fn local_groups(file: &str, member: &str) -> Vec<u32> {
-    let groups = entries(file).filter(|(.., members)| members.split(',').any(|name| name.trim() == member));
-    groups.map(|(_, gid, _)| gid).collect()
+    let groups = entries(file).filter(|entry| entry.members.split(',').any(|name| name.trim() == member));
+    groups.map(|entry| entry.gid).collect()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ proptest! {
         let services = Services::parse(&format!("{noise}\nwanted {number}/tcp #{noise}"));
         prop_assert_eq!(services.port("wanted", Protocol::Tcp), Some(number));
         prop_assert_eq!(parse_addresses(&format!("{noise}\n{address} STREAM {noise}")), [address]);
-        prop_assert_eq!(parse_user(&format!("wanted:x:{number}:7:{noise}"), "wanted"), Some((number.into(), 7)));
+        prop_assert_eq!(parse_user(&format!("wanted:x:{number}:7:{noise}"), "wanted"), Some(UserIds { uid: number.into(), gid: 7 }));
         prop_assert_eq!(parse_user(&noise, "wanted"), None);
     }
 }

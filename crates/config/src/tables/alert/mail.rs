@@ -8,7 +8,7 @@ use toml::de::DeValue;
 
 use super::url::is_remote;
 use crate::reading::secret::{self, secret};
-use crate::reading::section::{Section, collect_all, one_or_many, read};
+use crate::reading::section::{Section, one_or_many, read_all};
 use crate::reading::value;
 use crate::report::{Fault, Reported, quoted};
 
@@ -30,19 +30,21 @@ pub struct Mail {
 pub(super) fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
     const TO: &str = "write mail = \"oncall@example.com\", or a list of addresses";
     const LOCAL_SERVER: &str = "smtp://127.0.0.1";
-    let to = section.get("mail").map(one_or_many).unwrap_or_default().iter();
-    let to = collect_all(to.map(|address| Ok(read(section.problems, address, mailbox(TO))?.value)));
+    let recipients = section.get("mail").map(one_or_many).unwrap_or_default();
+    let to = read_all(section.problems, recipients, mailbox(TO));
     let from = section.optional("from", mailbox("write from = \"lvsd@example.com\""));
     let server = section.optional("smtp", secret(section.directory, SERVER_HELP, server));
     let password = section
         .optional("password_file", |path| secret::file(section.directory, path, |text| Ok(text.to_owned())));
-    let to: Vec<_> = to?;
+
+    let to = to?;
     if to.is_empty() {
         return Err(section.problems.add(section.key_or_table_span("mail"), "this alert tells nobody", TO));
     }
     let server = server?.unwrap_or_else(|| Secret::new(Url::parse(LOCAL_SERVER).expect("a valid URL")));
     let mail = Mail { to, from: from?, server, password: password? };
-    check_login(section, &mail).map(|()| mail)
+    check_login(section, &mail)?;
+    Ok(mail)
 }
 
 fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault> {
@@ -53,9 +55,13 @@ fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault
 }
 
 fn server(text: &str) -> Result<Url, Fault> {
-    let url = Url::parse(text).ok().filter(|_| AsyncSmtpTransport::<Tokio1Executor>::from_url(text).is_ok());
+    if let Ok(url) = Url::parse(text)
+        && AsyncSmtpTransport::<Tokio1Executor>::from_url(text).is_ok()
+    {
+        return Ok(url);
+    }
     // The errors of the URL parsers are replaced, because they do not say how to correct the URL.
-    url.ok_or_else(|| Fault::new("this is not the URL of a mail server", SERVER_HELP))
+    Err(Fault::new("this is not the URL of a mail server", SERVER_HELP))
 }
 
 fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
@@ -73,10 +79,12 @@ fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
     if url.password().is_some() && mail.server.file().is_none() {
         section.problems.note_secret(section.key_or_table_span("smtp"));
     }
+
     // `tls=opportunistic` does not count as TLS: an on-path attacker can strip the STARTTLS offer.
-    let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
+    let starttls = url.query_pairs().find(|(key, _)| key == "tls").map(|(_, value)| value);
     let has_tls = url.scheme() == "smtps" || starttls.as_deref() == Some("required");
-    if (url.password().is_some() || mail.password.is_some()) && !has_tls && is_remote(url) {
+    let has_password = url.password().is_some() || mail.password.is_some();
+    if has_password && !has_tls && is_remote(url) {
         let what = "the password for this mail server can be sent without TLS";
         section.problems.warn(section.key_or_table_span("smtp"), what, "use smtps:// or ?tls=required");
     }

@@ -45,20 +45,23 @@ impl Period {
 /// Formats the period in mon's syntax, with numbers instead of month and weekday names.
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let range = |Range { first, last }: &Range| {
-            if first == last { first.to_string() } else { format!("{first}-{last}") }
-        };
-        let scale = |(scale, ranges): &(Scale, Vec<Range>)| {
-            let [name, _] = SCALES.iter().find(|grammar| grammar.scale == *scale)?.names;
-            Some(format!("{name} {{{}}}", ranges.iter().map(range).collect::<Vec<_>>().join(" ")))
-        };
-        let alternative =
-            |scales: &Alternative| scales.iter().filter_map(scale).collect::<Vec<_>>().join(" ");
-        match self.alternatives.as_slice() {
-            [] => f.write_str("none"),
-            all => f.write_str(&all.iter().map(alternative).collect::<Vec<_>>().join(", ")),
+        if self.alternatives.is_empty() {
+            return f.write_str("none");
         }
+        let alternatives: Vec<_> = self.alternatives.iter().map(alternative_text).collect();
+        f.write_str(&alternatives.join(", "))
     }
+}
+
+fn alternative_text(alternative: &Alternative) -> String {
+    let mut parts = Vec::new();
+    for (scale, ranges) in alternative {
+        let Some(grammar) = SCALES.iter().find(|grammar| grammar.scale == *scale) else { continue };
+        let [short_name, _] = grammar.names;
+        let ranges: Vec<_> = ranges.iter().map(|range| range.text()).collect();
+        parts.push(format!("{short_name} {{{}}}", ranges.join(" ")));
+    }
+    parts.join(" ")
 }
 
 impl Default for Period {
@@ -90,12 +93,19 @@ struct Range {
 }
 
 impl Range {
+    fn text(self) -> String {
+        let Self { first, last } = self;
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
+    }
+
     fn contains(self, scale: Scale, value: i16) -> bool {
         let Self { first, last } = self;
         if scale == Scale::Year {
             // Years do not wrap around. Two digits stand for a year of this century.
-            let [first, last] =
-                [first, last].map(|year| if year < 100 { value / 100 * 100 + year } else { year });
+            let century = value / 100 * 100;
+            let full_year = |year| if year < 100 { century + year } else { year };
+            let first = full_year(first);
+            let last = full_year(last);
             return (first.min(last)..=first.max(last)).contains(&value);
         }
         if first <= last { (first..=last).contains(&value) } else { first <= value || value <= last }
@@ -218,7 +228,9 @@ impl Grammar {
         if let Some(index) = self.words.iter().position(is_meant) {
             return Some(self.range.start() + i16::try_from(index).ok()?);
         }
-        let (digits, unit) = word.split_at(word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()));
+
+        let unit_start = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
+        let (digits, unit) = word.split_at(unit_start);
         let number: i16 = digits.parse().ok()?;
         let number = match (self.scale, unit, number) {
             (_, "", number) => number,
@@ -228,8 +240,10 @@ impl Grammar {
             (Scale::Hour, "pm", 1..=11) => number + 12,
             _ => return None,
         };
-        let is_year = self.scale != Scale::Year || !(100..1970).contains(&number);
-        (self.range.contains(&number) && is_year).then_some(number)
+        if self.scale == Scale::Year && (100..1970).contains(&number) {
+            return None;
+        }
+        self.range.contains(&number).then_some(number)
     }
 }
 

@@ -8,5 +8,5 @@ use reqwest::Url;
 pub(super) fn is_remote(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     !host.eq_ignore_ascii_case("localhost")
-        && !host.parse().is_ok_and(|it: IpAddr| it.to_canonical().is_loopback())
+        && !host.parse().is_ok_and(|address: IpAddr| address.to_canonical().is_loopback())
 }

@@ -59,11 +59,18 @@ impl Webhook {
         let is_public = matches!(self.format, WebhookFormat::PagerDuty { .. } | WebhookFormat::Alertmanager)
             && !has_login(self.url.expose())
             && self.url.expose().query().is_none();
-        match &self.format {
-            _ if self.url.file().is_none() && !is_public => Some("webhook"),
-            WebhookFormat::PagerDuty { routing_key } if routing_key.file().is_none() => Some("routing_key"),
-            _ => passwords::in_table(&self.headers).any(|it| !it.has_file).then_some("headers"),
+        if self.url.file().is_none() && !is_public {
+            return Some("webhook");
         }
+        if let WebhookFormat::PagerDuty { routing_key } = &self.format
+            && routing_key.file().is_none()
+        {
+            return Some("routing_key");
+        }
+        if passwords::in_table(&self.headers).any(|password| !password.has_file) {
+            return Some("headers");
+        }
+        None
     }
 }
 
@@ -83,8 +90,9 @@ pub(super) fn webhook(section: &Section<'_>) -> Result<Webhook, Reported> {
         }
     });
     let webhook = Webhook { url: url?, format: format?, headers: headers? };
-    if webhook.url.expose().scheme() == "http" && is_remote(webhook.url.expose()) && webhook.has_credentials()
-    {
+
+    let url = webhook.url.expose();
+    if url.scheme() == "http" && is_remote(url) && webhook.has_credentials() {
         let what = "the password or token of this webhook is sent without TLS";
         section.problems.warn(section.key_or_table_span("webhook"), what, "use https://");
     }
@@ -108,8 +116,10 @@ fn has_login(url: &Url) -> bool {
 
 fn format(section: &Section<'_>) -> Result<WebhookFormat, Reported> {
     use WebhookFormat::{Alertmanager, Lvsd, PagerDuty, Slack, Teams};
-    let all = [Lvsd, Slack, Teams, PagerDuty { routing_key: Secret::new(String::new()) }, Alertmanager];
-    let format = section.optional("format", value::word(&all.each_ref().map(|it| (it.name(), it))))?;
+    let formats = [Lvsd, Slack, Teams, PagerDuty { routing_key: Secret::new(String::new()) }, Alertmanager];
+    let words = formats.each_ref().map(|format| (format.name(), format));
+    let format = section.optional("format", value::word(&words))?;
+
     if let Some(PagerDuty { .. }) = format {
         let routing_key =
             section.required("routing_key", KEY_HELP, secret(section.directory, KEY_HELP, routing_key))?;

@@ -30,9 +30,9 @@ pub(super) fn postgresql(section: &Section<'_>) -> Result<Database, Reported> {
 }
 
 pub(super) fn redis(section: &Section<'_>) -> Result<Database, Reported> {
-    let required = section.get("user").map(|_| "password_file");
+    let required: &[&str] = if section.get("user").is_some() { &["password_file"] } else { &[] };
     let min_replicas = section.optional("min_replicas", value::integer(0..=100));
-    let mut login = login(section, required.as_slice(), "add password_file = \"redis\", or take `user` out")?;
+    let mut login = login(section, required, "add password_file = \"redis\", or take `user` out")?;
     login.min_replicas = min_replicas?.unwrap_or_default();
     if login.min_replicas > 0 && login.role == Some(DatabaseRole::Replica) {
         let what = "`min_replicas` concerns only a primary";

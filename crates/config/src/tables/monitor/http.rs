@@ -12,7 +12,7 @@ use super::answer::{RegexCache, expected};
 use super::payload::hexadecimal;
 use crate::reading::credentials::credentials;
 use crate::reading::secret;
-use crate::reading::section::{At, Section, collect_all, one_or_many, read};
+use crate::reading::section::{At, Section, one_or_many, read_all};
 use crate::reading::value::{self, wrong_type};
 use crate::report::{Fault, Reported, quoted};
 
@@ -43,31 +43,36 @@ pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, 
     let headers = secret::headers(section, "write headers = { Accept = \"text/plain\" }", check_header);
     let credentials = credentials(section);
     let statuses = statuses(section);
-    let body = expected(section, regexes).and_then(|body| {
-        section.exclusive("digest", "contains")?;
-        section.exclusive("digest", "matches")?;
-        Ok(body.or(section.optional("digest", digest)?))
-    });
+    let body = expected_body(section, regexes);
     let max_body = section.optional("max_body", size);
     let redirects = section.optional_at("redirects", value::integer(0..=MAX_REDIRECTS))?;
-    if let Some(at) = redirects.filter(|at| at.value > 0 && section.raw_text("via") == Some("vip")) {
+
+    if let Some(at) = redirects
+        && at.value > 0
+        && section.raw_text("via") == Some("vip")
+    {
         let what = "a check through the VIP cannot follow redirections";
         return Err(section.problems.add(at.span, what, "take it out, and write the final `path`"));
     }
-    let (method, body) = (method?, body?);
+    let method = method?;
+    let body = body?;
     // A digest covers the whole body, so `max_body` then defaults to its maximum.
     let default_max_body = match body {
         Some(Expected::Digest(_)) => LARGEST_MAX_BODY as usize,
         _ => DEFAULT_MAX_BODY,
     };
-    if let Some(head) = method.as_ref().filter(|at| at.value == "HEAD" && body.is_some()) {
+    if let Some(method) = &method
+        && method.value == "HEAD"
+        && body.is_some()
+    {
         let what = "the answer to HEAD has no body";
         return Err(section.problems.add(
-            head.span,
+            method.span,
             what,
             "use GET, or take `contains`, `matches` or `digest` out",
         ));
     }
+
     Ok(Http {
         tls: None,
         version: version?.unwrap_or(HttpVersion::Http11),
@@ -81,6 +86,15 @@ pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, 
         max_body: max_body?.unwrap_or(default_max_body),
         redirects: redirects.map_or(0, |at| at.value),
     })
+}
+
+/// Reads one of `contains`, `matches` and `digest`.
+fn expected_body(section: &Section<'_>, regexes: &RegexCache) -> Result<Option<Expected>, Reported> {
+    let pattern = expected(section, regexes)?;
+    section.exclusive("digest", "contains")?;
+    section.exclusive("digest", "matches")?;
+    let digest = section.optional("digest", digest)?;
+    Ok(pattern.or(digest))
 }
 
 fn digest(value: &DeValue<'_>) -> Result<Expected, Fault> {
@@ -110,7 +124,7 @@ fn host(value: &DeValue<'_>) -> Result<String, Fault> {
 }
 
 fn check_header(name: &HeaderName) -> Result<(), Fault> {
-    match OWN_HEADERS.iter().find(|(own, _)| name == own) {
+    match OWN_HEADERS.iter().find(|(header, _)| name == header) {
         Some((name, help)) => {
             Err(Fault::new(format!("the monitor itself writes the header `{name}`"), *help))
         }
@@ -124,7 +138,7 @@ fn statuses(section: &Section<'_>) -> Result<Statuses, Reported> {
     };
     match one_or_many(value) {
         [] => Err(section.problems.add(value.span().into(), "no status would pass", STATUS_HELP)),
-        all => collect_all(all.iter().map(|it| Ok(read(section.problems, it, status)?.value))).map(Statuses),
+        values => read_all(section.problems, values, status).map(Statuses),
     }
 }
 
@@ -138,8 +152,10 @@ fn status(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
         other => return Err(Fault::new(wrong_type("a number or a range", other), STATUS_HELP)),
     };
     let number = |text: &str| {
-        let digits = text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse().ok().filter(|status| digits && (100..=599).contains(status))
+        if text.len() != 3 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        text.parse().ok().filter(|status| (100..=599).contains(status))
     };
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (number(first), number(last)) {
@@ -153,21 +169,24 @@ fn size(value: &DeValue<'_>) -> Result<usize, Fault> {
     const HELP: &str = "write 1 to 1048576, or \"1KiB\" to \"1024KiB\", or \"1MiB\"";
     let bytes = match value {
         DeValue::Integer(_) => Some(value::integer(1..=LARGEST_MAX_BODY)(value)?),
-        DeValue::String(text) => {
-            let (digits, unit) = match (text.strip_suffix("KiB"), text.strip_suffix("MiB")) {
-                (Some(digits), _) => (digits, 1024),
-                (_, Some(digits)) => (digits, 1024 * 1024),
-                (None, None) => ("", 0),
-            };
-            let number = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-            number.and_then(|digits| digits.parse::<u32>().ok()?.checked_mul(unit))
-        }
+        DeValue::String(text) => parse_size(text),
         other => return Err(Fault::new(wrong_type("a number or a string", other), HELP)),
     };
     match bytes.filter(|bytes| (1..=LARGEST_MAX_BODY).contains(bytes)) {
         Some(bytes) => Ok(usize::try_from(bytes).unwrap_or(DEFAULT_MAX_BODY)),
         None => Err(Fault::new("this is not a size that is read", HELP)),
     }
+}
+
+fn parse_size(text: &str) -> Option<u32> {
+    let unit_start = text.find(|c: char| !c.is_ascii_digit())?;
+    let (digits, unit) = text.split_at_checked(unit_start)?;
+    let unit_bytes = match unit {
+        "KiB" => 1024,
+        "MiB" => 1024 * 1024,
+        _ => return None,
+    };
+    digits.parse::<u32>().ok()?.checked_mul(unit_bytes)
 }
 
 pub(super) fn grpc(section: &Section<'_>) -> Result<Grpc, Reported> {
@@ -187,16 +206,13 @@ pub(super) fn optional_tls(section: &Section<'_>) -> Result<Option<Tls>, Reporte
         return tls(section).map(Some);
     }
     section.not_misspelt("tls")?;
-    match ["ca", "sni", "verify", "verify_name"]
-        .into_iter()
-        .find_map(|key| Some((key, section.key_span(key)?)))
-    {
-        Some((key, span)) => {
+    for key in ["ca", "sni", "verify", "verify_name"] {
+        if let Some(span) = section.key_span(key) {
             let what = format!("`{key}` has no effect without TLS");
-            Err(section.problems.add(span, what, "write tls = true, or take it out"))
+            return Err(section.problems.add(span, what, "write tls = true, or take it out"));
         }
-        None => Ok(None),
     }
+    Ok(None)
 }
 
 pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
@@ -205,7 +221,9 @@ pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
     let server_name = section.optional("sni", server_name);
     let verify_name = section.optional_at("verify_name", value::boolean);
     let verify = section.optional_at("verify", value::boolean)?;
-    let trust = match (ca?, verify.filter(|verify| !verify.value)) {
+
+    let verify_off = verify.filter(|verify| !verify.value);
+    let trust = match (ca?, verify_off) {
         (Some(ca), Some(verify)) => {
             let what = "no certificate is looked at, so `ca` means nothing";
             let help = "take one of the two out";

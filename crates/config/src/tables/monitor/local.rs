@@ -53,16 +53,19 @@ fn has_systemctl(search_path: &str) -> bool {
 
 /// Warns about a monitor program that looks for processes which `ProtectProc=invisible` hides from its user.
 pub(super) fn warn_of_hidden_processes(section: &Section<'_>, check: &Check) {
-    let (Check::Exec(exec), None) = (check, section.get("user")) else { return };
-    if section.directory.is_witness {
+    let Check::Exec(exec) = check else { return };
+    if section.get("user").is_some() || section.directory.is_witness {
         return;
     }
+
+    let mut paths = Vec::from_iter(exec.program.to_str());
     let is_shell = ["sh", "bash", "dash"].iter().any(|shell| exec.program.ends_with(shell));
-    let script =
-        exec.arguments.iter().filter(|_| is_shell).flat_map(|text| text.split([';', '|', '&', '(', '`']));
-    let commands = script.filter_map(|command| command.split_whitespace().next());
-    let mut programs =
-        exec.program.to_str().into_iter().chain(commands).filter_map(|path| path.rsplit('/').next());
+    if is_shell {
+        let commands = exec.arguments.iter().flat_map(|script| script.split([';', '|', '&', '(', '`']));
+        paths.extend(commands.filter_map(|command| command.split_whitespace().next()));
+    }
+
+    let mut programs = paths.iter().filter_map(|path| path.rsplit('/').next());
     if let Some(program) = programs.find(|program| PROCESS_FINDERS.contains(program)) {
         let what = format!("under lvsd.service, {program} does not see the processes of other users");
         let help = "use { type = \"process\", name = \"NAME\" }, or add user = \"root\"";

@@ -18,7 +18,8 @@ pub(super) fn payload(section: &Section<'_>) -> Result<Payload, Reported> {
     let text = parts(section, "send", secret(section.directory, TEXT_HELP, |text| Ok(text.into())));
     let bytes = parts(section, "send_hex", secret(section.directory, HEX_HELP, hexadecimal));
     exclusive?;
-    let (text, bytes) = (text?, bytes?);
+    let text = text?;
+    let bytes = bytes?;
     let payload = Payload { is_hexadecimal: !bytes.is_empty(), parts: [text, bytes].concat() };
     Ok(if payload.has_files() { payload } else { Payload::from(&*payload.expose()) })
 }
@@ -32,19 +33,19 @@ fn parts(
     let Some(value) = section.get(key) else { return Ok(Vec::new()) };
 
     let mut length = 0;
-    let parts = one_or_many(value).iter().map_while(|part| {
-        let part = (length <= MAX_PAYLOAD).then(|| read(section.problems, part, &reader))?;
-        Some(part.map(|at| at.value).inspect(|part| length += part.expose().len()))
-    });
-    let parts = collect_all(parts);
-    if length > MAX_PAYLOAD {
-        return Err(section.problems.add(
-            value.span().into(),
-            "this is too long to send",
-            "use at most 65507 bytes",
-        ));
+    let mut parts = Vec::new();
+    for element in one_or_many(value) {
+        let part = read(section.problems, element, &reader).map(|at| at.value);
+        if let Ok(bytes) = &part {
+            length += bytes.expose().len();
+        }
+        if length > MAX_PAYLOAD {
+            let what = "this is too long to send";
+            return Err(section.problems.add(value.span().into(), what, "use at most 65507 bytes"));
+        }
+        parts.push(part);
     }
-    parts
+    collect_all(parts)
 }
 
 /// Reads pairs of hexadecimal digits, with or without blanks.

@@ -8,9 +8,9 @@ use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
 use super::payload::payload;
-use crate::reading::program::{Program, accept, named_user};
+use crate::reading::program::{Program, named_user, warn_of_program};
 use crate::reading::secret::secret;
-use crate::reading::section::{At, Section, collect_all, one_or_many, read};
+use crate::reading::section::{At, Section, one_or_many, read, read_all};
 use crate::reading::value;
 use crate::report::{Fault, Reported, quoted};
 
@@ -69,26 +69,37 @@ pub(super) fn dns(section: &Section<'_>) -> Result<Dns, Reported> {
     let expect = section.optional_at("expect", |value| {
         if is_pointer { domain(value).map(Rdata::Name) } else { value::address(value).map(Rdata::Address) }
     });
-    let (record, expect) = (record?.unwrap_or((1, "A")), expect?);
+
+    let (type_code, type_name) = record?.unwrap_or((1, "A"));
+    let expect = expect?;
     if let Some(At { value: Rdata::Address(address), span }) = expect
-        && record.1 != (if address.is_ipv4() { "A" } else { "AAAA" })
+        && type_name != address_record(address)
     {
-        let what = format!("no {} record holds {address}", record.1);
+        let what = format!("no {type_name} record holds {address}");
         let help = "an A record holds an IPv4 address, an AAAA record an IPv6 address";
         return Err(section.problems.add(span, what, help));
     }
-    Ok(Dns { name: name?, record, expect: expect.map(|at| at.value) })
+    Ok(Dns { name: name?, record: (type_code, type_name), expect: expect.map(|at| at.value) })
+}
+
+/// The type of the DNS records that can hold `address`.
+fn address_record(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "A" } else { "AAAA" }
 }
 
 /// The name of the PTR record of an address (RFC 1035, section 3.5; RFC 3596, section 2.5).
 fn reverse_name(address: IpAddr) -> String {
-    let (labels, zone): (Vec<String>, _) = match address {
-        IpAddr::V4(address) => (address.octets().iter().rev().map(u8::to_string).collect(), "in-addr"),
-        IpAddr::V6(address) => {
-            (format!("{:032x}", address.to_bits()).chars().rev().map(String::from).collect(), "ip6")
+    match address {
+        IpAddr::V4(address) => {
+            let [a, b, c, d] = address.octets();
+            format!("{d}.{c}.{b}.{a}.in-addr.arpa")
         }
-    };
-    format!("{}.{zone}.arpa", labels.join("."))
+        IpAddr::V6(address) => {
+            let digits = format!("{:032x}", address.to_bits());
+            let labels: Vec<_> = digits.chars().rev().map(String::from).collect();
+            format!("{}.ip6.arpa", labels.join("."))
+        }
+    }
 }
 
 /// Reads a domain name; `.` is the root.
@@ -118,28 +129,32 @@ const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command =
                             \"80\"]; a relative path begins where this file is";
 
 pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
-    let named = named_user(section);
-    let command = command(section, named.as_ref().ok().and_then(Option::as_ref));
+    let configured_user = named_user(section);
+    let command = command(section, configured_user.as_ref().ok().and_then(Option::as_ref));
     let append_host = section.optional("append_host", hosts);
     let environment = section.pairs("environment", ENVIRONMENT_HELP, |name, value| {
-        let value = secret(section.directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
-        match &command {
-            _ if !child::affects_loader(name) => {}
-            // Dynamic loader variables are passed as command-line arguments, which all users can see, so they cannot hold secrets.
-            _ if value.file().is_some() => {
-                return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
-            }
-            Ok(Program { user, .. }) => {
-                section.directory.check_loaded_files(value.expose(), user.as_ref())?
-            }
-            Err(_) => {}
+        let read_secret = secret(section.directory, ENVIRONMENT_HELP, |text| variable(name, text));
+        let value = read_secret(value)?;
+        if !child::affects_loader(name) {
+            return Ok(value);
+        }
+        // Dynamic loader variables are passed as command-line arguments, which all users can see, so they cannot hold secrets.
+        if value.file().is_some() {
+            return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
+        }
+        if let Ok(program) = &command {
+            section.directory.check_loaded_files(value.expose(), program.user.as_ref())?;
         }
         Ok(value)
     });
     let weight = section.optional_at("weight", value::word(&WEIGHT_SOURCES));
-    named?;
-    let (hosts, weight) = (append_host?.unwrap_or(Hosts::Own), weight?);
-    if let (Hosts::All(_), Some(weight)) = (&hosts, weight) {
+
+    configured_user?;
+    let hosts = append_host?.unwrap_or(Hosts::Own);
+    let weight = weight?;
+    if let Some(weight) = weight
+        && matches!(hosts, Hosts::All(_))
+    {
         let what = "a program that checks all realservers at once cannot tell the weight of each";
         return Err(section.problems.add(weight.span, what, "take `weight` or `append_host` out"));
     }
@@ -171,10 +186,11 @@ fn command(section: &Section<'_>, user: Option<&User>) -> Result<Program, Report
     let program = read(problems, program, |value| {
         section.directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
     });
-    let arguments = arguments.iter().map(|value| Ok(read(problems, value, value::argument)?.value));
-    let arguments = collect_all(arguments);
-    let (path, user) = accept(program?, section);
-    Ok(Program { path, arguments: arguments?, user })
+    let arguments = read_all(problems, arguments, value::argument);
+
+    let program = program?;
+    warn_of_program(&program, section);
+    Ok(Program { path: program.value.path, arguments: arguments?, user: program.value.user })
 }
 
 fn variable(name: &str, value: &str) -> Result<String, Fault> {

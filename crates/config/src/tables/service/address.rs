@@ -6,9 +6,9 @@ use std::num::NonZeroU32;
 use ipvs::{Endpoint, Family, Protocol, ServiceId};
 use toml::de::DeValue;
 
-use super::ports::{self, Marks, PortGroup, Ports, TakenPorts};
+use super::ports::{self, Collision, Marks, PortGroup, Ports, TakenPorts};
 use crate::diagnostic::Span;
-use crate::reading::section::{At, Section, Unique, collect_all};
+use crate::reading::section::{At, Section, Unique};
 use crate::reading::value::{self, wrong_type};
 use crate::report::{Fault, Reported};
 use crate::tables::vip::VipIndex;
@@ -42,25 +42,21 @@ impl AddressReader {
         protocols: Result<Vec<Protocol>, Reported>,
     ) -> Result<Addresses, Reported> {
         let target = target(section, vips);
-        let ranges = ports::ranges(section, section.raw_text("address") != Some(NO_ADDRESS));
+        let has_address = section.raw_text("address") != Some(NO_ADDRESS);
+        let ranges = ports::ranges(section, has_address);
+
         let At { value: target, span } = target?;
-        let collision = |(id, earlier): (ServiceId, Span)| {
-            let help = "use another address, port, protocol or mark, or make the two services one";
-            section.problems.add_collision(
-                span,
-                earlier,
-                format!("there is already a service for {id}"),
-                help,
-            )
-        };
         let addresses = match target {
             Target::Mark { mark, family } => {
                 let id = ServiceId::Mark { mark, family };
-                self.marks.claim(id, span).map_err(|earlier| collision((id, earlier)))?;
+                self.marks
+                    .claim(id, span)
+                    .map_err(|earlier| report_collision(section, span, Collision { id, earlier }))?;
                 return Ok(Addresses { ids: vec![id], first_ids: vec![id], ..Addresses::default() });
             }
             Target::Addresses(addresses) => addresses,
         };
+
         let ports = Ports { ranges: ranges?, protocols: protocols? };
         if ports.first() == 0 && ports.protocols.len() > 1 && !addresses.is_empty() {
             let what = "a service for several protocols must name its ports";
@@ -70,32 +66,62 @@ impl AddressReader {
                 "write port = \"1-65535\" for all",
             ));
         }
-        let needs_mark = ports.needs_mark(section.get("persistent").is_some());
-        let mut found = Addresses::default();
-        collect_all::<(), ()>(addresses.into_iter().map(|address| {
-            Endpoint::new(address, 0)
-                .map_err(|invalid| section.problems.add(span, invalid.to_string(), "use the IPv4 address"))?;
-            let group = PortGroup { address, ports: ports.clone() };
-            self.ports.claim(&group, span).map_err(collision)?;
-            found.first_ids.extend(group.starts().next());
-            found.ports.clone_from(&ports);
-            if !needs_mark {
-                found.ids.extend(group.at(ports.each()));
-            } else if let Some(id) = group.marks().find(|id| self.marks.claim(*id, span).is_ok()) {
-                found.ids.push(id);
-                found.marks.insert(id, group);
+        self.claim_ports(section, span, &addresses, &ports)
+    }
+
+    /// Claims `ports` at each address, and derives the IPVS services.
+    fn claim_ports(
+        &mut self,
+        section: &Section<'_>,
+        span: Span,
+        addresses: &[IpAddr],
+        ports: &Ports,
+    ) -> Result<Addresses, Reported> {
+        let is_persistent = section.get("persistent").is_some();
+        let needs_mark = ports.needs_mark(is_persistent);
+        let mut claimed = Addresses::default();
+        let mut outcome = Ok(());
+        for &address in addresses {
+            if let Err(invalid) = Endpoint::new(address, 0) {
+                outcome = Err(section.problems.add(span, invalid.to_string(), "use the IPv4 address"));
+                continue;
             }
-            Ok(())
-        }))?;
-        Ok(found)
+            let group = PortGroup { address, ports: ports.clone() };
+            if let Err(collision) = self.ports.claim(&group, span) {
+                outcome = Err(report_collision(section, span, collision));
+                continue;
+            }
+
+            claimed.first_ids.extend(group.starts().next());
+            // A service without addresses has no ports.
+            claimed.ports.clone_from(ports);
+            if !needs_mark {
+                claimed.ids.extend(group.at(ports.each()));
+            } else if let Some(id) = self.claim_free_mark(&group, span) {
+                claimed.ids.push(id);
+                claimed.marks.insert(id, group);
+            }
+        }
+        outcome?;
+        Ok(claimed)
+    }
+
+    fn claim_free_mark(&mut self, group: &PortGroup, span: Span) -> Option<ServiceId> {
+        group.marks().find(|id| self.marks.claim(*id, span).is_ok())
     }
 }
 
+fn report_collision(section: &Section<'_>, span: Span, collision: Collision) -> Reported {
+    let what = format!("there is already a service for {}", collision.id);
+    let help = "use another address, port, protocol or mark, or make the two services one";
+    section.problems.add_collision(span, collision.earlier, what, help)
+}
+
 fn target(section: &Section<'_>, vips: &VipIndex<'_>) -> Result<At<Target>, Reported> {
-    let mut given: Vec<Span> =
+    let mut key_spans: Vec<Span> =
         ["vip", "address", "fwmark"].into_iter().filter_map(|key| section.key_span(key)).collect();
-    given.sort_unstable();
-    match *given.as_slice() {
+    key_spans.sort_unstable();
+    match *key_spans.as_slice() {
         [] => {
             let what = "[[service]] has no address";
             let help = "add vip = \"NAME\" with the name of a [[vip]], or `address`, or `fwmark`";
@@ -107,6 +133,7 @@ fn target(section: &Section<'_>, vips: &VipIndex<'_>) -> Result<At<Target>, Repo
             return Err(section.problems.add_collision(last, first, what, "keep one of them"));
         }
     }
+
     let mark = section.optional_at("fwmark", mark);
     let family = section.optional_at("family", value::word(&FAMILIES));
     if let Some(At { value: mark, span }) = mark? {
@@ -118,6 +145,7 @@ fn target(section: &Section<'_>, vips: &VipIndex<'_>) -> Result<At<Target>, Repo
         let what = "only a service with `fwmark` needs a family";
         return Err(section.problems.add(family.span, what, "take it out: the address has one"));
     }
+
     let address = |value: &DeValue<'_>| match value.as_str() {
         Some(NO_ADDRESS) => Ok(Target::Addresses(Vec::new())),
         _ => value::address(value).map(|address| Target::Addresses(vec![address])),

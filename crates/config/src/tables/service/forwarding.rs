@@ -42,9 +42,8 @@ impl Forwarding {
     pub(crate) fn read(section: &Section<'_>) -> Result<Self, Reported> {
         let method = section.optional("forward", value::word(&METHODS));
         let tunnel = section.get("tunnel").map(|value| {
-            section
-                .open(&TUNNEL, value)
-                .and_then(|section| Ok(At { value: tunnel(&section)?, span: section.span }))
+            let table = section.open(&TUNNEL, value)?;
+            tunnel(&table).map(|encapsulation| At { value: encapsulation, span: table.span })
         });
         section.not_misspelt("forward")?;
         Ok(Self { method: method?, tunnel: tunnel.transpose()? })
@@ -72,8 +71,11 @@ enum TunnelType {
 fn tunnel(section: &Section<'_>) -> Result<Encapsulation, Reported> {
     let kind = section.required("type", TUNNEL.help, value::variant::<TunnelType>);
     let port = section.optional_at("port", value::port);
-    let (kind, port) = (kind?, port?);
-    if let Some(port) = port.filter(|_| kind != TunnelType::Gue) {
+    let kind = kind?;
+    let port = port?;
+    if let Some(port) = port
+        && kind != TunnelType::Gue
+    {
         let what = "only a gue tunnel has a port";
         return Err(section.problems.add(port.span, what, "take it out, or use type = \"gue\""));
     }

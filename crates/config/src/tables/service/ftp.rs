@@ -13,8 +13,9 @@ const CONTROL_PORT: u16 = 21;
 pub(super) fn read(section: &Section<'_>, service: &VirtualService) -> Result<bool, Reported> {
     let ports = &service.ports;
     let has_one_port = ports.protocols == [Protocol::Tcp] && ports.first() != 0 && !ports.has_several();
-    let is_direct =
-        service.servers().any(|(_, it)| matches!(it.forward, Forward::Route | Forward::Tunnel(_)));
+    let is_direct = service
+        .servers()
+        .any(|(_, destination)| matches!(destination.forward, Forward::Route | Forward::Tunnel(_)));
     let Some(ftp) = section.optional_at("ftp", value::boolean)? else {
         if has_one_port && ports.first() == CONTROL_PORT && !is_direct {
             let what = "active and passive transfers of FTP use further connections, which this service does not translate";
@@ -23,18 +24,15 @@ pub(super) fn read(section: &Section<'_>, service: &VirtualService) -> Result<bo
         }
         return Ok(false);
     };
-    let (what, help) = if ftp.value && is_direct {
-        (
-            "`ftp` works only by NAT",
-            "take it out, and list the passive ports: port = [21, \"30000-30999\"] with persistent = \"10m\"",
-        )
-    } else if ftp.value && !has_one_port {
-        (
-            "`ftp` needs a service with one TCP port",
-            "write port = 21: lvsd finds the ports of transfers by itself",
-        )
-    } else {
-        return Ok(ftp.value);
-    };
-    Err(section.problems.add(ftp.span, what, help))
+
+    if ftp.value && is_direct {
+        let help =
+            "take it out, and list the passive ports: port = [21, \"30000-30999\"] with persistent = \"10m\"";
+        return Err(section.problems.add(ftp.span, "`ftp` works only by NAT", help));
+    }
+    if ftp.value && !has_one_port {
+        let help = "write port = 21: lvsd finds the ports of transfers by itself";
+        return Err(section.problems.add(ftp.span, "`ftp` needs a service with one TCP port", help));
+    }
+    Ok(ftp.value)
 }

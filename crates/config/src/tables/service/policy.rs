@@ -1,8 +1,8 @@
 //! How a service reacts to failures: `on_failure`, `expire_after`, `min_serving`, `slow_start` and `depends`.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::slice;
 use std::time::Duration;
 
 use healthcheck::{Expiry, MinServing, Monitor, OnFailure, Policy};
@@ -89,7 +89,8 @@ fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result
                 .map_err(|fault| Fault::new(fault.what, format!("{}, or write \"never\"", fault.help))),
         })
     };
-    let (removed, quiesced) = (time("expire_after"), time("expire_quiesced_after"));
+    let removed = time("expire_after");
+    let quiesced = time("expire_quiesced_after");
     // UDP flows expire at once by default, because another realserver can take them over.
     let default = if protocol? == Protocol::Udp { Duration::ZERO } else { DEFAULT_EXPIRE_AFTER };
     Ok(Expiry {
@@ -146,6 +147,12 @@ pub(crate) struct Dependencies<'a> {
     edges: BTreeMap<String, Vec<At<Name>>>,
 }
 
+/// A service on the path of the search for cycles.
+struct Visit<'a> {
+    service: &'a str,
+    unvisited_dependencies: slice::Iter<'a, At<Name>>,
+}
+
 impl<'a> Dependencies<'a> {
     pub(crate) fn new(services: &[Section<'a>]) -> Self {
         let names = services.iter().filter_map(|section| section.raw_text("name"));
@@ -157,26 +164,34 @@ impl<'a> Dependencies<'a> {
         if section.get("depends").is_none() {
             return Ok(Vec::new());
         }
-        let own = section.raw_text("name").unwrap_or_default();
-        let element = |value| read(section.problems, value, |value| self.dependency(section, own, value));
-        let all: Vec<_> = section.list("depends", DEPENDS_HELP)?.iter().map(element).collect();
-        let services = all.iter().flatten().filter_map(|at| match &at.value {
+        let service_name = section.raw_text("name").unwrap_or_default();
+        let element =
+            |value| read(section.problems, value, |value| self.dependency(section, service_name, value));
+        let dependencies: Vec<_> = section.list("depends", DEPENDS_HELP)?.iter().map(element).collect();
+        let services = dependencies.iter().flatten().filter_map(|at| match &at.value {
             Dependency::Service(name) => Some(At { value: name.clone(), span: at.span }),
             Dependency::Ping(_) => None,
         });
-        self.edges.insert(own.to_owned(), services.collect());
-        all.into_iter().map(|at| Ok(at?.value)).collect()
+        self.edges.insert(service_name.to_owned(), services.collect());
+        dependencies.into_iter().map(|at| Ok(at?.value)).collect()
     }
 
-    fn dependency(&self, section: &Section<'_>, own: &str, value: &DeValue<'_>) -> Result<Dependency, Fault> {
+    fn dependency(
+        &self,
+        section: &Section<'_>,
+        service_name: &str,
+        value: &DeValue<'_>,
+    ) -> Result<Dependency, Fault> {
         let text = value::text(value, DEPENDS_HELP)?;
         if let Some(address) = text.strip_prefix("ping ") {
             return Ok(Dependency::Ping(value::parse_address(address)?));
         }
-        if text == own {
+        if text == service_name {
             return Err(Fault::new("a service cannot depend on itself", "take it out"));
         }
-        if let Some(name) = Name::new(text).filter(|_| self.names.contains(text)) {
+        if let Some(name) = Name::new(text)
+            && self.names.contains(text)
+        {
             return Ok(Dependency::Service(name));
         }
         let help = section.problems.help_for_unknown(text, self.names.iter().copied(), DEPENDS_HELP);
@@ -187,38 +202,39 @@ impl<'a> Dependencies<'a> {
     pub(crate) fn check_cycles(&self, problems: &Problems) -> Result<(), Reported> {
         let mut outcome = Ok(());
         // Maps each visited service to the index that it has, or had, in the path of the depth-first search.
-        let mut visited = BTreeMap::new();
-        for start in self.edges.keys() {
-            // The search stack: the services from `start` to the current service, each with its unvisited dependencies.
-            let mut path: Vec<(&str, &[At<Name>])> = Vec::new();
-            if let Entry::Vacant(entry) = visited.entry(start.as_str()) {
-                entry.insert(0);
-                path.push((start, self.edges_of(start)));
+        let mut depths = BTreeMap::new();
+        for start in self.edges.keys().map(String::as_str) {
+            if depths.contains_key(start) {
+                continue;
             }
-            while let Some((_, left)) = path.last_mut() {
-                let Some((next, rest)) = left.split_first() else {
+            depths.insert(start, 0);
+            let mut path = vec![self.visit(start)];
+
+            while let Some(current) = path.last_mut() {
+                let Some(dependency) = current.unvisited_dependencies.next() else {
                     path.pop();
                     continue;
                 };
-                *left = rest;
-                let name = next.value.as_str();
-                let is_in_path =
-                    |index: &&usize| path.get(**index).is_some_and(|&(service, _)| service == name);
-                if let Some(&start) = visited.get(name).filter(is_in_path) {
-                    let cycle = path.iter().skip(start).map(|&(service, _)| service).chain([name]);
+                let name = dependency.value.as_str();
+                let Some(&depth) = depths.get(name) else {
+                    depths.insert(name, path.len());
+                    path.push(self.visit(name));
+                    continue;
+                };
+                let is_on_path = path.get(depth).is_some_and(|visit| visit.service == name);
+                if is_on_path {
+                    let cycle = path.iter().skip(depth).map(|visit| visit.service).chain([name]);
                     let what = format!("these services depend on each other: {}", cycle_text(cycle));
-                    outcome = Err(problems.add(next.span, what, "take this one out, or another one"));
-                } else if let Entry::Vacant(entry) = visited.entry(name) {
-                    entry.insert(path.len());
-                    path.push((name, self.edges_of(name)));
+                    outcome = Err(problems.add(dependency.span, what, "take this one out, or another one"));
                 }
             }
         }
         outcome
     }
 
-    fn edges_of(&self, name: &str) -> &[At<Name>] {
-        self.edges.get(name).map_or(&[], Vec::as_slice)
+    fn visit<'s>(&'s self, service: &'s str) -> Visit<'s> {
+        let dependencies = self.edges.get(service).map(Vec::as_slice).unwrap_or_default();
+        Visit { service, unvisited_dependencies: dependencies.iter() }
     }
 }
 

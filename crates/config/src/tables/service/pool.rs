@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ipvs::{Thresholds, Weight};
 use toml::de::DeValue;
 
-use super::discovered::{Discovered, Server, Source};
+use super::discovered::{Discovered, ListLine, Source};
 use super::forwarding::Forwarding;
 use crate::diagnostic::{Location, Span};
 use crate::files::directory::Directory;
@@ -88,8 +88,10 @@ pub(crate) struct Pools<'a>(BTreeMap<&'a str, Result<RealserverList, Reported>>)
 
 impl Pools<'_> {
     pub(crate) fn get(&self, section: &Section<'_>, name: At<&str>) -> Result<&RealserverList, Reported> {
-        let known = self.0.keys().copied();
-        Ok(self.0.get(name.value).ok_or_else(|| section.unknown("pool", name, known))?.as_ref()?)
+        match self.0.get(name.value) {
+            Some(pool) => Ok(pool.as_ref()?),
+            None => Err(section.unknown("pool", name, self.0.keys().copied())),
+        }
     }
 }
 
@@ -127,6 +129,7 @@ pub(crate) fn realservers(
         let help = "add at least one; weight = 0 keeps new connections away from it";
         return Err(problems.add(span, "there is no realserver here, so clients would be refused", help));
     }
+
     let mut complete = Ok(());
     let mut valid = Vec::with_capacity(values.len());
     for value in values {
@@ -138,6 +141,7 @@ pub(crate) fn realservers(
             Err(reported) => complete = Err(reported),
         }
     }
+
     let mut names = Unique::with_capacity(valid.len());
     for realserver in &valid {
         let name = realserver.name.as_str();
@@ -171,7 +175,8 @@ pub(crate) fn fallback(
             let address = section.required("address", "add address = \"192.0.2.30\"", value::address);
             let port = section.optional_at("port", value::port_or_zero);
             let forwarding = Forwarding::read(&section);
-            let (address, port) = (address?, port?);
+            let address = address?;
+            let port = port?;
             let name = Name::of_realserver(&address.to_string(), address, port.map(|at| at.value));
             let spec = RealserverSpec::new(section.span, name, address, port);
             RealserverSpec { forwarding: forwarding?, ..spec }
@@ -188,14 +193,14 @@ fn wrong_realserver(value: &DeValue<'_>, span: Span, schema: &Schema, problems: 
 /// Expands the DNS names and files in `realservers` to the realservers discovered so far.
 pub(crate) struct Sources<'c> {
     directory: Directory<'c>,
-    known: &'c Discovered,
+    discovered: &'c Discovered,
     /// The discovery sources that the configuration refers to, with their realservers.
     used: RefCell<Discovered>,
 }
 
 impl<'c> Sources<'c> {
-    pub(crate) fn new(directory: Directory<'c>, known: &'c Discovered) -> Self {
-        Self { directory, known, used: RefCell::default() }
+    pub(crate) fn new(directory: Directory<'c>, discovered: &'c Discovered) -> Self {
+        Self { directory, discovered, used: RefCell::default() }
     }
 
     pub(crate) fn into_used(self) -> Discovered {
@@ -214,39 +219,43 @@ impl<'c> Sources<'c> {
 
     /// The number of realservers that an element of `realservers` stands for; 1 while they are unknown.
     pub(crate) fn count(&self, value: &DeValue<'_>) -> usize {
-        if self.known.is_empty() {
+        if self.discovered.is_empty() {
             return 1;
         }
         self.named_by(value)
-            .and_then(|source| self.known.get(&source))
+            .and_then(|source| self.discovered.get(&source))
             .map_or(1, |servers| servers.len().max(1))
     }
 
     /// The realservers of a discovery source. The configured `port` overrides the port of an SRV record, but not a port listed in a file.
     fn specs(&self, source: Source, port: Option<u16>, span: Span) -> Vec<RealserverSpec> {
-        let servers = self.known.get(&source).cloned().unwrap_or_default();
-        let best =
-            servers.iter().filter_map(|server| server.preference).map(|it| it.priority).min().unwrap_or(0);
+        let servers = self.discovered.get(&source).cloned().unwrap_or_default();
+        let preferences = servers.iter().filter_map(|server| server.preference);
+        let best_priority = preferences.map(|preference| preference.priority).min().unwrap_or(0);
         let file: Option<Arc<str>> = source.file().map(|path| path.to_string_lossy().into());
-        let spec = |&Server { address, port: own_port, preference, line }: &Server| {
-            let port = if preference.is_some() { port.or(own_port) } else { own_port.or(port) };
-            // SRV weight 0 means the smallest share and is usual when all targets are equal; in IPVS it would quiesce the realserver.
-            let weight =
-                preference.and_then(|it| Weight::new(it.weight.max(1).into()).ok()).unwrap_or(Weight::ONE);
-            // Shift the best SRV priority to 0, so that these targets serve together with the other realservers of the list.
-            let priority = preference.map_or(0, |it| it.priority - best);
-            let name = Name::of_realserver(&address.to_string(), address, port);
-            let port = port.map(|value| At { value, span });
-            let location = file.clone().map(|file| Location { file, line: line.0 });
-            RealserverSpec {
-                is_discovered: true,
-                listed: location.map(|at| Listed { at, has_port: own_port.is_some() }),
-                weight,
-                priority,
-                ..RealserverSpec::new(span, name, address, port)
+
+        let mut specs = Vec::with_capacity(servers.len());
+        for server in &servers {
+            let is_srv = server.preference.is_some();
+            let port = if is_srv { port.or(server.port) } else { server.port.or(port) };
+            let name = Name::of_realserver(&server.address.to_string(), server.address, port);
+            let mut spec =
+                RealserverSpec::new(span, name, server.address, port.map(|value| At { value, span }));
+            spec.is_discovered = true;
+            if let Some(preference) = server.preference {
+                // SRV weight 0 means the smallest share and is usual when all targets are equal; in IPVS it would quiesce the realserver.
+                spec.weight = Weight::new(preference.weight.max(1).into()).unwrap_or(Weight::ONE);
+                // Shift the best SRV priority to 0, so that these targets serve together with the other realservers of the list.
+                spec.priority = preference.priority - best_priority;
             }
-        };
-        let specs = servers.iter().map(spec).collect();
+            if let Some(file) = &file {
+                let ListLine(line) = server.line;
+                let at = Location { file: Arc::clone(file), line };
+                spec.listed = Some(Listed { at, has_port: server.port.is_some() });
+            }
+            specs.push(spec);
+        }
+
         self.used.borrow_mut().insert(source, servers);
         specs
     }
@@ -258,13 +267,14 @@ fn specs(
     value: &Value<'_>,
     reader: &RealserverReader<'_>,
 ) -> Result<Vec<RealserverSpec>, Reported> {
-    let (span, problems) = (value.span().into(), section.problems);
+    let span = value.span().into();
+    let problems = section.problems;
     match value.get_ref() {
         DeValue::String(text) => match value::host(text) {
             Some((name, port)) => Ok(reader.sources.specs(Source::of_name(name), port, span)),
             None => Ok(vec![RealserverSpec::from_text(value, problems)?]),
         },
-        DeValue::Table(table) => described(&section.child(&REALSERVER, span, table), reader),
+        DeValue::Table(table) => specs_from_table(&section.child(&REALSERVER, span, table), reader),
         other => Err(wrong_realserver(other, span, &REALSERVER, problems)),
     }
 }
@@ -320,7 +330,10 @@ impl RealserverSpec {
     }
 }
 
-fn described(section: &Section<'_>, reader: &RealserverReader<'_>) -> Result<Vec<RealserverSpec>, Reported> {
+fn specs_from_table(
+    section: &Section<'_>,
+    reader: &RealserverReader<'_>,
+) -> Result<Vec<RealserverSpec>, Reported> {
     let name = section.optional_at("name", value::name);
     let address = address(section);
     let port = section.optional_at("port", value::port_or_zero);
@@ -328,12 +341,18 @@ fn described(section: &Section<'_>, reader: &RealserverReader<'_>) -> Result<Vec
     let thresholds = thresholds(section);
     let forwarding = Forwarding::read(section);
     let monitors = monitor::monitors(section, reader.monitors);
-    let (name, address, port) = (name?, address?, port?);
+
+    let name = name?;
+    let address = address?;
+    let port = port?;
     if let Some(name) = &name {
         section.warn_of_hyphen(name);
     }
     let weight = weight?.and_then(|weight| Weight::new(weight).ok());
-    let (thresholds, forwarding, monitors) = (thresholds?, forwarding?, monitors?);
+    let thresholds = thresholds?;
+    let forwarding = forwarding?;
+    let monitors = monitors?;
+
     let specs = match (address, name) {
         (Address::Ip(address), name) => {
             let default = || Name::of_realserver(&address.to_string(), address, port.map(|at| at.value));
@@ -383,8 +402,10 @@ fn address(section: &Section<'_>) -> Result<Address, Reported> {
 
 fn thresholds(section: &Section<'_>) -> Result<Thresholds, Reported> {
     let threshold = |key| section.optional_at(key, value::integer(0..=Thresholds::MAX));
-    let (upper, lower) = (threshold("upper_threshold"), threshold("lower_threshold"));
-    let (upper, lower) = (upper?, lower?);
+    let upper = threshold("upper_threshold");
+    let lower = threshold("lower_threshold");
+    let upper = upper?;
+    let lower = lower?;
     let number = |threshold: Option<At<u32>>| threshold.map_or(0, |at| at.value);
     Thresholds::new(number(upper), number(lower)).map_err(|invalid| {
         let span = lower.map_or(section.span, |at| at.span);

@@ -16,7 +16,7 @@ use toml::de::DeValue;
 
 use crate::diagnostic::Span;
 use crate::names;
-use crate::reading::section::{Section, collect_all, one_or_many, read};
+use crate::reading::section::{Section, one_or_many, read_all};
 use crate::reading::value;
 use crate::report::{Fault, Reported};
 use crate::tables::nat::{self, port_text};
@@ -43,7 +43,7 @@ impl Ports {
     /// The port that monitors use by default.
     #[must_use]
     pub fn first(&self) -> u16 {
-        self.ranges.first().map_or(0, |it| *it.start())
+        self.ranges.first().map_or(0, |range| *range.start())
     }
 
     pub fn each(&self) -> impl Iterator<Item = u16> {
@@ -61,13 +61,14 @@ impl Ports {
 
 /// IPVS keeps persistence for each of its services, and only a firewall mark joins several ports or protocols in one service.
 const fn needs_mark(ports: usize, protocols: usize, is_persistent: bool) -> bool {
-    ports > MAX_UNMARKED_PORTS || is_persistent && ports * protocols > 1
+    ports > MAX_UNMARKED_PORTS || (is_persistent && ports * protocols > 1)
 }
 
 /// The number of IPVS services that each address of a `[[service]]` gets, before the table is validated.
 pub(crate) fn services_per_address(service: &DeValue<'_>) -> usize {
     let list = |key| service.get(key).map(one_or_many).unwrap_or_default();
-    let ports = list("port").iter().map(|it| range(it.get_ref()).map_or(1, |it| it.len())).sum();
+    let count_ports = |value: &DeValue<'_>| range(value).map_or(1, |ports| ports.len());
+    let ports = list("port").iter().map(|value| count_ports(value.get_ref())).sum();
     let protocols = list("protocol").len().max(1);
     if needs_mark(ports, protocols, service.get("persistent").is_some()) {
         1
@@ -101,20 +102,25 @@ impl PortGroup {
     pub fn contains(&self, protocol: Protocol, endpoint: Endpoint) -> bool {
         self.address == endpoint.address()
             && self.ports.protocols.contains(&protocol)
-            && self.ports.ranges.iter().any(|it| it.contains(&endpoint.port()) || *it.end() == 0)
+            && self.ports.ranges.iter().any(|range| range.contains(&endpoint.port()) || *range.end() == 0)
     }
 
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        let starts_in = |a: &Self, b: &Self| {
-            a.starts().any(|id| matches!(id, ServiceId::Address { protocol, endpoint } if b.contains(protocol, endpoint)))
-        };
-        self.address == other.address && (starts_in(self, other) || starts_in(other, self))
+        self.address == other.address && (self.starts_in(other) || other.starts_in(self))
+    }
+
+    /// Whether `other` has the first port of one of the ranges.
+    fn starts_in(&self, other: &Self) -> bool {
+        self.starts().any(|id| match id {
+            ServiceId::Address { protocol, endpoint } => other.contains(protocol, endpoint),
+            ServiceId::Mark { .. } => false,
+        })
     }
 
     /// The first port of each range, with each protocol.
     pub fn starts(&self) -> impl Iterator<Item = ServiceId> {
-        self.at(self.ports.ranges.iter().map(|it| *it.start()))
+        self.at(self.ports.ranges.iter().map(|range| *range.start()))
     }
 
     pub(crate) fn at(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = ServiceId> {
@@ -127,10 +133,13 @@ impl PortGroup {
     /// The candidates for the group's mark, best first. All directors and releases must choose alike, because synchronised connections
     /// name the mark. A new name or a further port does not change it.
     pub(crate) fn marks(&self) -> impl Iterator<Item = ServiceId> + use<> {
-        let protocol = self.ports.protocols.first().map_or("", |it| it.name());
+        let protocol = self.ports.protocols.first().map_or("", |protocol| protocol.name());
         let [a, b, c, d, ..]: [u8; 32] =
             Sha256::digest(format!("{protocol} {} {}", self.address, self.ports.first())).into();
-        let (first, family) = (MARKS.start() | u32::from_be_bytes([a, b, c, d]) >> 4, self.address.into());
+        let hash = u32::from_be_bytes([a, b, c, d]);
+        // `MARKS` leaves 28 bits for the hash.
+        let first = MARKS.start() | (hash >> 4);
+        let family = self.address.into();
         (first..=*MARKS.end())
             .chain(MARKS)
             .filter_map(NonZeroU32::new)
@@ -140,7 +149,7 @@ impl PortGroup {
 
 impl fmt::Display for PortGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let protocols: Vec<_> = self.ports.protocols.iter().map(|it| it.name()).collect();
+        let protocols: Vec<_> = self.ports.protocols.iter().map(|protocol| protocol.name()).collect();
         let ranges: Vec<_> = self.ports.ranges.iter().map(port_text).collect();
         write!(f, "{} {} {}", protocols.join(","), self.address, ranges.join(","))
     }
@@ -150,39 +159,62 @@ impl FromStr for PortGroup {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = || {
-            let [protocols, address, ranges] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
-            let protocols =
-                protocols.split(',').map(|name| Protocol::ALL.into_iter().find(|it| it.name() == name));
-            let ranges = ranges.split(',').map(|it| nat::port_range(&DeValue::String(it.into())).ok());
-            let ports = Ports {
-                protocols: protocols.collect::<Option<_>>()?,
-                ranges: ranges.collect::<Option<_>>()?,
-            };
-            Some(Self { address: address.parse().ok()?, ports })
-        };
-        parse().ok_or("not a group of ports")
+        parse_group(text).ok_or("not a group of ports")
     }
 }
 
-/// The ports that services have taken: the last port and the place of each range, by its address, protocol and first port.
+fn parse_group(text: &str) -> Option<PortGroup> {
+    let words: Vec<_> = text.split(' ').collect();
+    let [protocols, address, ranges] = words.as_slice() else { return None };
+    let mut ports = Ports::default();
+    for name in protocols.split(',') {
+        ports.protocols.push(Protocol::ALL.into_iter().find(|protocol| protocol.name() == name)?);
+    }
+    for range in ranges.split(',') {
+        ports.ranges.push(nat::port_range(&DeValue::String(range.into())).ok()?);
+    }
+    Some(PortGroup { address: address.parse().ok()?, ports })
+}
+
+/// The ranges of ports that services have taken, by their address, protocol and first port.
 #[derive(Default)]
-pub(crate) struct TakenPorts(BTreeMap<(IpAddr, Protocol, u16), (u16, Span)>);
+pub(crate) struct TakenPorts {
+    ranges: BTreeMap<(IpAddr, Protocol, u16), TakenRange>,
+}
+
+struct TakenRange {
+    first: u16,
+    last: u16,
+    span: Span,
+}
+
+/// A port or mark that the service at `earlier` has taken.
+#[derive(Clone, Copy)]
+pub(crate) struct Collision {
+    pub(crate) id: ServiceId,
+    pub(crate) earlier: Span,
+}
 
 impl TakenPorts {
     /// Takes the ports of a group, or returns a port that is taken, with the place of its service.
-    pub(crate) fn claim(&mut self, group: &PortGroup, span: Span) -> Result<(), (ServiceId, Span)> {
+    pub(crate) fn claim(&mut self, group: &PortGroup, span: Span) -> Result<(), Collision> {
         for &protocol in &group.ports.protocols {
             let key = |port| (group.address, protocol, port);
             for range in &group.ports.ranges {
-                if let Some((&(.., first), &(last, earlier))) =
-                    self.0.range(key(0)..=key(*range.end())).next_back()
-                    && last >= *range.start()
-                    && let Ok(endpoint) = Endpoint::new(group.address, first.max(*range.start()))
+                let first = *range.start();
+                let last = *range.end();
+                // Taken ranges do not overlap. If any of them overlaps the new range, the highest one that begins up to `last` does.
+                let candidate = self.ranges.range(key(0)..=key(last)).next_back();
+                if let Some((_, taken)) = candidate
+                    && taken.last >= first
+                    && let Ok(endpoint) = Endpoint::new(group.address, taken.first.max(first))
                 {
-                    return Err((ServiceId::Address { protocol, endpoint }, earlier));
+                    return Err(Collision {
+                        id: ServiceId::Address { protocol, endpoint },
+                        earlier: taken.span,
+                    });
                 }
-                self.0.insert(key(*range.start()), (*range.end(), span));
+                self.ranges.insert(key(first), TakenRange { first, last, span });
             }
         }
         Ok(())
@@ -192,19 +224,18 @@ impl TakenPorts {
 pub(crate) fn protocols(section: &Section<'_>) -> Result<Vec<Protocol>, Reported> {
     let Some(value) = section.get("protocol") else { return Ok(vec![Protocol::Tcp]) };
     let words = Protocol::ALL.map(|protocol| (protocol.name(), protocol));
-    let protocols =
-        one_or_many(value).iter().map(|it| Ok(read(section.problems, it, value::word(&words))?.value));
-    let mut protocols: Vec<_> = collect_all(protocols)?;
+    let mut protocols = read_all(section.problems, one_or_many(value), value::word(&words))?;
     protocols.sort_unstable();
     protocols.dedup();
-    let (what, help) = if section.key_span("fwmark").is_some() {
-        ("a service with `fwmark` takes every protocol", "take `protocol` out")
-    } else if protocols.is_empty() {
-        ("this list has no protocol", "write protocol = [\"tcp\", \"udp\"], or take it out")
-    } else {
-        return Ok(protocols);
-    };
-    Err(section.problems.add(value.span().into(), what, help))
+
+    let refuse = |what, help| Err(section.problems.add(value.span().into(), what, help));
+    if section.key_span("fwmark").is_some() {
+        return refuse("a service with `fwmark` takes every protocol", "take `protocol` out");
+    }
+    if protocols.is_empty() {
+        return refuse("this list has no protocol", "write protocol = [\"tcp\", \"udp\"], or take it out");
+    }
+    Ok(protocols)
 }
 
 /// Reads a service's ports. Port 0 matches all ports: it is allowed for persistent services, and implied by a firewall mark.
@@ -215,34 +246,42 @@ pub(crate) fn ranges(section: &Section<'_>, has_address: bool) -> Result<Vec<Ran
         let help = "add port = 80; only a persistent service can take every port";
         return if may_take_all { Ok(vec![0..=0]) } else { Err(section.missing("port", help)) };
     };
-    let ranges: Vec<_> =
-        collect_all(one_or_many(value).iter().map(|it| Ok(read(section.problems, it, range)?.value)))?;
+    let ranges = read_all(section.problems, one_or_many(value), range)?;
     let takes_all = ranges.contains(&(0..=0));
-    let (what, help) = match ranges.len() {
-        _ if !has_address => {
-            ("a service without address has no port", "write it in `monitor`, or in each realserver")
-        }
-        _ if by_mark && !takes_all => ("a service with `fwmark` takes every port", "take `port` out"),
-        0 => ("this list has no port", "write port = [80, 443]"),
-        2.. if takes_all => ("0 stands for every port", "take it out of the list"),
-        _ if takes_all && !may_take_all => {
-            ("only a persistent service can take every port", "name the port, or add persistent = \"300s\"")
-        }
-        _ => {
-            let Some(port) = repeated(ranges.clone()) else { return Ok(ranges) };
-            return Err(section.problems.add(
-                value.span().into(),
-                format!("this list has port {port} twice"),
-                "take one out",
-            ));
-        }
-    };
-    Err(section.problems.add(value.span().into(), what, help))
+
+    let refuse = |what: &str, help| Err(section.problems.add(value.span().into(), what, help));
+    if !has_address {
+        return refuse(
+            "a service without address has no port",
+            "write it in `monitor`, or in each realserver",
+        );
+    }
+    if by_mark && !takes_all {
+        return refuse("a service with `fwmark` takes every port", "take `port` out");
+    }
+    if ranges.is_empty() {
+        return refuse("this list has no port", "write port = [80, 443]");
+    }
+    if takes_all && ranges.len() > 1 {
+        return refuse("0 stands for every port", "take it out of the list");
+    }
+    if takes_all && !may_take_all {
+        return refuse(
+            "only a persistent service can take every port",
+            "name the port, or add persistent = \"300s\"",
+        );
+    }
+    if let Some(port) = repeated_port(ranges.clone()) {
+        return refuse(&format!("this list has port {port} twice"), "take one out");
+    }
+    Ok(ranges)
 }
 
-fn repeated(mut ranges: Vec<RangeInclusive<u16>>) -> Option<u16> {
-    ranges.sort_by_key(|it| *it.start());
-    ranges.iter().zip(ranges.iter().skip(1)).find(|(a, b)| a.end() >= b.start()).map(|(_, b)| *b.start())
+fn repeated_port(mut ranges: Vec<RangeInclusive<u16>>) -> Option<u16> {
+    ranges.sort_by_key(|range| *range.start());
+    let mut neighbours = ranges.iter().zip(ranges.iter().skip(1));
+    let (_, higher) = neighbours.find(|(lower, higher)| lower.end() >= higher.start())?;
+    Some(*higher.start())
 }
 
 fn range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {

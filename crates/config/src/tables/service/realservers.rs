@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::iter;
 use std::sync::Arc;
 
-use healthcheck::{Check, Hosts, Monitor, Via};
+use healthcheck::{Check, Exec, Hosts, Monitor, Via};
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
 use super::forwarding::{Forwarding, Method, forward};
@@ -96,6 +96,7 @@ impl ServiceContext<'_> {
     }
 
     pub(crate) fn realservers(&self, list: &RealserverList) -> Result<Vec<Realserver>, Reported> {
+        // The error is reported once, when the first realserver lacks a method.
         let missing_method = LazyCell::new(|| self.missing_method());
         let mut endpoints = Unique::with_capacity(list.valid.len());
         let mut realservers = Vec::with_capacity(list.valid.len());
@@ -142,15 +143,15 @@ impl ServiceContext<'_> {
         method: Method,
         endpoints: &mut Unique<Endpoint>,
     ) -> Result<Realserver, Reported> {
-        let tunnel = match spec.forwarding.tunnel {
-            None => self.forwarding.tunnel,
-            Some(tunnel) if method != Method::Tun => {
-                let what = format!("{} forwards to this realserver by {method}, not by tunnel", self.label);
-                let help = "take `tunnel` out, or add forward = \"tun\"";
-                return Err(self.problems().add(tunnel.span, what, help));
-            }
-            tunnel => tunnel,
-        };
+        if let Some(tunnel) = spec.forwarding.tunnel
+            && method != Method::Tun
+        {
+            let what = format!("{} forwards to this realserver by {method}, not by tunnel", self.label);
+            let help = "take `tunnel` out, or add forward = \"tun\"";
+            return Err(self.problems().add(tunnel.span, what, help));
+        }
+        let tunnel = spec.forwarding.tunnel.or(self.forwarding.tunnel);
+
         self.check_family(spec, method)?;
         let port = self.port(spec, method)?;
         let endpoint = Endpoint::new(spec.address, port)
@@ -159,6 +160,7 @@ impl ServiceContext<'_> {
             let what = spec.located(format!("{} has the realserver {endpoint} twice", self.label));
             self.problems().add_collision(spec.span, earlier, what, "take one out")
         })?;
+
         let monitors = spec.monitors.as_ref().map(|monitors| self.monitors(monitors, &iter::once(endpoint)));
         Ok(Realserver {
             name: spec.name.clone(),
@@ -182,53 +184,66 @@ impl ServiceContext<'_> {
         if self.accepts(family, method) {
             return Ok(());
         }
-        let (this, other) = match family {
+        let (server_family, service_family) = match family {
             Family::V4 => ("ipv4", "IPv6"),
             Family::V6 => ("ipv6", "IPv4"),
         };
-        let what = format!("{} is {other} only, and {method} keeps the family: {}", self.label, spec.address);
+        let what = format!(
+            "{} is {service_family} only, and {method} keeps the family: {}",
+            self.label, spec.address
+        );
         let help = if self.ids.iter().any(|id| matches!(id, ServiceId::Mark { .. })) {
-            format!("add family = \"{this}\" to the service, or use an {other} address")
+            format!("add family = \"{server_family}\" to the service, or use an {service_family} address")
         } else {
-            format!("use an {other} address, or forward = \"tun\"")
+            format!("use an {service_family} address, or forward = \"tun\"")
         };
         Err(self.problems().add(spec.span, what, help))
     }
 
     fn port(&self, spec: &RealserverSpec, method: Method) -> Result<u16, Reported> {
+        // `None` for a firewall mark, and for a service without address.
         let service_port = self.ids.first().and_then(|&id| port_of(id));
-        let Some(port) = spec.port else {
-            return Ok(service_port.unwrap_or(0));
+        let default_port = service_port.unwrap_or(0);
+        let Some(At { value: port, span }) = spec.port else {
+            return Ok(default_port);
         };
+
         let service = &self.label;
-        let (what, help) = match (service_port, method) {
-            _ if self.keeps_ports => (
-                format!("{service} joins several ports or protocols, and packets keep their port"),
-                "take the port out; to translate ports, write a [[service]] for each",
-            ),
-            (service_port, _) if service_port.unwrap_or(0) == port.value => return Ok(port.value),
-            (Some(0), _) => {
-                (format!("{service} takes every port, and packets keep theirs"), "take the port out")
-            }
-            (Some(_), Method::Nat) if port.value == 0 => (
-                "port 0 is no port of a realserver".to_owned(),
-                "name the port, or leave it out: it is the service's then",
-            ),
-            (_, Method::Nat | Method::Local) => return Ok(port.value),
-            (Some(service_port), Method::Dr | Method::Tun) => (
-                format!(
-                    "{method} does not translate ports: {service} has port {service_port}, this realserver {}",
-                    port.value
-                ),
-                "take the port out, or use forward = \"nat\"",
-            ),
-            (None, Method::Dr | Method::Tun) => (
-                format!("{method} does not translate ports: {service} takes those of the mark"),
-                "take the port out, or use forward = \"nat\"",
-            ),
+        let refuse = |what: String, help| {
+            let what = if spec.has_listed_port() { spec.located(what) } else { what };
+            Err(self.problems().add(span, what, help))
         };
-        let what = if spec.has_listed_port() { spec.located(what) } else { what };
-        Err(self.problems().add(port.span, what, help))
+        if self.keeps_ports {
+            let what = format!("{service} joins several ports or protocols, and packets keep their port");
+            return refuse(what, "take the port out; to translate ports, write a [[service]] for each");
+        }
+        if port == default_port {
+            return Ok(port);
+        }
+        if service_port == Some(0) {
+            return refuse(
+                format!("{service} takes every port, and packets keep theirs"),
+                "take the port out",
+            );
+        }
+
+        match method {
+            Method::Nat if port == 0 => {
+                let what = "port 0 is no port of a realserver".to_owned();
+                refuse(what, "name the port, or leave it out: it is the service's then")
+            }
+            Method::Nat | Method::Local => Ok(port),
+            Method::Dr | Method::Tun => {
+                let mismatch = match service_port {
+                    Some(service_port) => {
+                        format!("{service} has port {service_port}, this realserver {port}")
+                    }
+                    None => format!("{service} takes those of the mark"),
+                };
+                let what = format!("{method} does not translate ports: {mismatch}");
+                refuse(what, "take the port out, or use forward = \"nat\"")
+            }
+        }
     }
 
     /// Checks that the fallback is not one of `realservers`.
@@ -262,7 +277,8 @@ impl ServiceContext<'_> {
         spec: &MonitorSpec,
         mut realservers: impl Iterator<Item = Endpoint> + Clone,
     ) -> Result<Arc<Monitor>, Reported> {
-        let (label, monitor) = (&self.label, &spec.monitor);
+        let label = &self.label;
+        let monitor = &spec.monitor;
         if monitor.check.is_local() {
             let what =
                 format!("a monitor of type {:?} checks the director, not a realserver", monitor.check.name());
@@ -277,8 +293,10 @@ impl ServiceContext<'_> {
             realservers.clone().map(Endpoint::port),
         );
         if monitor.origin.via == Some(Via::Vip) {
-            return self.check_path(spec).map(|()| self.monitors.share(monitor));
+            self.check_path(spec)?;
+            return Ok(self.monitors.share(monitor));
         }
+
         for &At { value: address, span } in &spec.addresses {
             let other = realservers.clone().find(|other| other.address().is_ipv4() != address.is_ipv4());
             if let Some(other) = other {
@@ -295,48 +313,64 @@ impl ServiceContext<'_> {
             let help = format!("write monitor = {{ type = \"{kind}\", port = 80 }}");
             return Err(self.problems().add(spec.span, what, help));
         }
+
         let Check::Exec(exec) = &monitor.check else {
             return Ok(self.monitors.share(monitor));
         };
-        let mut exec = exec.clone();
+        let exec = self.complete_exec(exec.clone(), monitor, realservers);
+        Ok(self.monitors.share(&Monitor { check: Check::Exec(exec), ..monitor.clone() }))
+    }
+
+    /// Gives the program of `monitor` the hosts for `append_host = "all"`, and mon's variables.
+    fn complete_exec(
+        &self,
+        mut exec: Exec,
+        monitor: &Monitor,
+        realservers: impl Iterator<Item = Endpoint>,
+    ) -> Exec {
         if let Hosts::All(hosts) = &mut exec.hosts {
             *hosts = match monitor.address {
                 Some(address) => [address].into(),
                 None => realservers.map(Endpoint::address).collect(),
             };
         }
+
         let service = self.section.raw_text("name").unwrap_or_default();
         let group = self.section.raw_text("pool").unwrap_or(service);
         let variables = [("MON_GROUP", group), ("MON_SERVICE", service)];
         // The configured `environment` comes last, so that it overrides mon's variables.
         exec.environment.splice(0..0, variables.map(|(name, value)| (name.to_owned(), value.into())));
-        Ok(self.monitors.share(&Monitor { check: Check::Exec(exec), ..monitor.clone() }))
+        exec
     }
 
     /// Checks that a monitor through the VIP has an address and a port to connect to.
     fn check_path(&self, spec: &MonitorSpec) -> Result<(), Reported> {
-        let (label, Monitor { address, port, origin, .. }) = (&self.label, &spec.monitor);
-        let has_family = |address| self.ids.iter().any(|id| id.family() == Family::from(address));
-        let foreign = address.iter().chain(&origin.address).find(|address| !has_family(**address));
-        let (what, help) = match (self.ids.first().map(|id| port_of(*id)), address, foreign) {
-            (None, ..) => (format!("{label} has no address that a check could use"), "take `via` out"),
-            (Some(None), ..) if address.is_none() || port.is_none() => (
-                format!("{label} has only a firewall mark"),
-                "add the `address` and the `port` that clients connect to",
-            ),
-            (_, _, Some(foreign)) => {
-                (format!("{foreign} is not of the family of {label}"), "use an address of the other family")
-            }
-            (Some(Some(_)), Some(_), _) => (
-                format!("a check through the vip uses each address of {label}"),
-                "take `address` out, or `via`",
-            ),
-            (Some(Some(0)), ..) if port.is_none() => {
-                (format!("{label} takes every port"), "add the `port` that the check connects to")
-            }
-            _ => return Ok(()),
+        let label = &self.label;
+        let Monitor { address, port, origin, .. } = &spec.monitor;
+        let refuse = |what: String, help| Err(self.problems().add(spec.span, what, help));
+
+        let Some(&id) = self.ids.first() else {
+            return refuse(format!("{label} has no address that a check could use"), "take `via` out");
         };
-        Err(self.problems().add(spec.span, what, help))
+        let is_mark = id.endpoint().is_none();
+        if is_mark && (address.is_none() || port.is_none()) {
+            let help = "add the `address` and the `port` that clients connect to";
+            return refuse(format!("{label} has only a firewall mark"), help);
+        }
+        for &monitor_address in address.iter().chain(&origin.address) {
+            if !self.ids.iter().any(|id| id.family() == Family::from(monitor_address)) {
+                let what = format!("{monitor_address} is not of the family of {label}");
+                return refuse(what, "use an address of the other family");
+            }
+        }
+        if !is_mark && address.is_some() {
+            let what = format!("a check through the vip uses each address of {label}");
+            return refuse(what, "take `address` out, or `via`");
+        }
+        if port_of(id) == Some(0) && port.is_none() {
+            return refuse(format!("{label} takes every port"), "add the `port` that the check connects to");
+        }
+        Ok(())
     }
 
     /// Reads `source_nat`, which requires NAT forwarding: with direct routing or tunnels, replies bypass the director.

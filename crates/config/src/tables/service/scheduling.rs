@@ -9,7 +9,7 @@ use ipvs::{
 use toml::de::DeValue;
 
 use super::policy::HASH_SCHEDULERS;
-use crate::reading::section::{At, Schema, Section, collect_all, read};
+use crate::reading::section::{At, Schema, Section, Value, check_all, read};
 use crate::reading::value::{self, wrong_type};
 use crate::report::{Fault, Reported, listed, quoted};
 
@@ -45,18 +45,18 @@ pub(crate) fn scheduling(
 
 fn scheduler(section: &Section<'_>, default: &str) -> Result<Scheduler, Reported> {
     let name = section.optional_at("scheduler", |value| {
-        let known = Scheduler::KNOWN;
-        let help = || format!("it is one of {}", listed(&known));
+        let schedulers = Scheduler::KNOWN;
+        let help = || format!("it is one of {}", listed(&schedulers));
         match value {
-            DeValue::String(name) if known.contains(&name.as_ref()) => Ok(name.as_ref()),
+            DeValue::String(name) if schedulers.contains(&name.as_ref()) => Ok(name.as_ref()),
             DeValue::String(name) => {
-                let help = section.problems.help_for_unknown(name, known, help());
+                let help = section.problems.help_for_unknown(name, schedulers, help());
                 Err(Fault::new(format!("{} is not a scheduler", quoted(name)), help))
             }
             other => Err(Fault::new(wrong_type("a string", other), help())),
         }
     })?;
-    let (name, span) = name.map_or((default, section.span), |at| (at.value, at.span));
+    let At { value: name, span } = name.unwrap_or(At { value: default, span: section.span });
     Scheduler::new(name)
         .map_err(|invalid| section.problems.add(span, invalid.to_string(), "use another scheduler"))
 }
@@ -74,27 +74,37 @@ fn flags(
             _ => Flags::NONE,
         });
     }
-    let problems = section.problems;
-    let words = Flags::NAMES.map(|(name, owner, flag)| (name, (owner, flag)));
+
     let mut flags = Ok(Flags::NONE);
     for value in section.list("flags", "write flags = [\"sh-port\"]")? {
-        let flag = read(problems, value, value::word(&words)).and_then(|at| {
-            let (owner, flag) = at.value;
-            let scheduler = scheduler.as_ref().map(Scheduler::as_str);
-            match owner {
-                Some(owner) if scheduler? != owner => {
-                    let what = format!("this flag belongs to the scheduler {owner}, not to {}", scheduler?);
-                    Err(problems.add(at.span, what, format!("take it out, or use scheduler = \"{owner}\"")))
-                }
-                _ if flags.is_ok_and(|flags: Flags| flags.contains(flag)) => {
-                    Err(problems.add(at.span, "this flag is set already", "take it out"))
-                }
-                _ => Ok(flag),
-            }
-        });
-        flags = flag.and_then(|flag| Ok(flags? | flag));
+        flags = add_flag(section, flags, value, scheduler);
     }
     flags
+}
+
+/// Adds the flag in `value` to `flags`. The flag is validated even if an earlier one was invalid.
+fn add_flag(
+    section: &Section<'_>,
+    flags: Result<Flags, Reported>,
+    value: &Value<'_>,
+    scheduler: &Result<Scheduler, Reported>,
+) -> Result<Flags, Reported> {
+    let problems = section.problems;
+    let words = Flags::NAMES.map(|(name, owner, flag)| (name, (owner, flag)));
+    let At { value: (owner, flag), span } = read(problems, value, value::word(&words))?;
+    if let Some(owner) = owner {
+        let scheduler = scheduler.as_ref()?.as_str();
+        if scheduler != owner {
+            let what = format!("this flag belongs to the scheduler {owner}, not to {scheduler}");
+            return Err(problems.add(span, what, format!("take it out, or use scheduler = \"{owner}\"")));
+        }
+    }
+
+    let flags = flags?;
+    if flags.contains(flag) {
+        return Err(problems.add(span, "this flag is set already", "take it out"));
+    }
+    Ok(flags | flag)
 }
 
 fn persistence(
@@ -105,35 +115,41 @@ fn persistence(
     let Some(value) = section.get("persistent") else {
         section.not_misspelt("persistent")?;
         let spans = ["netmask", "engine"].into_iter().filter_map(|key| section.key_span(key));
-        collect_all::<(), ()>(spans.map(|span| {
+        check_all(spans.map(|span| {
             let help = "add persistent = \"300s\", or take it out";
             Err(section.problems.add(span, "this means nothing without `persistent`", help))
         }))?;
         return Ok((None, Netmask::Host));
     };
+
     let table = section.open_if_table(&PERSISTENT, value);
     let timeout = match &table {
         Some(table) => table.required_at("timeout", "add timeout = \"300s\"", value::seconds),
         None => read(section.problems, value, value::seconds),
     };
-    // `netmask` and `engine` can be written inside the `persistent` table or directly in the service.
-    let parent = |key| match &table {
-        Some(table) if table.get(key).is_some() => {
-            if let (Some(beside), Some(inside)) = (section.key_span(key), table.key_span(key)) {
-                let what = format!("`{key}` stands here and in `persistent`");
-                section.problems.add_collision(beside, inside, what, "take one of the two out");
-            }
-            table
-        }
-        _ => section,
-    };
-    let netmask = netmask(parent("netmask"), ids);
-    let engine = engine(parent("engine"), protocol);
+    let netmask = netmask(table_with_key("netmask", section, table.as_ref()), ids);
+    let engine = engine(table_with_key("engine", section, table.as_ref()), protocol);
+
     let timeout = timeout?;
     let timeout = PersistenceTimeout::from_seconds(timeout.value)
         .map_err(|invalid| section.problems.add(timeout.span, invalid.to_string(), "use \"1s\" to \"31d\""));
     let persistence = Persistence { timeout: timeout?, engine: engine? };
     Ok((Some(persistence), netmask?))
+}
+
+/// Selects the table from which to read a key that can stand inside `persistent` or directly in the service. Reports a key that is in both.
+fn table_with_key<'s, 'a>(
+    key: &'static str,
+    service: &'s Section<'a>,
+    persistent: Option<&'s Section<'a>>,
+) -> &'s Section<'a> {
+    let Some(persistent) = persistent else { return service };
+    let Some(inner_span) = persistent.key_span(key) else { return service };
+    if let Some(outer_span) = service.key_span(key) {
+        let what = format!("`{key}` stands here and in `persistent`");
+        service.problems.add_collision(outer_span, inner_span, what, "take one of the two out");
+    }
+    persistent
 }
 
 fn netmask(section: &Section<'_>, ids: &Result<Vec<ServiceId>, Reported>) -> Result<Netmask, Reported> {

@@ -16,6 +16,7 @@ use subtle::ConstantTimeEq;
 
 use crate::diagnostic::{Diagnostic, Place};
 use crate::files::read_limited;
+use crate::report::Fault;
 use crate::text::{decode, shell_word};
 
 const MAX_BYTES: usize = 1024 * 1024;
@@ -70,6 +71,7 @@ fn read_as(user: u32, path: &Path) -> Result<Vec<Token>, Diagnostic> {
         Diagnostic::warning(place(path, line), format!("no token works, because {what}"), help.to_owned())
     };
     let unreadable = |error| fault(None, &format!("the file cannot be read: {error}"), HELP);
+
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() {
         return Err(fault(None, "this is not a file", HELP));
@@ -84,14 +86,18 @@ fn read_as(user: u32, path: &Path) -> Result<Vec<Token>, Diagnostic> {
         return Err(fault(None, &format!("the file belongs to user {}", metadata.uid()), &help));
     }
     let bytes = read_limited(path, MAX_BYTES).map_err(unreadable)?;
-    let (mut tokens, mut lines) = (Vec::new(), BTreeMap::new());
+
+    let mut tokens = Vec::new();
+    let mut lines_by_digest = BTreeMap::new();
     for (line, text) in (1..).zip(decode(&bytes).lines()) {
         let words: Vec<_> = text.split_whitespace().take_while(|word| !word.starts_with('#')).collect();
         if words.is_empty() {
             continue;
         }
-        let token = token(line, &words).map_err(|(what, help)| fault(Some(line), &what, help))?;
-        if let Some(first) = lines.insert(token.digest.0, line) {
+        let token = token(line, &words).map_err(|error| fault(Some(line), &error.what, &error.help))?;
+        let TokenDigest(digest) = token.digest;
+        let earlier_line = lines_by_digest.insert(digest, line);
+        if let Some(first) = earlier_line {
             return Err(fault(Some(line), &format!("line {first} has the same secret"), SECRET_HELP));
         }
         tokens.push(token);
@@ -99,13 +105,15 @@ fn read_as(user: u32, path: &Path) -> Result<Vec<Token>, Diagnostic> {
     Ok(tokens)
 }
 
-/// Parses the words of a line. The error has the cause and the remedy.
-fn token(line: usize, words: &[&str]) -> Result<Token, (String, &'static str)> {
+/// Parses the words of a line.
+fn token(line: usize, words: &[&str]) -> Result<Token, Fault> {
     let [name, role, secret, services @ ..] = words else {
-        return Err(("the line has fewer than three words".to_owned(), LINE_HELP));
+        return Err(Fault::new("the line has fewer than three words", LINE_HELP));
     };
-    if name.len() > MAX_NAME || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b".-_@".contains(&it)) {
-        return Err((
+    if name.len() > MAX_NAME
+        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_@".contains(&byte))
+    {
+        return Err(Fault::new(
             format!("the first word is not a name of up to {MAX_NAME} letters, digits and `.-_@`"),
             LINE_HELP,
         ));
@@ -115,18 +123,18 @@ fn token(line: usize, words: &[&str]) -> Result<Token, (String, &'static str)> {
         ("operate", []) => TokenRole::Operate,
         ("maintain", _) => TokenRole::Maintain(services.iter().map(ToString::to_string).collect()),
         ("read" | "operate", _) => {
-            return Err((
-                "words follow the secret".to_owned(),
+            return Err(Fault::new(
+                "words follow the secret",
                 "remove them, or use the role `maintain` for these services",
             ));
         }
-        _ => return Err(("the second word is not a role".to_owned(), LINE_HELP)),
+        _ => return Err(Fault::new("the second word is not a role", LINE_HELP)),
     };
-    if !secret.bytes().all(|it| it.is_ascii_graphic() && !b"\"'".contains(&it)) {
-        return Err(("the secret has quotes, or is not printable ASCII".to_owned(), SECRET_HELP));
+    if !secret.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"'".contains(&byte)) {
+        return Err(Fault::new("the secret has quotes, or is not printable ASCII", SECRET_HELP));
     }
     if secret.len() < MIN_SECRET {
-        return Err((format!("the secret has fewer than {MIN_SECRET} characters"), SECRET_HELP));
+        return Err(Fault::new(format!("the secret has fewer than {MIN_SECRET} characters"), SECRET_HELP));
     }
     Ok(Token { name: (*name).to_owned(), role, digest: TokenDigest::of(secret), line })
 }
@@ -135,6 +143,7 @@ fn token(line: usize, words: &[&str]) -> Result<Token, (String, &'static str)> {
 pub(crate) fn warning(path: &Path, is_service: impl Fn(&str) -> bool) -> Option<Diagnostic> {
     let unknown_service = |token: &Token| {
         let TokenRole::Maintain(services) = &token.role else { return None };
+        // The services begin with the fourth word of the line.
         let (word, _) = (4..).zip(services).find(|(_, name)| !is_service(name))?;
         let help = "write names of services from lvsd.toml, separated by spaces";
         Some(Diagnostic::warning(
@@ -143,9 +152,15 @@ pub(crate) fn warning(path: &Path, is_service: impl Fn(&str) -> bool) -> Option<
             help,
         ))
     };
-    read_tokens(path).map_or_else(Some, |tokens| tokens.iter().find_map(unknown_service))
+    match read_tokens(path) {
+        Ok(tokens) => tokens.iter().find_map(unknown_service),
+        Err(warning) => Some(warning),
+    }
 }
 
 fn place(path: &Path, line: Option<usize>) -> Place {
-    Place::Named(format!("{}{}", path.display(), line.map(|line| format!(":{line}")).unwrap_or_default()))
+    match line {
+        Some(line) => Place::Named(format!("{}:{line}", path.display())),
+        None => Place::Named(path.display().to_string()),
+    }
 }

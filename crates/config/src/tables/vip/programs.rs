@@ -55,22 +55,11 @@ pub(super) struct Programs {
 }
 
 pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Result<Programs, Reported> {
-    let acquire = table(section, "on_acquire", &ON_ACQUIRE, cluster).and_then(|table| {
-        let Some(table) = table else { return Ok((None, false)) };
-        let retry = table.optional("retry", value::boolean)?.unwrap_or_default();
-        let program = if retry {
-            with_timeout(&table, DEFAULT_ASSIGNMENT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT)
-        } else {
-            with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)
-        };
-        Ok((Some(program?), retry))
-    });
-    let on_release = table(section, "on_release", &ON_RELEASE, cluster)
-        .and_then(|table| table.map(|table| with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)).transpose());
-    let verify = table(section, "verify", &VERIFY, cluster)
-        .and_then(|table| table.as_ref().map(verification).transpose());
+    let on_acquire = on_acquire(section, cluster);
+    let on_release = on_release(section, cluster);
+    let verify = verification(section, cluster);
 
-    let (on_acquire, retry) = acquire?;
+    let OnAcquire { program: on_acquire, retry } = on_acquire?;
     let verify = verify?;
     if verify.is_some() && !retry {
         let what = "`verify` tests an assignment that `on_acquire` can request again";
@@ -78,6 +67,29 @@ pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Resul
         return Err(section.problems.add(section.key_or_table_span("verify"), what, help));
     }
     Ok(Programs { on_acquire, retry, verify, on_release: on_release? })
+}
+
+struct OnAcquire {
+    program: Option<VipProgram>,
+    retry: bool,
+}
+
+fn on_acquire(section: &Section<'_>, cluster: &ClusterContext) -> Result<OnAcquire, Reported> {
+    let Some(table) = table(section, "on_acquire", &ON_ACQUIRE, cluster)? else {
+        return Ok(OnAcquire { program: None, retry: false });
+    };
+    let retry = table.optional("retry", value::boolean)?.unwrap_or_default();
+    let program = if retry {
+        with_timeout(&table, DEFAULT_ASSIGNMENT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT)?
+    } else {
+        with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT)?
+    };
+    Ok(OnAcquire { program: Some(program), retry })
+}
+
+fn on_release(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<VipProgram>, Reported> {
+    let Some(table) = table(section, "on_release", &ON_RELEASE, cluster)? else { return Ok(None) };
+    with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT).map(Some)
 }
 
 fn table<'a>(
@@ -101,8 +113,9 @@ fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Re
     Ok(VipProgram { program: program?, timeout: timeout?.unwrap_or(default) })
 }
 
-fn verification(table: &Section<'_>) -> Result<Verification, Reported> {
-    let program = with_timeout(table, DEFAULT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT);
+fn verification(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<Verification>, Reported> {
+    let Some(table) = table(section, "verify", &VERIFY, cluster)? else { return Ok(None) };
+    let program = with_timeout(&table, DEFAULT_TIMEOUT, MAX_ASSIGNMENT_TIMEOUT);
     let interval = table.optional("interval", value::duration_between("1s", "24h"));
-    Ok(Verification { program: program?, interval: interval?.unwrap_or(DEFAULT_VERIFY_INTERVAL) })
+    Ok(Some(Verification { program: program?, interval: interval?.unwrap_or(DEFAULT_VERIFY_INTERVAL) }))
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
+use ipvs::Family;
 use toml::de::DeValue;
 
 use crate::reading::name::Interface;
@@ -123,7 +124,7 @@ pub(super) fn routes(
     Ok(routes.into_iter().map(|route| route.value).collect())
 }
 
-fn route(section: &Section<'_>, of_vip: &Result<Interface, Reported>) -> Result<VipRoute, Reported> {
+fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> Result<VipRoute, Reported> {
     let to = section.required_at("to", "add to = \"default\", or a network", destination);
     let via = section.optional_at("via", gateway);
     let source = section.optional_at("source", value::address);
@@ -143,6 +144,7 @@ fn route(section: &Section<'_>, of_vip: &Result<Interface, Reported>) -> Result<
             return Err(section.problems.add(to.span, what, "add `via`, or write \"0.0.0.0/0\" or \"::/0\""));
         }
     };
+
     let is_ipv4 = network.addr().is_ipv4();
     if let Some(other) = via.iter().chain(&source).find(|address| address.value.is_ipv4() != is_ipv4) {
         let what = format!("a route to {network} cannot have the address {}", other.value);
@@ -157,6 +159,7 @@ fn route(section: &Section<'_>, of_vip: &Result<Interface, Reported>) -> Result<
             "add `via`, or take `onlink` out",
         ));
     }
+
     let metric = match metric?.unwrap_or_default() {
         0 if !is_ipv4 => IPV6_METRIC,
         metric => metric,
@@ -164,7 +167,10 @@ fn route(section: &Section<'_>, of_vip: &Result<Interface, Reported>) -> Result<
     Ok(VipRoute {
         via: via.map(|via| via.value),
         to: network,
-        interface: interface?.map_or_else(|| of_vip.clone(), Ok)?,
+        interface: match interface? {
+            Some(interface) => interface,
+            None => vip_interface.clone()?,
+        },
         source: source.map(|source| source.value),
         metric,
         table: table?.unwrap_or(MAIN_TABLE),
@@ -190,7 +196,8 @@ pub(super) fn rules(
         let fwmark = fwmark?;
         let table = table?;
         let priority = priority?.unwrap_or(VipRule::DEFAULT_PRIORITY);
-        let mut families: Vec<bool> = from.iter().chain(&to).map(|net| net.addr().is_ipv4()).collect();
+
+        let mut families: Vec<_> = from.iter().chain(&to).map(|net| Family::from(net.addr())).collect();
         families.dedup();
         if families.len() > 1 {
             let what = "`from` and `to` have different address families";
@@ -198,14 +205,14 @@ pub(super) fn rules(
         }
         if families.is_empty() {
             let addresses = addresses.as_ref()?;
-            families = vec![true, false];
-            families.retain(|is_ipv4| addresses.iter().any(|net| net.addr().is_ipv4() == *is_ipv4));
+            families = vec![Family::V4, Family::V6];
+            families.retain(|family| addresses.iter().any(|net| Family::from(net.addr()) == *family));
         }
-        let of_family = |is_ipv4| {
-            let all = all_addresses(is_ipv4);
+        let rule_for = |family| {
+            let all = all_addresses(family == Family::V4);
             VipRule { priority, from: from.unwrap_or(all), to: to.unwrap_or(all), fwmark, table }
         };
-        Ok(families.into_iter().map(of_family).collect::<Vec<_>>())
+        Ok(families.into_iter().map(rule_for).collect::<Vec<_>>())
     })?;
     Ok(rules.concat())
 }

@@ -70,7 +70,8 @@ fn root_refuses_the_file_of_another_user() {
 
 #[test]
 fn only_a_load_reads_the_files_of_the_page() {
-    let (tokens, certificate) = (file("damaged"), file(""));
+    let tokens = file("damaged");
+    let certificate = file("");
     let text = format!(
         "[status]\nlisten = '127.0.0.1:1'\ntoken_file = '{}'\ncertificate = '{}'\n\
          [[vip]]\nname = 'a'\naddresses = ['192.0.2.5/24']\ninterface = 'eth0'",
@@ -78,7 +79,8 @@ fn only_a_load_reads_the_files_of_the_page() {
         certificate.path().display()
     );
     let load = || Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
-    let (config, expected) = (load(), load().warnings());
+    let config = load();
+    let expected = load().warnings();
     drop((tokens, certificate));
     assert_eq!(config.warnings(), expected);
     assert_eq!(config.with_discovered(&config.discovered).unwrap().warnings(), expected);
