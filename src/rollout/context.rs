@@ -133,6 +133,10 @@ impl RolloutContext {
         self.events.record(kind, self.path.display().to_string(), what, cause);
     }
 
+    pub(super) async fn director_ended(&self) {
+        self.director.closed().await;
+    }
+
     pub(super) async fn tell(&self, request: ConfigRequest) {
         // A director that has ended needs no news, and `ask` notices the dropped reply.
         let _ = self.director.send(Request::Config(request)).await;

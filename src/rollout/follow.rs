@@ -15,7 +15,7 @@ use failover::rollout::{Author, Checksum, Progress, Stage};
 use futures_util::future::OptionFuture;
 use jiff::Timestamp;
 use tokio::sync::OwnedMutexGuard;
-use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
+use tokio::sync::broadcast::{self, error::TryRecvError};
 use tokio::time::sleep;
 
 use super::context::{OperatorFile, RolloutContext};
@@ -97,11 +97,13 @@ impl Task {
 
             let mut next_pause = MIN_PAUSE;
             tokio::select! {
-                reload = self.reloads.recv() => match reload {
-                    Ok(file) => self.on_operator_file(file),
-                    Err(RecvError::Lagged(_)) => {}
-                    Err(RecvError::Closed) => return,
-                },
+                reload = self.reloads.recv() => {
+                    // An error means only that the queue has dropped its oldest files.
+                    if let Ok(file) = reload {
+                        self.on_operator_file(file);
+                    }
+                }
+                () = self.context.director_ended() => return,
                 _ = requested_rounds.changed() => {}
                 Some(()) = OptionFuture::from(cluster_change) => {}
                 Some(()) = OptionFuture::from(timeout.map(sleep)) => next_pause = pause * 2,

@@ -1,4 +1,4 @@
-//! `lvsd reload` and `lvsd plan`, which concern only this node. Neither waits for other nodes or for the stored versions.
+//! `lvsd reload` and `lvsd plan`, which concern only this node. A reload and a switch to a version wait for each other.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -58,7 +58,7 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn new(state_directory: &Path, config_path: PathBuf, is_witness: bool) -> Self {
-        let storage = Storage { config_path, is_witness, ..Storage::before_start(state_directory) };
+        let storage = Storage { config_path, is_witness, ..Storage::in_state_directory(state_directory) };
         Self { public_history: storage.public.subscribe(), storage: Arc::new(Mutex::new(storage)) }
     }
 
@@ -87,8 +87,8 @@ pub(super) struct Storage {
 }
 
 impl Storage {
-    /// Opens only the folder, while no daemon uses it.
-    pub(super) fn before_start(state_directory: &Path) -> Self {
+    /// Opens only the folder, without `lvsd.toml`. While the daemon runs, all access must go through [`Disk`].
+    pub(super) fn in_state_directory(state_directory: &Path) -> Self {
         Self {
             directory: state_directory.join(FOLDER),
             state_directory: state_directory.to_owned(),
@@ -242,12 +242,12 @@ pub fn standalone_name(state_directory: &Path) -> Option<String> {
 
 /// Lets the next daemon begin without a revision.
 pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
-    Storage::before_start(state_directory).save(&Saved::default())
+    Storage::in_state_directory(state_directory).save(&Saved::default())
 }
 
 /// Tells the next daemon that a join has written this file, which would otherwise count as edited by hand after later versions.
 pub fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result<()> {
-    let storage = Storage::before_start(state_directory);
+    let storage = Storage::in_state_directory(state_directory);
     let mut saved = storage.saved()?;
     if !saved.is_shared {
         saved = Saved::default();
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn asking_for_the_name_leaves_a_damaged_history_in_place() {
         let directory = tempfile::tempdir().unwrap();
-        let storage = Storage::before_start(directory.path());
+        let storage = Storage::in_state_directory(directory.path());
         storage.write(HISTORY, b"{").unwrap();
         assert_eq!(standalone_name(directory.path()), None);
         assert!(storage.directory.join(HISTORY).exists());

@@ -166,7 +166,13 @@ async fn a_reload_repairs_a_node_that_is_stuck_at_a_forced_version() {
 #[tokio::test]
 async fn a_change_that_is_not_confirmed_in_time_is_undone() {
     let daemon = Daemon::start().await;
-    daemon.apply("new", with_confirmation(Duration::from_millis(300))).await;
+    daemon.apply("new", with_confirmation(HOUR)).await;
+    assert!(daemon.has("new"));
+
+    let context = daemon.rollout.context();
+    let deadline = Some(Timestamp::now() + Duration::from_millis(200));
+    context.state.restore(Saved { deadline, ..context.state.to_saved() }, 2);
+    context.catch_up().await.unwrap();
     until(|| daemon.rollout.context().state.version() == Some(3)).await;
     assert!(daemon.has("old"));
     assert!(daemon.rollout.confirm().await.unwrap_err().to_string().starts_with("too late"));
@@ -182,7 +188,7 @@ async fn a_restart_after_the_deadline_keeps_only_a_confirmed_change() {
     let confirmed = daemon.copy_of_disk().await;
 
     for (disk, expected) in [(unconfirmed, "old"), (confirmed, "new")] {
-        let storage = Storage::before_start(disk.path());
+        let storage = Storage::in_state_directory(disk.path());
         storage.save(&Saved { deadline: Some(Timestamp::UNIX_EPOCH), ..storage.saved().unwrap() }).unwrap();
         assert!(Daemon::start_in(disk).await.has(expected));
     }
@@ -191,7 +197,7 @@ async fn a_restart_after_the_deadline_keeps_only_a_confirmed_change() {
 #[tokio::test]
 async fn the_way_back_is_on_the_disk_before_the_load() {
     let daemon = Daemon::start().await;
-    let storage = Storage::before_start(daemon.directory.path());
+    let storage = Storage::in_state_directory(daemon.directory.path());
     let old = checksum_of(file("old").as_bytes());
     fs::remove_file(storage.path(old)).unwrap();
     let (sender, at_load) = std::sync::mpsc::channel();
@@ -213,6 +219,22 @@ async fn a_reload_during_a_switch_reads_the_new_file() {
     daemon.apply("new", Options::default()).await;
     until(|| daemon.director().loaded.len() >= 2).await;
     assert_eq!(daemon.director().loaded, [file("new"), file("new")]);
+}
+
+#[tokio::test]
+async fn a_reload_that_precedes_a_switch_keeps_its_file() {
+    let daemon = Daemon::start().await;
+    let context = daemon.rollout.context();
+    let file_lock = context.file_lock.lock().await;
+    daemon.rollout.begin_reload();
+    let edit = async {
+        until(|| daemon.director().status.is_behind).await;
+        daemon.edit("edited");
+        drop(file_lock);
+    };
+    let (report, ()) = tokio::join!(daemon.apply("new", Options::default()), edit);
+    assert_eq!(report.outcome, Outcome::Incomplete);
+    assert!(daemon.has("edited"));
 }
 
 #[tokio::test]

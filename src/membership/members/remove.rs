@@ -255,7 +255,7 @@ fn check_spare(view: &View, leaver: &config::Node, force: bool) -> anyhow::Resul
     ensure!(
         !leaves_two || force || is_retiring(view, leaver.id),
         "only two voters would remain, and without tie_break the failure of either stops all vips; \
-         let another node join first (`lvsd cluster token`) and wait until node reaches all voters, or use --force"
+         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force"
     );
     Ok(())
 }

@@ -23,7 +23,7 @@ pub(super) fn stand_in(
     let Some(cluster) = &config.cluster else { return Ok(None) };
     // Without a list of voters, no node has ever joined, and operators change the members by restarts.
     let Some(voters) = stored_cib(state_directory).voters else { return Ok(None) };
-    let storage = Storage::before_start(state_directory);
+    let storage = Storage::in_state_directory(state_directory);
     let saved = storage.saved().unwrap_or_default();
     // The last daemon may have ended during a switch, which the follower completes.
     if !saved.is_shared || saved.follower.may_replace(checksum_of(config.text.expose())) {

@@ -61,7 +61,7 @@ const DEFAULT_DAMPEN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     pub name: Name,
-    /// The cluster's 1 to 9 nodes in the file's order, at least one of them a director. A node's position is not its slot.
+    /// The cluster's 1 to 9 nodes in the order of their ids, at least one of them a director. A node's position is not its slot.
     pub nodes: Vec<Node>,
     /// Whether the file gives the nodes ids. The CIB then says which nodes vote.
     pub has_ids: bool,
@@ -119,7 +119,7 @@ impl Cluster {
         self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
     }
 
-    /// The nodes with their slots, in the file's order.
+    /// The nodes with their slots, in the order of their ids.
     pub fn slots(&self) -> impl Iterator<Item = (NodeId, &Node)> {
         self.nodes.iter().map(|node| (node.id.slot(), node))
     }
