@@ -566,7 +566,12 @@ impl Context {
     }
 
     /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.
-    fn report_moved(&self, moved: Moved) {
+    fn report_moved(&self, mut moved: Moved) {
+        // The counts omit the connections of removed realservers. If only this director's checks have failed, as after the loss of its
+        // VLAN, those connections continue at the next owner.
+        if moved.total == 0 && expiry::has_removed_realserver(self, moved.vip) {
+            moved.is_verified = false;
+        }
         self.reporter.moved(&self.settings, moved.clone());
         drop(self.updates.send(Update::Moved(moved)));
     }

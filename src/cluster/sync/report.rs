@@ -143,6 +143,8 @@ impl Moved {
         let connections = connections(self.synced, self.total);
         if self.is_verified {
             format!("{connections} survived")
+        } else if self.total == 0 {
+            "an unknown number of connections survived".to_owned()
         } else {
             format!("{connections} are known to have survived")
         }

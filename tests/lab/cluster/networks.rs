@@ -9,6 +9,8 @@ use harness::three_directors::{
 use harness::wait::{throughout, until};
 use lvsd::status::{RouteState, ServiceState};
 
+use super::sync::established;
+
 const SERVICE: &str = "192.168.71.205:80";
 /// Longer than the detection of a silent network and `dampen` together.
 const SETTLING: Duration = Duration::from_secs(6);
@@ -42,6 +44,31 @@ fn an_owner_that_loses_its_vlan_hands_the_vip_over() {
     cluster.nodes[0].eth(0).restore();
     cluster.until_settled();
     assert_eq!(cluster.client.request(SERVICE).unwrap(), NAMES[0]);
+}
+
+/// The checks fail before the VIP moves, so the owner has removed the realserver when it counts the connections.
+#[test]
+fn an_owner_that_loses_its_vlan_claims_no_count_of_connections() {
+    const HTTP: &str = "[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'nat'\n\
+                        realservers = ['192.168.71.220']\nmonitor = { type = 'tcp', interval = '1s', timeout = '1s', fall = 1 }\n";
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    cluster.start_with(&(with_witness() + VIPS + HTTP));
+    cluster.until_settled();
+    let mut connections = [(); 4].map(|()| cluster.client.connect(SERVICE).unwrap());
+    until("the standby has all copies", || established(&cluster, 1).len() == connections.len());
+
+    cluster.nodes[0].eth(0).loss(100);
+    cluster.until_owner(1);
+    until("the move is reported", || cluster.has_event(0, "connections_moved", ""));
+    let last_move = || cluster.status(0).vips.remove(0).last_move;
+    until("the status has the move", || last_move().is_some());
+    assert!(!last_move().unwrap().verified, "{:?}", last_move());
+    assert!(!cluster.has_event(0, "connections_moved", "0 of 0"));
+
+    until("the next owner answers", || cluster.client.request(SERVICE).is_ok());
+    for connection in &mut connections {
+        connection.request().unwrap();
+    }
 }
 
 #[test]
