@@ -1,6 +1,7 @@
 //! Counts the realservers that serve before or after an operator's command, for dry runs and `--keep`.
 
 use healthcheck::{Health, Reason, Status, TableEntry};
+use ipvs::ServiceId;
 
 use super::health::{HealthTracker, Key};
 use super::overrides::Override;
@@ -28,32 +29,42 @@ impl Capacity {
         new: &Override,
         health: &HealthTracker,
     ) -> impl Iterator<Item = Self> {
-        let ids = service
-            .ids
-            .iter()
-            .filter(|id| service.realservers_of(**id).any(|it| new.applies_to(service, it)));
-        ids.map(|id| {
-            let mut capacity = Self::default();
-            for realserver in service.realservers_of(*id) {
-                let state = health.realserver(&service.name, &realserver.name);
-                let configured = TableEntry::Serving { weight: realserver.destination.weight.get() };
-                let TableEntry::Serving { weight: weight @ 1.. } = state.map_or(configured, |it| it.entry)
-                else {
-                    continue;
-                };
-                capacity.serving += 1;
-                capacity.working += usize::from(state.is_none_or(|it| it.status != Status::Held));
-                capacity.total_weight += u64::from(weight);
-                if new.applies_to(service, realserver) {
-                    capacity.target_weight += u64::from(weight);
-                    capacity.is_in_slow_start |= state.is_some_and(|it| it.reason == Reason::SlowStart);
-                } else {
-                    let record = health.get(&Key::Realserver(service.name.clone(), realserver.name.clone()));
-                    capacity.others_up += usize::from(record.is_none_or(|it| it.health == Health::Up));
+        let is_affected = |id: &&ServiceId| {
+            service.realservers_of(**id).any(|realserver| new.applies_to(service, realserver))
+        };
+        service.ids.iter().filter(is_affected).map(|id| Self::at(*id, service, new, health))
+    }
+
+    /// The capacity of one IPVS service of `service`.
+    fn at(id: ServiceId, service: &VirtualService, command: &Override, health: &HealthTracker) -> Self {
+        let mut capacity = Self::default();
+        for realserver in service.realservers_of(id) {
+            let member = health.realserver(&service.name, &realserver.name);
+            let weight = match member.map(|member| member.entry) {
+                None => realserver.destination.weight.get(),
+                Some(TableEntry::Serving { weight }) => weight,
+                Some(_) => 0,
+            };
+            if weight == 0 {
+                continue;
+            }
+
+            capacity.serving += 1;
+            if member.is_none_or(|member| member.status != Status::Held) {
+                capacity.working += 1;
+            }
+            capacity.total_weight += u64::from(weight);
+            if command.applies_to(service, realserver) {
+                capacity.target_weight += u64::from(weight);
+                capacity.is_in_slow_start |= member.is_some_and(|member| member.reason == Reason::SlowStart);
+            } else {
+                let record = health.get(&Key::Realserver(service.name.clone(), realserver.name.clone()));
+                if record.is_none_or(|record| record.health == Health::Up) {
+                    capacity.others_up += 1;
                 }
             }
-            capacity
-        })
+        }
+        capacity
     }
 
     /// The target's share of the weight, in percent.

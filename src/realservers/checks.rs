@@ -7,13 +7,13 @@ pub mod trial;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use failover::BootTime;
-use healthcheck::{Code, HealthChange, Outcome, Prober};
+use healthcheck::{Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -50,61 +50,64 @@ pub struct Checks {
 impl Checks {
     /// Starts the health check thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
     pub fn start(state_directory: &Path, watchdog: Watchdog) -> io::Result<Self> {
-        let files = state_directory.to_owned();
+        let state_directory = state_directory.to_owned();
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
-        let current = Arc::clone(&prober);
+        let shared_prober = Arc::clone(&prober);
         let passes = Arc::<Mutex<Passes>>::default();
         let shared_passes = Arc::clone(&passes);
         let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
-        let broken = Arc::clone(&broken_at_owners);
+        let broken_paths = Arc::clone(&broken_at_owners);
         let local_drops = Arc::<LocalDrops>::default();
         let drops = Arc::clone(&local_drops);
+
         // Directors that were started together must not send their health checks at the same moments.
         let seed = u64::from(std::process::id());
-        let report = move || watchdog.report(Component::Checks);
-        let report_check = report.clone();
-        let (checker, changes, run) =
-            healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
-                let prober = Arc::clone(&threads::lock(&current));
-                let (passes, configured) = (Arc::clone(&shared_passes), Arc::clone(&monitor));
-                let monitor = with_state_directory(monitor, &files);
+        let feed_watchdog = move || watchdog.report(Component::Checks);
+        let feed_from_check = feed_watchdog.clone();
+        let (checker, changes, run) = healthcheck::CheckerHandle::new(
+            seed,
+            max_checks(),
+            move |address, configured_monitor, context| {
+                let prober = Arc::clone(&threads::lock(&shared_prober));
+                let passes = Arc::clone(&shared_passes);
+                let monitor = with_state_directory(Arc::clone(&configured_monitor), &state_directory);
                 // Each check also feeds the watchdog: on a busy thread, the periodic task below waits behind all checks.
-                let report = report_check.clone();
-                let broken = monitor
-                    .origin
-                    .path
-                    .as_ref()
-                    .map(|path| (path.vip, path.realserver))
-                    .filter(|path| threads::lock(&broken).contains(path));
+                let feed_watchdog = feed_from_check.clone();
+                let broken_vip = vip_of_broken_path(&monitor, &broken_paths);
                 let drops = Arc::clone(&drops);
                 async move {
-                    report();
-                    let mut outcome = prober.check(address, &monitor, held).await;
-                    outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
-                        && Box::pin(drops.occurred_during(&monitor, &outcome, address)).await;
-                    report();
+                    feed_watchdog();
+                    let mut outcome = prober.check(address, &monitor, context).await;
+                    if outcome.may_be_packet_loss(&monitor) {
+                        let has_local_drops =
+                            Box::pin(drops.occurred_during(&monitor, &outcome, address)).await;
+                        outcome.is_inconclusive |= has_local_drops;
+                    }
+                    feed_watchdog();
+
                     if !outcome.is_inconclusive {
-                        threads::lock(&passes).record(&configured, outcome.code.passed());
+                        threads::lock(&passes).record(&configured_monitor, outcome.code.passed());
                     }
-                    match broken.filter(|_| outcome.code.passed()) {
-                        Some((vip, _)) => Outcome::new(
-                            Code::L4Connection,
-                            format!("the owner of the vip fails via {vip}"),
-                            outcome.took,
-                        ),
-                        None => outcome,
+                    if let Some(vip) = broken_vip
+                        && outcome.code.passed()
+                    {
+                        let detail = format!("the owner of the vip fails via {vip}");
+                        return Outcome::new(Code::L4Connection, detail, outcome.took);
                     }
+                    outcome
                 }
-            });
+            },
+        );
+
         let runtime = tokio::runtime::Builder::new_current_thread()
-            .on_thread_unpark(report.clone())
+            .on_thread_unpark(feed_watchdog.clone())
             .enable_all()
             .build()?;
         // A spawned tokio task wakes without a system call, unlike the future that the runtime blocks on.
         let run = runtime.spawn(run);
         runtime.spawn(async move {
             loop {
-                report();
+                feed_watchdog();
                 tokio::time::sleep(IDLE_REPORT_INTERVAL).await;
             }
         });
@@ -142,13 +145,15 @@ impl Checks {
         self.replace_prober(Prober::with_same_authorities);
         threads::lock(&self.passes).configure(config, BootTime::now());
         self.local_drops.ports.configure(config);
-        let local = kernel.own_addresses();
+
+        let own_addresses = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {
-            target.is_local = local.contains(&target.address.ip());
+            target.is_local = own_addresses.contains(&target.address.ip());
         }
-        let remote = neighbours(config).filter(|(it, _)| !local.contains(&it.ip()) && !it.ip().is_loopback());
-        self.checker.set_neighbours(remote.collect()).await;
+        let is_remote = |address: IpAddr| !own_addresses.contains(&address) && !address.is_loopback();
+        let remote_neighbours = neighbours(config).filter(|(host, _)| is_remote(host.ip()));
+        self.checker.set_neighbours(remote_neighbours.collect()).await;
         self.checker.watch(targets).await;
     }
 
@@ -173,11 +178,26 @@ impl Checks {
     }
 }
 
+/// The VIP through which `monitor` checks its realserver, if that path is among the `broken_paths`.
+fn vip_of_broken_path(monitor: &Monitor, broken_paths: &Mutex<BrokenPaths>) -> Option<SocketAddr> {
+    let path = monitor.origin.path.as_ref()?;
+    let is_broken = threads::lock(broken_paths).contains(&(path.vip, path.realserver));
+    is_broken.then_some(path.vip)
+}
+
+/// Tries to raise `RLIMIT_NOFILE` to the hard limit. Returns the limit in force, or 0 if that is unknown.
+fn raise_file_limit() -> u64 {
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return 0 };
+    match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
+        Ok(()) => hard,
+        Err(_) => soft,
+    }
+}
+
 /// The maximum number of concurrent checks. Raises `RLIMIT_NOFILE` to the hard limit, and uses at most half of it: the rest of the daemon
 /// needs files, too.
 fn max_checks() -> NonZeroUsize {
-    let files = getrlimit(Resource::RLIMIT_NOFILE)
-        .map_or(0, |(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard));
+    let files = raise_file_limit();
     let half = usize::try_from((files / 2).min(MAX_CHECKS)).unwrap_or(usize::MAX);
     NonZeroUsize::new(half).unwrap_or(NonZeroUsize::MIN)
 }
@@ -215,7 +235,8 @@ pub(crate) mod tests {
         );
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, checks) = (server.local_addr().unwrap(), Checks::fake());
+        let address = server.local_addr().unwrap();
+        let checks = Checks::fake();
         tokio::spawn(async move { while server.accept().await.is_ok() {} });
         let lacks_file = async || {
             let prober = Arc::clone(&checks.prober.lock().unwrap());

@@ -32,21 +32,21 @@ pub type Lookup = (Source, Result<Found, Error>);
 /// Looks up the realservers of a DNS name or file, and also returns the time until the next lookup. The system's resolver can block for
 /// many seconds.
 fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Duration) {
-    let (found, interval) = match source {
+    let (result, interval) = match source {
         Source::Host(name) => (look_up_host(name), HOST_INTERVAL),
         Source::File(path) => (list::read(path).map(Found::from).map_err(Error::of), FILE_INTERVAL),
         Source::Srv(name) => match srv::look_up(name, targets) {
-            Ok((found, valid)) => (Ok(found), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
+            Ok((found, ttl)) => (Ok(found), ttl.clamp(FILE_INTERVAL, HOST_INTERVAL)),
             Err(error) => (Err(error), HOST_INTERVAL),
         },
     };
-    let found = found.and_then(|found| {
+    let result = result.and_then(|found| {
         if found.servers.is_empty() {
             return Err(Error::Failed(found.warning.unwrap_or_else(|| "it has no realservers".to_owned())));
         }
         Ok(Found { servers: distinct(found.servers), ..found })
     });
-    (found, interval)
+    (result, interval)
 }
 
 /// Sorts realservers, and keeps one of each address and port.
@@ -68,15 +68,16 @@ fn look_up_host(name: &str) -> Result<Found, Error> {
 /// Looks up the realservers of several DNS names or files concurrently.
 pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: Duration) -> Vec<Lookup> {
     let start = |source: &Source| {
-        let wanted = source.clone();
-        (
-            source.clone(),
-            Pending::start("discovery", timeout, move || look_up(&wanted, &mut Targets::new()).0),
-        )
+        let thread_source = source.clone();
+        let lookup = Pending::start("discovery", timeout, move || {
+            let (result, _interval) = look_up(&thread_source, &mut Targets::new());
+            result
+        });
+        (source.clone(), lookup)
     };
     let pending: Vec<_> = sources.into_iter().map(start).collect();
     let unanswered = || Err(Error::Failed(format!("no answer in {timeout:?}")));
-    pending.into_iter().map(|(source, it)| (source, it.wait().unwrap_or_else(unanswered))).collect()
+    pending.into_iter().map(|(source, lookup)| (source, lookup.wait().unwrap_or_else(unanswered))).collect()
 }
 
 /// Looks up the DNS names and files without `known` realservers, and adds those found in time. Returns the results of the lookups.
@@ -87,26 +88,34 @@ pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Look
     let missing = sources.keys().filter(|source| !known.contains_key(source));
     let mut lookups = look_up_all(missing, TIMEOUT);
     lookups.sort();
-    known.extend(
-        lookups.iter().filter_map(|(source, result)| Some((source.clone(), result.clone().ok()?.servers))),
-    );
+    for (source, result) in &lookups {
+        if let Ok(found) = result {
+            known.insert(source.clone(), found.servers.clone());
+        }
+    }
     lookups
 }
 
 /// Adds saved and newly discovered realservers to `config`. Leaves out a source (DNS name or file) that contradicts the configuration file
 /// or another source, or that exceeds the size limit of the IPVS table. The director reports such a source later.
 #[must_use]
-pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
-    let new: BTreeMap<_, _> = look_up_missing(&mut saved, &config.discovered).into_iter().collect();
-    config.with_discovered(&saved).unwrap_or_else(|_| {
-        // A new or large discovery source must not displace the realservers of other services.
-        let mut sources = Vec::from_iter(saved);
-        sources.sort_by_key(|(source, servers)| (new.contains_key(source), servers.len()));
-        sources.into_iter().fold(config, |config, source| {
-            let discovered = config.discovered.clone().into_iter().chain([source]).collect();
-            config.with_discovered(&discovered).unwrap_or(config)
-        })
-    })
+pub fn add_usable(mut config: Config, mut saved: Discovered) -> Config {
+    let new_lookups: BTreeMap<_, _> = look_up_missing(&mut saved, &config.discovered).into_iter().collect();
+    if let Ok(complete_config) = config.with_discovered(&saved) {
+        return complete_config;
+    }
+
+    // New and large sources come last, so that they do not displace the realservers of other services.
+    let mut sources = Vec::from_iter(saved);
+    sources.sort_by_key(|(source, servers)| (new_lookups.contains_key(source), servers.len()));
+    for (source, servers) in sources {
+        let mut discovered = config.discovered.clone();
+        discovered.insert(source, servers);
+        if let Ok(extended_config) = config.with_discovered(&discovered) {
+            config = extended_config;
+        }
+    }
+    config
 }
 
 /// Looks up realservers in DNS and in files periodically. Each name or file has a thread, since the system's resolver blocks.
@@ -128,14 +137,21 @@ impl Discovery {
     /// Starts and stops lookup threads, so that exactly these DNS names and files are polled.
     pub fn follow(&mut self, sources: &Discovered) {
         self.threads.retain(|source, _| sources.contains_key(source));
-        for (source, saved) in
-            sources.iter().filter(|(source, _)| !self.threads.contains_key(source)).collect::<Vec<_>>()
-        {
+        for (source, saved) in sources {
+            if self.threads.contains_key(source) {
+                continue;
+            }
             let (end, ended) = mpsc::channel();
-            let (followed, saved, results) = (source.clone(), saved.clone(), self.results.clone());
+            let followed = source.clone();
+            let saved = saved.clone();
+            let results = self.results.clone();
             match threads::spawn("discovery", move || follow(&followed, saved, &ended, &results)) {
-                Ok(_) => drop(self.threads.insert(source.clone(), end)),
-                Err(error) => drop(self.results.send((source.clone(), Err(Error::of(error))))),
+                Ok(_) => {
+                    self.threads.insert(source.clone(), end);
+                }
+                Err(error) => {
+                    let _ = self.results.send((source.clone(), Err(Error::of(error))));
+                }
             }
         }
     }
@@ -156,14 +172,15 @@ fn follow(
     ended: &mpsc::Receiver<Infallible>,
     results: &UnboundedSender<Lookup>,
 ) {
-    let (mut last, mut targets) = (None, Targets::new());
+    let mut last_report = None;
+    let mut targets = Targets::new();
     loop {
         let (result, interval) = look_up(source, &mut targets);
         let result = result.map(|found| found.with_saved(&mut saved));
         let is_reported =
             |(at, reported): &(Instant, _)| *reported == result && at.elapsed() < REPORT_INTERVAL;
-        if !last.as_ref().is_some_and(is_reported) {
-            last = Some((Instant::now(), result.clone()));
+        if !last_report.as_ref().is_some_and(is_reported) {
+            last_report = Some((Instant::now(), result.clone()));
             if results.send((source.clone(), result)).is_err() {
                 return;
             }

@@ -146,7 +146,7 @@ fn requested_state(
 fn strands_clients(service: &VirtualService, is_down: bool) -> bool {
     let is_udp = service.ports.protocols.contains(&Protocol::Udp)
         || service.ids.first().is_some_and(|id| has_udp(service, *id));
-    is_udp || is_down && service.definition.persistence.is_some()
+    is_udp || (is_down && service.definition.persistence.is_some())
 }
 
 /// Whether the IPVS service `id` of `service` forwards UDP.
@@ -170,6 +170,33 @@ fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
     !strands_clients(service, is_down) && !refuses_clients
 }
 
+/// The highest weight of a server in the IPVS services of `service`. `None` if the server is in none of them.
+fn weight_in_table(table: &Table, service: &VirtualService, server: Endpoint) -> Option<u32> {
+    let destinations =
+        service.destinations(server).filter_map(|(id, endpoint)| table.get(&id)?.destinations.get(&endpoint));
+    destinations.map(|destination| destination.weight.get()).max()
+}
+
+/// Describes a realserver for its service's [`ServingSet`]. A realserver without checks has no `record`, and counts as up.
+fn to_member(
+    service: &VirtualService,
+    realserver: &Realserver,
+    record: Option<&HealthRecord>,
+    overrides: &Overrides,
+) -> Member {
+    let (overridden, weight) = requested_state(service, realserver, record, overrides);
+    let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
+    Member {
+        weight,
+        priority: realserver.priority,
+        is_ipv6: realserver.endpoint.address().is_ipv6() && !is_tunnel,
+        overridden,
+        health: record.map_or(Health::Up, HealthRecord::effective),
+        since: record.map(|record| record.since),
+        failure: record.filter(|record| !record.fails_open).and_then(|record| record.failure),
+    }
+}
+
 /// The health of a virtual service as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceHealth {
@@ -191,36 +218,40 @@ impl ServiceHealth {
         let waiting = count(&|member| member.status == Status::Probing && member.entry == TableEntry::Absent);
         let all = decision.members.len();
         let has_retiring = decision.substitute == Some(Substitute::Retiring);
-        let (state, reason) = match (&service.fallback, serving) {
-            (_, 0) if has_retiring => (
-                ServiceState::Degraded,
-                format!(
-                    "none of the {all} realservers of the file serves, {failing} fail; deleted realservers still serve"
-                ),
-            ),
-            (Some(fallback), 0) => (
-                ServiceState::Fallback,
-                format!("no realserver serves; the fallback {} does", fallback.endpoint),
-            ),
-            (None, 0) => (ServiceState::Down, "no realserver serves".to_owned()),
-            _ if failing_open > 0 => (
-                ServiceState::Panic,
-                format!(
-                    "{failing_open} of {serving} serving realservers fail, but are kept because none passes through the vip"
-                ),
-            ),
-            _ if held > 0 => (
-                ServiceState::Panic,
-                format!(
-                    "{held} of {serving} serving realservers fail, but are kept because min_serving is {}",
-                    decision.min_serving
-                ),
-            ),
-            _ if failing + waiting > 0 => {
-                (ServiceState::Degraded, format!("{serving} of {all} realservers serve, {failing} fail"))
-            }
-            _ => (ServiceState::Up, format!("{serving} of {all} realservers serve")),
-        };
+
+        let state;
+        let reason;
+        if serving == 0 && has_retiring {
+            state = ServiceState::Degraded;
+            reason = format!(
+                "none of the {all} realservers of the file serves, {failing} fail; deleted realservers still serve"
+            );
+        } else if serving == 0
+            && let Some(fallback) = &service.fallback
+        {
+            state = ServiceState::Fallback;
+            reason = format!("no realserver serves; the fallback {} does", fallback.endpoint);
+        } else if serving == 0 {
+            state = ServiceState::Down;
+            reason = "no realserver serves".to_owned();
+        } else if failing_open > 0 {
+            state = ServiceState::Panic;
+            reason = format!(
+                "{failing_open} of {serving} serving realservers fail, but are kept because none passes through the vip"
+            );
+        } else if held > 0 {
+            state = ServiceState::Panic;
+            reason = format!(
+                "{held} of {serving} serving realservers fail, but are kept because min_serving is {}",
+                decision.min_serving
+            );
+        } else if failing + waiting > 0 {
+            state = ServiceState::Degraded;
+            reason = format!("{serving} of {all} realservers serve, {failing} fail");
+        } else {
+            state = ServiceState::Up;
+            reason = format!("{serving} of {all} realservers serve");
+        }
         Self { state, reason, since: now }
     }
 }
@@ -245,19 +276,20 @@ impl HealthTracker {
         now: Instant,
     ) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
-            let agent_report = saved.agent_report.get(service.name.as_str());
+            let agent_replies = saved.agent_report.get(service.name.as_str());
             let other_role = saved.other_role.get(service.name.as_str());
-            let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
+            let Some(up_by_name) = saved.up.get(service.name.as_str()) else { continue };
             for Realserver { name, endpoint, .. } in &service.realservers {
-                let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(service, *endpoint)) else {
+                let Some(&is_up) = up_by_name.get(name.as_str()) else { continue };
+                if !is_known(service, *endpoint) {
                     continue;
-                };
-                let health = if up { Health::Up } else { Health::Down };
-                let reply = agent_report
-                    .and_then(|agent_report| agent_report.get(name.as_str()))
-                    .map(|text| Reply::parse(text));
+                }
+
+                let health = if is_up { Health::Up } else { Health::Down };
+                let reply_text = agent_replies.and_then(|replies| replies.get(name.as_str()));
+                let reply = reply_text.map(|text| Reply::parse(text));
                 let agent_report = AgentReport::default().after(reply.unwrap_or_default());
-                let has_other_role = !up && other_role.is_some_and(|names| names.contains(name.as_str()));
+                let has_other_role = !is_up && other_role.is_some_and(|names| names.contains(name.as_str()));
                 let record = HealthRecord {
                     agent_report,
                     has_other_role,
@@ -278,21 +310,26 @@ impl HealthTracker {
                 }
                 continue;
             }
-            let weight = |endpoint: Endpoint| {
-                let destinations = service
-                    .destinations(endpoint)
-                    .filter_map(|(id, it)| table.get(&id)?.destinations.get(&it));
-                destinations.map(|destination| destination.weight.get()).max()
-            };
-            let members = service.realservers.iter();
-            let members = members.filter_map(|it| Some((it.name.clone(), weight(it.endpoint)?))).collect();
+
+            let weight_of = |endpoint| weight_in_table(table, service, endpoint);
+            let weights = service
+                .realservers
+                .iter()
+                .filter_map(|realserver| {
+                    let weight = weight_of(realserver.endpoint)?;
+                    Some((realserver.name.clone(), weight))
+                })
+                .collect();
             let substitute = if service.ids.iter().any(|id| retiring.contains(id)) {
                 Some(Substitute::Retiring)
+            } else if let Some(fallback) = service.fallback
+                && weight_of(fallback.endpoint).is_some_and(|weight| weight > 0)
+            {
+                Some(Substitute::Fallback)
             } else {
-                let weight = service.fallback.and_then(|fallback| weight(fallback.endpoint));
-                weight.is_some_and(|weight| weight > 0).then_some(Substitute::Fallback)
+                None
             };
-            self.serving_sets.entry(service.name.clone()).or_default().observe(&members, substitute);
+            self.serving_sets.entry(service.name.clone()).or_default().observe(&weights, substitute);
         }
     }
 
@@ -325,20 +362,28 @@ impl HealthTracker {
         let record =
             self.records.entry(change.key.clone()).or_insert_with(|| HealthRecord::new(change.to, now, None));
         if change.from != change.to {
-            (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
+            record.health = change.to;
+            record.since = now;
+            record.cause = change.cause.clone();
         }
-        (record.agent_report, record.path) = (change.findings.agent_report, change.findings.path);
-        (record.refuses, record.recheck) = (change.findings.refuses, change.findings.recheck);
+        record.agent_report = change.findings.agent_report;
+        record.path = change.findings.path;
+        record.refuses = change.findings.refuses;
+        record.recheck = change.findings.recheck;
+
         if let Some(has_other_role) = change.findings.has_other_role
             && (has_other_role != record.has_other_role || record.cause.is_none())
         {
             record.has_other_role = has_other_role;
             record.cause.clone_from(&change.cause);
         }
-        record.has_other_role &= record.health == Health::Down;
-        record.fails_open &= record.health == Health::Down && record.path.is_some();
-        let failure = change.findings.failure_kind.filter(|_| record.health == Health::Down);
-        if failure != record.failure.map(|(known, _)| known) {
+        let is_down = record.health == Health::Down;
+        record.has_other_role &= is_down;
+        record.fails_open &= is_down && record.path.is_some();
+
+        // A failure keeps its time for as long as its kind stays the same.
+        let failure = if is_down { change.findings.failure_kind } else { None };
+        if failure != record.failure.map(|(kind, _)| kind) {
             record.failure = failure.map(|failure| (failure, now));
         }
         if matches!(change.key, Key::Draining(..)) {
@@ -357,17 +402,19 @@ impl HealthTracker {
         &'a self,
         service: &'a VirtualService,
     ) -> impl Iterator<Item = (&'a Key, Endpoint, &'a HealthRecord)> {
-        let configured = service.realservers.iter().filter_map(|it| {
-            let (key, record) =
-                self.records.get_key_value(&Key::Realserver(service.name.clone(), it.name.clone()))?;
-            Some((key, it.endpoint, record))
+        let configured = service.realservers.iter().filter_map(|realserver| {
+            let (key, record) = self
+                .records
+                .get_key_value(&Key::Realserver(service.name.clone(), realserver.name.clone()))?;
+            Some((key, realserver.endpoint, record))
         });
         configured.chain(self.draining_of(&service.name))
     }
 
     /// Sets the realservers whose connections end according to the cluster. Returns the services that need an [`update`](Self::update).
     pub fn set_expired(&mut self, expired: Option<BTreeSet<Key>>) -> BTreeSet<Name> {
-        match (std::mem::replace(&mut self.expired, expired), &self.expired) {
+        let before = std::mem::replace(&mut self.expired, expired);
+        match (before, &self.expired) {
             (Some(before), Some(after)) => {
                 before.symmetric_difference(after).filter_map(Key::service).cloned().collect()
             }
@@ -385,73 +432,80 @@ impl HealthTracker {
     ) -> Vec<ServiceChange> {
         let mut changes = Vec::new();
         for service in services {
-            let name = &service.name;
-            // A service without realservers needs a decision even if it has no checks, so that its fallback server takes over.
-            if !is_checked(service)
-                && !service.realservers.is_empty()
-                && !self.serving_sets.contains_key(name)
-                && service
-                    .realservers
-                    .iter()
-                    .all(|it| it.priority == 0 && overrides.get(service, it) == InForce::default())
-            {
+            if !self.needs_decision(service, overrides) {
                 continue;
             }
             if service.checks_via_vip() {
                 self.fail_open(service, overrides);
             }
-            let mut failing_open = Vec::new();
-            let members = service.realservers.iter().map(|realserver| {
-                let record = self.record_of(service, realserver, now);
-                failing_open.extend(record.filter(|record| record.fails_open).map(|_| &realserver.name));
-                let (overridden, weight) = requested_state(service, realserver, record, overrides);
-                let (health, since) =
-                    record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
-                let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
-                let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
-                let failure = record.filter(|record| !record.fails_open).and_then(|record| record.failure);
-                (
-                    realserver.name.clone(),
-                    Member {
-                        weight,
-                        priority: realserver.priority,
-                        is_ipv6,
-                        overridden,
-                        health,
-                        since,
-                        failure,
-                    },
-                )
-            });
-            let members: Vec<_> = members.collect();
-            let serving_set = self.serving_sets.entry(name.clone()).or_default();
-            let mut decision = serving_set.decide(now, &service.policy, members);
-            for realserver in failing_open {
-                if let Some(member @ MemberState { entry: TableEntry::Serving { .. }, .. }) =
-                    decision.members.get_mut(realserver)
-                {
-                    (member.status, member.reason) = (Status::Held, Reason::NoPathWorks);
-                }
-            }
+            let mut decision = self.decide(now, service, overrides);
+
+            let name = &service.name;
             let mut other_roles = 0;
             for (realserver, member) in &mut decision.members {
                 let key = Key::Realserver(name.clone(), realserver.clone());
                 let Some(record) = self.records.get_mut(&key) else { continue };
-                other_roles += usize::from(record.has_other_role && member.status == Status::Down);
+                if record.has_other_role && member.status == Status::Down {
+                    other_roles += 1;
+                }
+                // The record keeps this director's own verdict, even if the cluster decides when connections end.
                 record.is_expiry_due = member.is_expired;
-                member.is_expired = self.expired.as_ref().map_or(member.is_expired, |it| it.contains(&key));
+                if let Some(expired_in_cluster) = &self.expired {
+                    member.is_expired = expired_in_cluster.contains(&key);
+                }
             }
-            changes
-                .extend(self.update_service(name, ServiceHealth::of(service, &decision, other_roles, now)));
+
+            let service_health = ServiceHealth::of(service, &decision, other_roles, now);
+            let change = self.update_service(name, service_health);
+            changes.extend(change);
             self.record_overrides(name, &decision, now);
             self.decisions.insert(name.clone(), decision);
         }
         changes
     }
 
+    /// Whether anything can keep a service from simply using all its realservers.
+    fn needs_decision(&self, service: &VirtualService, overrides: &Overrides) -> bool {
+        let is_backup_or_overridden = |realserver: &Realserver| {
+            realserver.priority != 0 || overrides.get(service, realserver) != InForce::default()
+        };
+        // A service without realservers needs a decision even if it has no checks, so that its fallback server takes over.
+        is_checked(service)
+            || service.realservers.is_empty()
+            || self.serving_sets.contains_key(&service.name)
+            || service.realservers.iter().any(is_backup_or_overridden)
+    }
+
+    /// Asks the service's [`ServingSet`] which realservers serve.
+    fn decide(&mut self, now: Instant, service: &VirtualService, overrides: &Overrides) -> Decision<Name> {
+        let mut members = Vec::with_capacity(service.realservers.len());
+        let mut failing_open = Vec::new();
+        for realserver in &service.realservers {
+            let record = self.record_of(service, realserver, now);
+            if record.is_some_and(|record| record.fails_open) {
+                failing_open.push(&realserver.name);
+            }
+            members.push((realserver.name.clone(), to_member(service, realserver, record, overrides)));
+        }
+        let serving_set = self.serving_sets.entry(service.name.clone()).or_default();
+        let mut decision = serving_set.decide(now, &service.policy, members);
+
+        // The serving set was told that these realservers are up, so it does not know that they are only held in service.
+        for name in failing_open {
+            if let Some(member) = decision.members.get_mut(name)
+                && matches!(member.entry, TableEntry::Serving { .. })
+            {
+                member.status = Status::Held;
+                member.reason = Reason::NoPathWorks;
+            }
+        }
+        decision
+    }
+
     /// Records the time for each realserver that enters or leaves a state of an override with the decision `after`.
     fn record_overrides(&mut self, service: &Name, after: &Decision<Name>, now: Instant) {
-        let overridden = |it: &MemberState| (it.reason == Reason::Overridden).then_some(it.status);
+        let overridden =
+            |member: &MemberState| (member.reason == Reason::Overridden).then_some(member.status);
         for (name, member) in &after.members {
             if self.realserver(service, name).and_then(overridden) != overridden(member) {
                 self.overridden_at.entry(service.clone()).or_default().insert(name.clone(), now);
@@ -493,7 +547,8 @@ impl HealthTracker {
         let endpoint = Some(realserver.endpoint);
         let unknown = || HealthRecord::new(Health::Unknown, now, endpoint);
         let record = self.records.entry(key).or_insert_with(unknown);
-        if *record.endpoint.get_or_insert(realserver.endpoint) != realserver.endpoint {
+        let recorded_endpoint = *record.endpoint.get_or_insert(realserver.endpoint);
+        if recorded_endpoint != realserver.endpoint {
             *record = unknown();
         }
         if record.has_other_role {
@@ -510,19 +565,25 @@ impl HealthTracker {
         for VirtualService { name, realservers, .. } in services {
             for realserver in realservers {
                 let key = Key::Realserver(name.clone(), realserver.name.clone());
-                copy.records.extend(self.records.get(&key).map(|it| (key, it.clone())));
+                if let Some(record) = self.records.get(&key) {
+                    copy.records.insert(key, record.clone());
+                }
             }
-            copy.serving_sets.extend(self.serving_sets.get(name).map(|it| (name.clone(), it.clone())));
-            copy.decisions.extend(self.decisions.get(name).map(|it| (name.clone(), it.clone())));
+            if let Some(serving_set) = self.serving_sets.get(name) {
+                copy.serving_sets.insert(name.clone(), serving_set.clone());
+            }
+            if let Some(decision) = self.decisions.get(name) {
+                copy.decisions.insert(name.clone(), decision.clone());
+            }
         }
         copy
     }
 
     /// Drops the health records and serving decisions of everything that is no longer configured.
     pub fn retain(&mut self, config: &Config) {
-        let known: BTreeSet<Key> =
+        let checked_keys: BTreeSet<Key> =
             targets(config, self, &PathMonitors::new()).into_iter().map(|(key, _)| key).collect();
-        self.records.retain(|key, _| known.contains(key));
+        self.records.retain(|key, _| checked_keys.contains(key));
         let services: BTreeSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.serving_sets.retain(|name, _| services.contains(name));
         self.decisions.retain(|name, _| services.contains(name));
@@ -549,9 +610,8 @@ impl HealthTracker {
     /// Whether the first checks of all realservers of a service have finished.
     #[must_use]
     pub fn is_known(&self, service: &Name) -> bool {
-        let mut members =
-            self.decisions.get(service).into_iter().flat_map(|decision| decision.members.values());
-        members.all(|member| member.status != Status::Probing)
+        let Some(decision) = self.decisions.get(service) else { return true };
+        decision.members.values().all(|member| member.status != Status::Probing)
     }
 
     /// Whether and why a realserver serves. `None` if its service has neither checks nor overrides.

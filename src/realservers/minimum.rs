@@ -42,8 +42,9 @@ impl Minimum {
         health: &HealthTracker,
         local: Overrides,
     ) -> Self {
-        let is_affected =
-            |service: &&VirtualService| service.realservers.iter().any(|it| new.applies_to(service, it));
+        let is_affected = |service: &&VirtualService| {
+            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
+        };
         let services: Vec<_> = config.services.iter().filter(is_affected).cloned().collect();
         Self { count, new: new.clone(), health: health.restricted_to(&services), services, local }
     }
@@ -56,7 +57,7 @@ impl Minimum {
         let mut health = self.health.clone();
         health.update(Instant::now(), &self.services, &overrides);
         for service in &self.services {
-            for left in Capacity::of(service, &self.new, &health).map(|it| it.others_up) {
+            for left in Capacity::of(service, &self.new, &health).map(|capacity| capacity.others_up) {
                 if left < self.count {
                     return Err(TooFew { service: service.name.clone(), left, minimum: self.count });
                 }
@@ -80,7 +81,8 @@ mod tests {
             let mut config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
             config.services[0].realservers[2].priority = 1;
             let drain = r#"{ "realserver": "10.0.0.1", "action": "drain", "is_local": false }"#;
-            let (drain, health) = (serde_json::from_str(drain).unwrap(), HealthTracker::default());
+            let drain = serde_json::from_str(drain).unwrap();
+            let health = HealthTracker::default();
             let minimum = Minimum::new(2, &drain, &config, &health, Overrides::default());
             assert_eq!(minimum.check(&Overrides::default()).map_err(|it| it.left), expected);
         }

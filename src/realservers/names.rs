@@ -18,7 +18,7 @@ impl Deleted {
     /// A realserver without a port of its own is one realserver at all ports of its service.
     #[must_use]
     pub fn new(id: ServiceId, destination: Endpoint) -> Self {
-        let has_default_port = id.endpoint().is_some_and(|it| it.port() == destination.port());
+        let has_default_port = id.endpoint().is_some_and(|endpoint| endpoint.port() == destination.port());
         Self(if has_default_port { destination.any_port() } else { destination })
     }
 

@@ -102,13 +102,20 @@ impl Override {
     /// The realserver as commands name it: `SERVICE/NAME`, or `NAME` for all services.
     #[must_use]
     pub fn target(&self) -> String {
-        self.service.as_ref().map(|service| format!("{service}/")).unwrap_or_default() + &self.realserver
+        match &self.service {
+            Some(service) => format!("{service}/{}", self.realserver),
+            None => self.realserver.clone(),
+        }
     }
 
     /// The IP address by which the override names its realserver, if any. A discovered realserver is named after its address, with or
     /// without a port.
     fn address(&self) -> Option<IpAddr> {
-        self.realserver.parse().ok().or_else(|| Some(self.realserver.parse::<SocketAddr>().ok()?.ip()))
+        if let Ok(address) = self.realserver.parse() {
+            return Some(address);
+        }
+        let with_port: SocketAddr = self.realserver.parse().ok()?;
+        Some(with_port.ip())
     }
 
     /// Whether this override supersedes `earlier` for good, even after its own expiry.
@@ -135,12 +142,16 @@ impl fmt::Display for Override {
             Action::Weight(weight) => write!(f, "weight {weight} set")?,
         }
         write!(f, " by {}", self.by.as_deref().unwrap_or("an operator"))?;
-        let parts =
-            [("on", self.node.clone()), ("at", self.at.map(instant)), ("until", self.until.map(instant))];
-        parts
-            .iter()
-            .filter_map(|(word, part)| Some((word, part.as_ref()?)))
-            .try_for_each(|(word, part)| write!(f, " {word} {part}"))
+        if let Some(node) = &self.node {
+            write!(f, " on {node}")?;
+        }
+        if let Some(at) = self.at {
+            write!(f, " at {}", instant(at))?;
+        }
+        if let Some(until) = self.until {
+            write!(f, " until {}", instant(until))?;
+        }
+        Ok(())
     }
 }
 
@@ -172,7 +183,10 @@ impl<'a> InForce<'a> {
 
     /// The overrides that make this director differ from its configuration or from its cluster.
     pub fn notable(self) -> impl Iterator<Item = &'a Override> {
-        self.state.into_iter().filter(|it| it.action != Action::Enable || it.is_local).chain(self.weight)
+        self.state
+            .into_iter()
+            .filter(|command| command.action != Action::Enable || command.is_local)
+            .chain(self.weight)
     }
 }
 
@@ -183,8 +197,8 @@ pub struct Overrides(BTreeMap<String, BTreeSet<Override>>);
 impl FromIterator<Override> for Overrides {
     fn from_iter<I: IntoIterator<Item = Override>>(all: I) -> Self {
         let mut overrides = Self::default();
-        for it in all {
-            overrides.insert(it);
+        for command in all {
+            overrides.insert(command);
         }
         overrides
     }
@@ -203,16 +217,25 @@ impl Overrides {
     /// The union of these overrides and `others`, without expired overrides.
     #[must_use]
     pub fn with(&self, others: &Self, now: Timestamp) -> Self {
-        self.iter().chain(others.iter()).filter(|it| !it.has_ended(now)).cloned().collect()
+        self.iter().chain(others.iter()).filter(|command| !command.has_ended(now)).cloned().collect()
     }
 
     #[must_use]
     pub fn get(&self, service: &VirtualService, realserver: &Realserver) -> InForce<'_> {
-        self.history(service, realserver).into_iter().fold(InForce::default(), |before, it| match it.action {
-            Action::Drain | Action::Disable => InForce { state: Some(it), ..before },
-            Action::Enable => InForce { state: Some(it), weight: None },
-            Action::Weight(_) => InForce { weight: Some(it), ..before },
-        })
+        let mut in_force = InForce::default();
+        for command in self.history(service, realserver) {
+            match command.action {
+                Action::Drain | Action::Disable => in_force.state = Some(command),
+                Action::Enable => in_force = InForce { state: Some(command), weight: None },
+                Action::Weight(_) => in_force.weight = Some(command),
+            }
+        }
+        in_force
+    }
+
+    /// The overrides that call their realserver by this name or address.
+    fn named(&self, name: &str) -> impl Iterator<Item = &Override> + use<'_> {
+        self.0.get(name).into_iter().flatten()
     }
 
     /// All overrides that apply to a realserver, oldest first.
@@ -221,15 +244,16 @@ impl Overrides {
             return BTreeSet::new();
         }
         let address = realserver.endpoint.address().to_string();
-        let candidates = [realserver.name.as_str(), &address].map(|key| self.0.get(key));
-        candidates.into_iter().flatten().flatten().filter(|it| it.applies_to(service, realserver)).collect()
+        let candidates = self.named(realserver.name.as_str()).chain(self.named(&address));
+        candidates.filter(|command| command.applies_to(service, realserver)).collect()
     }
 
     /// The timestamp for a new override: later than all existing overrides even if a clock is wrong, in whole milliseconds as the cluster
     /// stores it.
     #[must_use]
     pub fn next_time(&self, now: Timestamp) -> Timestamp {
-        let latest = self.iter().filter_map(|it| it.at?.checked_add(SignedDuration::from_millis(1)).ok());
+        let latest =
+            self.iter().filter_map(|command| command.at?.checked_add(SignedDuration::from_millis(1)).ok());
         let time = latest.fold(now, Timestamp::max);
         Timestamp::from_millisecond(time.as_millisecond()).unwrap_or(time)
     }
@@ -246,7 +270,9 @@ impl Overrides {
     }
 
     fn remove(&mut self, old: &Override) {
-        if self.0.get_mut(&old.realserver).is_some_and(|all| all.remove(old) && all.is_empty()) {
+        let Some(overrides) = self.0.get_mut(&old.realserver) else { return };
+        let is_removed = overrides.remove(old);
+        if is_removed && overrides.is_empty() {
             self.0.remove(&old.realserver);
         }
     }
@@ -258,9 +284,9 @@ impl Overrides {
 
     fn covering(&self, other: &Override, address: Option<IpAddr>) -> impl Iterator<Item = &Override> {
         let by_address = address.and_then(|address| self.0.get(&address.to_string()));
-        let by_address = by_address.into_iter().flatten().filter(|it| it.service.is_none());
-        let by_name = self.0.get(&other.realserver).into_iter().flatten();
-        by_name.chain(by_address).filter(|it| it.at >= other.at && it.replaces(other))
+        let by_address = by_address.into_iter().flatten().filter(|command| command.service.is_none());
+        let by_name = self.named(&other.realserver);
+        by_name.chain(by_address).filter(|command| command.at >= other.at && command.replaces(other))
     }
 
     /// Whether an `enable` has ended a carried override under a former name. A director that was stopped or cut off gets that command only
@@ -268,11 +294,13 @@ impl Overrides {
     #[must_use]
     pub fn cancels(&self, carried: &Override) -> bool {
         let is_enabled = |name: &FormerName| {
-            let (service, realserver) = (Some(name.service.clone()), name.realserver.clone());
+            let service = Some(name.service.clone());
+            let realserver = name.realserver.clone();
             let former = Override { realserver, service, ..carried.clone() };
             // A local override keeps its former names for good, and another realserver can get them later.
-            self.covering(&former, Some(name.address))
-                .any(|it| it.action == Action::Enable && (!carried.is_local || it.at <= Some(name.until)))
+            self.covering(&former, Some(name.address)).any(|command| {
+                command.action == Action::Enable && (!carried.is_local || command.at <= Some(name.until))
+            })
         };
         carried.action != Action::Enable && carried.former_names.iter().any(is_enabled)
     }
@@ -287,50 +315,73 @@ impl Overrides {
     /// The overrides that have an effect now or may have one later: a realserver that is missing from a discovery lookup may return.
     #[must_use]
     pub fn needed(&self, config: &Config) -> BTreeSet<&Override> {
-        let (mut needed, mut applied) = (BTreeSet::new(), BTreeSet::new());
-        for (service, realserver) in config.realservers().filter(|_| !self.is_empty()) {
+        if self.is_empty() {
+            return BTreeSet::new();
+        }
+        let mut needed = BTreeSet::new();
+        let mut applied = BTreeSet::new();
+        for (service, realserver) in config.realservers() {
             let history = self.history(service, realserver);
-            let enable = history.iter().rfind(|it| it.action == Action::Enable);
-            needed.extend(history.iter().filter(|it| Some(*it) > enable));
-            needed.extend(
-                enable.filter(|enable| history.iter().any(|it| it < *enable && it.action != Action::Enable)),
-            );
+            let last_enable = history.iter().rfind(|command| command.action == Action::Enable);
+            if let Some(enable) = last_enable {
+                needed.extend(history.iter().filter(|command| *command > enable));
+                let cancels_any =
+                    history.iter().any(|command| command < enable && command.action != Action::Enable);
+                if cancels_any {
+                    needed.insert(*enable);
+                }
+            } else {
+                needed.extend(&history);
+            }
             applied.extend(history);
         }
-        let discovered = config.services.iter().filter(|service| service.is_discovered);
-        let discovered: BTreeSet<&str> = discovered.map(|service| service.name.as_str()).collect();
-        let may_return = |it: &&Override| match &it.service {
-            Some(service) => !applied.contains(it) && discovered.contains(service.as_str()),
-            None => !discovered.is_empty() && it.address().is_some(),
-        };
-        for it in self.iter().filter(may_return) {
-            // Find the overrides for the same realserver, or for all realservers with its address.
-            let keys = [Some(it.realserver.clone()), it.address().map(|address| address.to_string())];
-            let related = keys.iter().flatten().filter_map(|key| self.0.get(key)).flatten();
-            let mut wider = related.filter(|other| {
-                other.service.is_none()
-                    || (&other.service, &other.realserver) == (&it.service, &it.realserver)
-            });
-            let is_needed = match it.action {
-                Action::Enable => wider.any(|other| other < it && other.action != Action::Enable),
-                _ => !wider.any(|other| other > it && other.action == Action::Enable),
+
+        let discovered_services: BTreeSet<&str> = config
+            .services
+            .iter()
+            .filter(|service| service.is_discovered)
+            .map(|service| service.name.as_str())
+            .collect();
+        for command in self.iter() {
+            let may_apply_later = match &command.service {
+                Some(service) => !applied.contains(command) && discovered_services.contains(service.as_str()),
+                None => !discovered_services.is_empty() && command.address().is_some(),
             };
-            needed.extend(is_needed.then_some(it));
+            if may_apply_later && self.would_have_effect(command) {
+                needed.insert(command);
+            }
         }
         needed
     }
 
+    /// Whether `command` would have an effect if a lookup found its realserver.
+    fn would_have_effect(&self, command: &Override) -> bool {
+        let by_name = self.named(&command.realserver);
+        let by_address = command.address().into_iter().flat_map(|address| self.named(&address.to_string()));
+        let mut related = by_name.chain(by_address).filter(|other| {
+            let has_same_target = other.service == command.service && other.realserver == command.realserver;
+            has_same_target || other.service.is_none()
+        });
+        // An `enable` must cancel an earlier override. Any other override must not be cancelled by a later `enable`.
+        match command.action {
+            Action::Enable => related.any(|other| other < command && other.action != Action::Enable),
+            _ => !related.any(|other| other > command && other.action == Action::Enable),
+        }
+    }
+
     /// Removes the local overrides that are not needed, given the cluster's overrides in `shared`.
     pub fn tidy(&mut self, shared: &Self, config: &Config, now: Timestamp) {
-        self.retain(|it| (it.is_local || !shared.covers(it, None)) && !shared.cancels(it));
+        self.retain(|command| {
+            (command.is_local || !shared.covers(command, None)) && !shared.cancels(command)
+        });
         // Two passes, since an `enable` is needed until the override that it cancels is gone.
         for _ in 0..2 {
             let all = self.with(shared, now);
             let needed = all.needed(config);
             // The other directors need a carried override even if a local `enable` cancels it here.
-            let common: Self = all.iter().filter(|it| !it.is_local).cloned().collect();
+            let common: Self = all.iter().filter(|command| !command.is_local).cloned().collect();
             let needed_by_others = common.needed(config);
-            self.retain(|it| needed.contains(it) || needed_by_others.contains(it));
+            self.retain(|command| needed.contains(command) || needed_by_others.contains(command));
         }
     }
 }

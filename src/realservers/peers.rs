@@ -95,14 +95,8 @@ impl PeerHealth {
             *self = Self::new(self.last_request);
             return Actions::default();
         };
-        self.recent
-            .extend(directors.peers.iter().filter_map(|(id, peer)| Some((*id, (peer.report.clone()?, now)))));
-        self.recent.retain(|_, (_, at)| now < *at + RECONNECTION);
-        self.losses.retain(|id, _| directors.peers.contains_key(id));
-        for (id, peer) in &directors.peers {
-            let loss = self.losses.entry(*id).or_insert_with(|| HeartbeatLoss::new(now, &peer.heartbeats));
-            loss.update(now, &peer.heartbeats);
-        }
+        self.observe_peers(now, &directors);
+
         let mut update = Update {
             now,
             config,
@@ -122,13 +116,32 @@ impl PeerHealth {
                 self.follow_failures(&mut update, service);
             }
         }
+
         let Update { failures, arrivals, report, expired, .. } = update;
-        self.timeout = failures.values().map(|it| it.keep_until).filter(|until| *until > now).min();
-        (self.directors, self.failures, self.arrivals) = (Some(directors), failures, arrivals);
+        self.timeout = failures.values().map(|failure| failure.keep_until).filter(|until| *until > now).min();
+        self.directors = Some(directors);
+        self.failures = failures;
+        self.arrivals = arrivals;
         if *self.report != report {
             self.report = Arc::new(report);
         }
         Actions { rechecks: self.rechecks.take_due(), expired: Some(expired) }
+    }
+
+    /// Records the latest report and the heartbeats of each other director.
+    fn observe_peers(&mut self, now: Instant, directors: &DirectorSet) {
+        for (id, peer) in &directors.peers {
+            if let Some(report) = &peer.report {
+                self.recent.insert(*id, (Arc::clone(report), now));
+            }
+        }
+        self.recent.retain(|_, (_, connected_at)| now < *connected_at + RECONNECTION);
+
+        self.losses.retain(|id, _| directors.peers.contains_key(id));
+        for (id, peer) in &directors.peers {
+            let loss = self.losses.entry(*id).or_insert_with(|| HeartbeatLoss::new(now, &peer.heartbeats));
+            loss.update(now, &peer.heartbeats);
+        }
     }
 
     /// Updates and reports this director's failures in a service.
@@ -139,39 +152,48 @@ impl PeerHealth {
         // died since.
         let is_just_lost = unserved.iter().any(|id| !self.report.unserved.contains(id));
         update.report.unserved.extend(unserved);
+
         let forwards = directors.forwarding(config, service).contains(&directors.me);
         let delays = Delays::of(config, service);
         let may_postpone = service.policy.expiry.removed != Some(Duration::ZERO);
         let mut report = describe_service(config, health, service);
-        let describe = describe(health, service);
-        for (key, endpoint, record) in health.records_of(service).filter(|(.., it)| it.health == Health::Down)
-        {
-            let known = self.failures.remove(key).filter(|known| known.since == record.since);
-            let mut failure =
-                known.unwrap_or_else(|| Failure::new(now, record.since, self.next_request(), delays));
+        let describe = failure_describer(health, service);
+        for (key, endpoint, record) in health.records_of(service) {
+            if record.health != Health::Down {
+                continue;
+            }
+            let mut failure = match self.failures.remove(key) {
+                Some(ongoing) if ongoing.since == record.since => ongoing,
+                _ => Failure::new(now, record.since, self.next_request(), delays),
+            };
             if is_just_lost {
                 failure.request_again(now, self.next_request());
             }
+
             let alive = directors.peers.iter().filter(|(_, peer)| peer.is_alive);
             let answer = |peer: &Peer| peer.report.as_ref()?.answer(&service.name, endpoint, failure.request);
             let answers: Vec<_> = alive.map(|(id, peer)| (*id, answer(peer))).collect();
             failure.update_answers(now, &answers, delays, |since| {
-                self.rechecks.result(now, key, record, since, false)
+                self.rechecks.result(now, key, record, since, Health::Down)
             });
+
             let is_reported = update.failures.len() < MAX_FAILURES;
             // A director does not answer for a realserver that it lacks, and equal files do not imply equal drains.
             let owes_answer =
                 |peer: &Peer| is_reported && peer.has_same_config && matches!(key, Key::Realserver(..));
             let is_asked = |peer: &Peer| {
-                let Some(theirs) = &peer.report else { return false };
-                !owes_answer(peer) || theirs.answer(&service.name, endpoint, failure.request).is_some()
+                let Some(peer_report) = &peer.report else { return false };
+                !owes_answer(peer) || peer_report.answer(&service.name, endpoint, failure.request).is_some()
             };
             let is_confirmed = answers.iter().any(|(_, answer)| *answer == Some(RecheckAnswer::Failed));
             if may_postpone && !is_confirmed && is_silent(record) && self.is_isolated(directors, is_asked) {
                 failure.postpone(now, delays);
             }
             failure.update_expiry(now, forwards, record.is_expiry_due, delays);
-            update.expired.extend(failure.is_expired.then(|| key.clone()));
+            if failure.is_expired {
+                update.expired.insert(key.clone());
+            }
+
             if is_reported {
                 let entry = FailureReport {
                     request: failure.request,
@@ -210,26 +232,31 @@ impl PeerHealth {
         let Update { now, config, health, directors, .. } = *update;
         let forwarding = directors.forwarding(config, service);
         for (key, endpoint, record) in health.records_of(service) {
-            for FailureReport { request, .. } in
-                directors.reports().filter_map(|it| it.failure(&service.name, endpoint))
-            {
+            let peer_failures =
+                directors.reports().filter_map(|report| report.failure(&service.name, endpoint));
+            for FailureReport { request, .. } in peer_failures {
                 let arrival = self.arrivals.get(request).copied().unwrap_or(now);
                 update.arrivals.insert(*request, arrival);
                 let passed = match record.health {
                     Health::Down => Some(false),
                     Health::Up | Health::Unknown => {
-                        self.rechecks.result(now, key, record, arrival.max(record.since), true)
+                        self.rechecks.result(now, key, record, arrival.max(record.since), Health::Up)
                     }
                 };
-                let answer = passed.map_or(RecheckAnswer::Pending, |passed| {
-                    if passed { RecheckAnswer::Passed } else { RecheckAnswer::Failed }
-                });
+                let answer = match passed {
+                    Some(true) => RecheckAnswer::Passed,
+                    Some(false) => RecheckAnswer::Failed,
+                    None => RecheckAnswer::Pending,
+                };
                 update.report.answers.insert(*request, answer);
             }
-            let failure = |owner| directors.report(owner)?.failure(&service.name, endpoint);
-            if !forwarding.is_empty()
-                && forwarding.iter().all(|it| failure(*it).is_some_and(|it| it.is_expired))
-            {
+
+            let is_expired_at = |owner: &NodeId| {
+                let failure =
+                    directors.report(*owner).and_then(|report| report.failure(&service.name, endpoint));
+                failure.is_some_and(|failure| failure.is_expired)
+            };
+            if !forwarding.is_empty() && forwarding.iter().all(is_expired_at) {
                 update.expired.insert(key.clone());
             }
         }
@@ -244,7 +271,7 @@ impl PeerHealth {
     /// Whether all directors take the [failures](Self::failures_at_owner) of a service from the same director.
     #[must_use]
     pub fn has_one_owner(&self, config: &Config, service: &VirtualService) -> bool {
-        let owners = self.directors.as_ref().and_then(|it| it.owners_of(config, service));
+        let owners = self.directors.as_ref().and_then(|directors| directors.owners_of(config, service));
         owners.is_some_and(|owners| owners.collect::<BTreeSet<_>>().len() == 1)
     }
 
@@ -259,8 +286,8 @@ impl PeerHealth {
         if let Some(report) = self.report_of_owner(config, service) {
             return report.services.get(service.name.as_str()).cloned().unwrap_or_default();
         }
-        let describe = describe(health, service);
-        let down = health.records_of(service).filter(|(.., it)| it.health == Health::Down);
+        let describe = failure_describer(health, service);
+        let down = health.records_of(service).filter(|(.., record)| record.health == Health::Down);
         let failures = down.map(|(key, endpoint, record)| (endpoint, describe(key, record)));
         ServiceReport { failures: failures.collect(), ..describe_service(config, health, service) }
     }
@@ -314,13 +341,13 @@ fn describe_service(config: &Config, health: &HealthTracker, service: &VirtualSe
     ServiceReport {
         failures: BTreeMap::new(),
         is_out_of_service: !service.ids.is_empty()
-            && !service.realservers.iter().any(|it| health.is_enabled(service, it)),
+            && !service.realservers.iter().any(|realserver| health.is_enabled(service, realserver)),
         suppressed_by: health.suppressed_by(config, service),
     }
 }
 
 /// Returns a function that tells what alerts need to know about a failure in this service.
-fn describe(
+fn failure_describer(
     health: &HealthTracker,
     service: &VirtualService,
 ) -> impl Fn(&Key, &HealthRecord) -> FailureReport {
@@ -329,11 +356,11 @@ fn describe(
         let Key::Realserver(service, name) = key else { return false };
         let member = health.realserver(service, name);
         // Replicas are reported while there is no primary, since nothing else may fail then.
-        member.is_some_and(|it| matches!(it.status, Status::Down | Status::Held))
+        member.is_some_and(|member| matches!(member.status, Status::Down | Status::Held))
             && (is_unserved || !health.has_other_role(service, name))
     };
     move |key, record| FailureReport {
-        cause: record.cause.as_ref().map(|it| (it.outcome.code, it.outcome.detail.clone())),
+        cause: record.cause.as_ref().map(|check| (check.outcome.code, check.outcome.detail.clone())),
         is_outage: is_outage(key),
         ..FailureReport::default()
     }

@@ -65,9 +65,11 @@ impl LastPass {
 impl Passes {
     /// Follows a new configuration. Unchanged monitors keep their passes.
     pub(super) fn configure(&mut self, config: &Config, now: BootTime) {
-        let monitors = config.vips.iter().flat_map(|vip| &vip.monitors).map(|it| &it.monitor);
-        let pass = |it: &Monitor| self.0.get(it).cloned().unwrap_or_else(|| Arc::new(LastPass::new(it, now)));
-        self.0 = monitors.map(|it| (Arc::clone(it), pass(it))).collect();
+        let monitors = config.vips.iter().flat_map(|vip| &vip.monitors).map(|entry| &entry.monitor);
+        let pass = |monitor: &Monitor| {
+            self.0.get(monitor).cloned().unwrap_or_else(|| Arc::new(LastPass::new(monitor, now)))
+        };
+        self.0 = monitors.map(|monitor| (Arc::clone(monitor), pass(monitor))).collect();
     }
 
     pub(super) fn record(&self, monitor: &Monitor, passed: bool) {
@@ -77,20 +79,31 @@ impl Passes {
     }
 
     pub(super) fn results(&self, config: &Config, health: &HealthTracker) -> MonitorResults {
-        let of_vip = |vip: &Vip| {
-            let results = vip_monitors(vip).map(|(key, it)| {
-                let health = health.get(&key).map(|record| record.health).unwrap_or_default();
-                Some(MonitorResult {
-                    object: key.object(),
-                    required: it.required,
-                    health,
-                    pass: Arc::clone(self.0.get(&it.monitor)?),
-                })
+        if config.is_witness {
+            return MonitorResults::default();
+        }
+        let mut results_by_vip = Vec::new();
+        for vip in config.vips.iter().filter(|vip| !vip.monitors.is_empty()) {
+            if let Some(results) = self.results_of_vip(vip, health) {
+                results_by_vip.push((VipId::of(vip.name.as_str()), results));
+            }
+        }
+        MonitorResults(results_by_vip)
+    }
+
+    /// `None` if the VIP has a monitor that [`Self::configure`] has not seen.
+    fn results_of_vip(&self, vip: &Vip, health: &HealthTracker) -> Option<Vec<MonitorResult>> {
+        let mut results = Vec::new();
+        for (key, vip_monitor) in vip_monitors(vip) {
+            let pass = self.0.get(&vip_monitor.monitor)?;
+            results.push(MonitorResult {
+                object: key.object(),
+                required: vip_monitor.required,
+                health: health.get(&key).map(|record| record.health).unwrap_or_default(),
+                pass: Arc::clone(pass),
             });
-            Some((VipId::of(vip.name.as_str()), results.collect::<Option<_>>()?))
-        };
-        let monitored = config.vips.iter().filter(|vip| !vip.monitors.is_empty() && !config.is_witness);
-        MonitorResults(monitored.filter_map(of_vip).collect())
+        }
+        Some(results)
     }
 }
 
@@ -122,16 +135,17 @@ impl MonitorResult {
 impl MonitorResults {
     /// The monitors that are not down by their checks, each with whether it has expired.
     pub(crate) fn expiries(&self, now: BootTime) -> impl Iterator<Item = (&Object, bool)> {
-        let results = self.0.iter().flat_map(|(_, results)| results).filter(|it| it.health != Health::Down);
-        results.map(move |it| (&it.object, it.health_at(now) == Health::Down))
+        let results =
+            self.0.iter().flat_map(|(_, results)| results).filter(|result| result.health != Health::Down);
+        results.map(move |result| (&result.object, result.health_at(now) == Health::Down))
     }
 
     #[must_use]
     pub fn verdicts(&self, now: BootTime) -> Vec<Verdicts> {
         let verdicts = self.0.iter().map(|(vip, results)| {
-            let all: Vec<_> = results.iter().map(|it| it.health_at(now)).collect();
-            let with = |health| Verdicts::set(all.iter().map(|it| *it == health));
-            let required = Verdicts::set(results.iter().map(|it| it.required));
+            let all: Vec<_> = results.iter().map(|result| result.health_at(now)).collect();
+            let with = |health| Verdicts::set(all.iter().map(|current| *current == health));
+            let required = Verdicts::set(results.iter().map(|result| result.required));
             Verdicts { vip: *vip, required, failing: with(Health::Down), unknown: with(Health::Unknown) }
         });
         verdicts.collect()

@@ -47,18 +47,22 @@ impl LocalDrops {
     pub(super) async fn occurred_during(&self, monitor: &Monitor, outcome: &Outcome, to: SocketAddr) -> bool {
         let end = Instant::now();
         let period = look_back(monitor, outcome.took);
+
+        // A reading that another check has started since the end of this one is recent enough.
         let mut reading = self.reading.lock().await;
         if reading.start.is_none_or(|start| start < end) {
-            self.record(&reading.repeat().await);
+            let tables = reading.repeat().await;
+            self.record(&tables);
         }
         drop(reading);
+
         let overflows = threads::lock(&self.overflows).clone();
         let is_recent = |noticed: Instant| end.saturating_duration_since(noticed) <= period;
-        if overflows
+        let has_overflow = overflows
             .latest
             .iter()
-            .any(|(table, overflow)| table.affects(to.ip()) && is_recent(overflow.noticed))
-        {
+            .any(|(table, overflow)| table.affects(to.ip()) && is_recent(overflow.noticed));
+        if has_overflow {
             return true;
         }
         overflows.conntrack_dropped.is_some_and(is_recent) && self.ports.explains(monitor, outcome, to).await

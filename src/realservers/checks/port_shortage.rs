@@ -44,10 +44,8 @@ impl PortShortage {
             for id in &service.ids {
                 for server in service.realservers_of(*id) {
                     let address = server.endpoint.address();
-                    sources
-                        .entry(address)
-                        .or_default()
-                        .extend(shared.towards(*id, address).unwrap_or_default());
+                    let client_sources = shared.towards(*id, address).unwrap_or_default();
+                    sources.entry(address).or_default().extend(client_sources);
                 }
             }
         }
@@ -63,22 +61,30 @@ impl PortShortage {
         let is_scarce = |pool: &PortPool| pool.estimate_used(STEP).is_ok_and(|used| used >= SCARCE);
         let search = spawn_blocking(move || pools.into_iter().find(is_scarce));
         let Ok(Some(pool)) = search.await else { return false };
+
+        // The clients of a dead realserver take all ports too, so find out whether it is alive.
         if pool.protocol == Protocol::Tcp
             && let Ok(socket) = self.low_socket(&monitor.origin, server)
         {
-            if !matches!(timeout(monitor.timeout, socket.connect(server)).await, Ok(Ok(_))) {
+            let connect = timeout(monitor.timeout, socket.connect(server));
+            let is_connected = matches!(connect.await, Ok(Ok(_)));
+            if !is_connected {
                 return false;
             }
-            if monitor.origin.through().is_none() && !matches!(monitor.check, Check::Exec(_)) {
+            let has_repeated_failed_step =
+                monitor.origin.through().is_none() && !matches!(monitor.check, Check::Exec(_));
+            if has_repeated_failed_step {
                 return true;
             }
         }
-        let must_answer = monitor.check.can_test_path();
-        if pool.protocol != Protocol::Tcp
-            && matches!(spawn_blocking(move || pool.has_stopped_answering(must_answer)).await, Ok(Ok(true)))
-        {
-            return false;
+        if pool.protocol != Protocol::Tcp {
+            let must_answer = monitor.check.can_test_path();
+            let has_stopped = spawn_blocking(move || pool.has_stopped_answering(must_answer)).await;
+            if matches!(has_stopped, Ok(Ok(true))) {
+                return false;
+            }
         }
+
         // No handshake has repeated the step that failed, so ports that are only scarce must not hide a fault.
         let estimate = spawn_blocking(move || pool.estimate_used(FINE_STEP));
         matches!(estimate.await, Ok(Ok(used)) if used >= EXHAUSTED)
@@ -86,7 +92,7 @@ impl PortShortage {
 
     /// The pools from which the check may have got no port.
     fn pools(&self, monitor: &Monitor, outcome: &Outcome, server: SocketAddr) -> Vec<PortPool> {
-        let Some(of_clients) = threads::lock(&self.sources).get(&server.ip()).cloned() else {
+        let Some(client_sources) = threads::lock(&self.sources).get(&server.ip()).cloned() else {
             return Vec::new();
         };
         let is_direct = monitor.origin.through().is_none();
@@ -99,9 +105,10 @@ impl PortShortage {
             _ if outcome.code == Code::L4Timeout => &[Protocol::Tcp],
             _ => &[],
         };
-        let sources = if is_direct { BTreeSet::from([monitor.origin.address]) } else { of_clients };
-        let of_source = |source| protocols.iter().map(move |&protocol| PortPool { protocol, source, server });
-        sources.into_iter().flat_map(of_source).collect()
+
+        let sources = if is_direct { BTreeSet::from([monitor.origin.address]) } else { client_sources };
+        let pools_of = |source| protocols.iter().map(move |&protocol| PortPool { protocol, source, server });
+        sources.into_iter().flat_map(pools_of).collect()
     }
 
     /// A socket that resets its connection instead of completing the handshake, so that the server's program sees no privileged port.
@@ -110,6 +117,7 @@ impl PortShortage {
         socket.set_reuse_address(true)?;
         socket.set_tcp_quickack(false)?;
         socket.set_linger(Some(Duration::ZERO))?;
+
         let mut source: IpAddr =
             if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         if origin.through().is_none() {

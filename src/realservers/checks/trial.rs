@@ -78,9 +78,11 @@ pub enum TrialVerdict {
 impl Tried {
     /// The verdicts by service and realserver.
     pub fn verdicts(&self) -> impl Iterator<Item = ((&str, &str), TrialVerdict)> {
-        self.results
-            .iter()
-            .filter_map(|it| Some(((self.service.as_deref()?, it.realserver.as_deref()?), it.verdict)))
+        self.results.iter().filter_map(|result| {
+            let service = self.service.as_deref()?;
+            let realserver = result.realserver.as_deref()?;
+            Some(((service, realserver), result.verdict))
+        })
     }
 }
 
@@ -88,41 +90,45 @@ impl Trial {
     #[must_use]
     pub fn new(config: &Config, active: &Config) -> Self {
         let targets = new_probes(config, active);
-        let sizes = config.services.iter().map(|it| (it.name.to_string(), it.realservers.len())).collect();
+        let sizes = config
+            .services
+            .iter()
+            .map(|service| (service.name.to_string(), service.realservers.len()))
+            .collect();
         Self { targets, sizes }
     }
 
     /// Runs the checks. Dropping the future ends them.
     pub async fn run(self, state_directory: &Path) -> Vec<Tried> {
         let mut outcomes = HashMap::new();
-        let longest =
-            self.targets.values().flatten().map(|probe| probe.monitor.timeout).max().unwrap_or_default();
-        let _ = tokio::time::timeout(
-            TIMEOUT.saturating_add(longest),
-            run_all(self.targets.values().flatten().collect(), &mut outcomes, state_directory),
-        )
-        .await;
+        let all_probes: Vec<_> = self.targets.values().flatten().collect();
+        let longest_timeout = all_probes.iter().map(|probe| probe.monitor.timeout).max().unwrap_or_default();
+        let checks = run_all(all_probes, &mut outcomes, state_directory);
+        // After a timeout, `outcomes` has the results so far.
+        let _ = tokio::time::timeout(TIMEOUT.saturating_add(longest_timeout), checks).await;
+
         let mut tried: Vec<Tried> = Vec::new();
         for (key, probes) in &self.targets {
             let verdicts = probes.iter().map(|probe| judge(probe, outcomes.get(&probe.id())));
             let Some((verdict, detail)) = verdicts.max() else { continue };
-            let (object, realservers, realserver) = match key {
-                Key::Realserver(service, name) => (
-                    format!("service {service}"),
-                    self.sizes.get(service.as_str()).copied(),
-                    Some(name.to_string()),
-                ),
-                _ => (key.object().to_string(), None, None),
-            };
-            let result = TrialResult { realserver, verdict, detail };
-            match tried.last_mut().filter(|last| last.object == object) {
-                Some(last) => last.results.push(result),
-                None => tried.push(Tried {
-                    object,
-                    service: key.service().map(ToString::to_string),
-                    realservers,
-                    results: vec![result],
-                }),
+            let mut result = TrialResult { realserver: None, verdict, detail };
+            let mut realservers = None;
+            let object;
+            if let Key::Realserver(service, name) = key {
+                object = format!("service {service}");
+                realservers = self.sizes.get(service.as_str()).copied();
+                result.realserver = Some(name.to_string());
+            } else {
+                object = key.object().to_string();
+            }
+
+            // The keys are sorted, so the realservers of a service follow each other.
+            match tried.last_mut() {
+                Some(last) if last.object == object => last.results.push(result),
+                _ => {
+                    let service = key.service().map(ToString::to_string);
+                    tried.push(Tried { object, service, realservers, results: vec![result] });
+                }
             }
         }
         tried
@@ -134,18 +140,22 @@ async fn run_all(mut waiting: Vec<&Probe>, outcomes: &mut HashMap<ProbeId, Outco
     let prober = Arc::new(Prober::new(MAX_PROGRAMS));
     waiting.sort_unstable_by_key(|probe| probe.id());
     waiting.dedup_by_key(|probe| probe.id());
+
     let mut running = JoinSet::new();
     loop {
         while running.len() < MAX_RUNNING
             && let Some(probe) = waiting.pop()
         {
-            let (prober, monitor) =
-                (Arc::clone(&prober), with_state_directory(Arc::clone(&probe.monitor), state_directory));
-            let (id, address) = (probe.id(), probe.address);
+            let prober = Arc::clone(&prober);
+            let monitor = with_state_directory(Arc::clone(&probe.monitor), state_directory);
+            let id = probe.id();
+            let address = probe.address;
             running.spawn(async move { (id, run_once(&prober, address, &monitor).await) });
         }
         let Some(result) = running.join_next().await else { return };
-        outcomes.extend(result);
+        if let Ok((id, outcome)) = result {
+            outcomes.insert(id, outcome);
+        }
     }
 }
 
@@ -167,17 +177,25 @@ fn judge(Probe { monitor, is_conclusive, .. }: &Probe, outcome: Option<&Outcome>
     use TrialVerdict::{Fail, Pass, Unknown};
     let Some(outcome) = outcome else { return (Unknown, "the trial ran out of time".to_owned()) };
     let bypasses_vip = monitor.origin.via == Some(Via::Vip);
-    let verdict = match (&monitor.check, outcome.code) {
-        _ if outcome.is_inconclusive => Unknown,
-        // A silent agent does not fail its realserver.
-        (Check::Agent(_), _) => {
-            outcome.reply.map_or(Unknown, |reply| if reply.is_up == Some(false) { Fail } else { Pass })
+    let is_unreached = matches!(outcome.code, Code::L4Connection | Code::L4Timeout);
+    let verdict = if outcome.is_inconclusive {
+        Unknown
+    } else if matches!(monitor.check, Check::Agent(_)) {
+        match outcome.reply {
+            // A silent agent does not fail its realserver.
+            None => Unknown,
+            Some(reply) if reply.is_up == Some(false) => Fail,
+            Some(_) => Pass,
         }
-        (_, Code::L4Connection | Code::L4Timeout) if !is_conclusive => Unknown,
-        (_, code) if code.passed() => Pass,
-        _ => Fail,
+    } else if is_unreached && !is_conclusive {
+        Unknown
+    } else if outcome.code.passed() {
+        Pass
+    } else {
+        Fail
     };
-    (verdict, format!("{}{}", outcome.detail, if bypasses_vip { ", tried without the vip" } else { "" }))
+    let remark = if bypasses_vip { ", tried without the vip" } else { "" };
+    (verdict, format!("{}{remark}", outcome.detail))
 }
 
 /// A line for each verdict, such as `service http: 2 of 3 realservers would fail: status 404 Not Found (web1, web2)`.
@@ -185,27 +203,28 @@ impl fmt::Display for Tried {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut verdicts: BTreeMap<TrialVerdict, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
         for TrialResult { realserver, verdict, detail } in &self.results {
-            verdicts.entry(*verdict).or_default().entry(detail).or_default().extend(realserver.as_deref());
+            let names_by_cause = verdicts.entry(*verdict).or_default();
+            names_by_cause.entry(detail).or_default().extend(realserver.as_deref());
         }
-        for (verdict, causes) in verdicts {
-            let count: usize = causes.values().map(Vec::len).sum();
-            let share = match (self.realservers, self.results.len()) {
-                (Some(all), tried) if tried < all => {
-                    format!("{count} of {tried} new or changed realservers ")
-                }
-                (Some(all), _) => format!("{count} of {all} realservers "),
-                (None, _) => String::new(),
+
+        let tried = self.results.len();
+        for (verdict, names_by_cause) in verdicts {
+            let count: usize = names_by_cause.values().map(Vec::len).sum();
+            let share = match self.realservers {
+                Some(all) if tried < all => format!("{count} of {tried} new or changed realservers "),
+                Some(all) => format!("{count} of {all} realservers "),
+                None => String::new(),
             };
-            let causes = causes.iter().map(|(detail, names)| match names.len() {
-                count if count == self.realservers.unwrap_or(0) => (*detail).to_owned(),
-                _ => format!("{detail} ({})", listed(names, MAX_LISTED)),
-            });
-            writeln!(
-                f,
-                "{}: {share}{verdict}: {}",
-                self.object,
-                listed(&causes.collect::<Vec<_>>(), MAX_LISTED)
-            )?;
+            let mut causes = Vec::new();
+            for (detail, names) in names_by_cause {
+                let applies_to_all = names.len() == self.realservers.unwrap_or(0);
+                if applies_to_all {
+                    causes.push(detail.to_owned());
+                } else {
+                    causes.push(format!("{detail} ({})", listed(&names, MAX_LISTED)));
+                }
+            }
+            writeln!(f, "{}: {share}{verdict}: {}", self.object, listed(&causes, MAX_LISTED))?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -38,7 +38,8 @@ pub fn read(path: &Path) -> Result<Vec<Server>, Error> {
         return Err(Error::Pipe);
     }
     let mut bytes = Vec::new();
-    if file.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
+    let length = file.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
+    if length as u64 > MAX_BYTES {
         return Err(Error::TooLarge);
     }
     parse(&text::decode(&bytes))
@@ -52,11 +53,14 @@ pub(super) fn parse(text: &str) -> Result<Vec<Server>, Error> {
         if line.is_empty() {
             continue;
         }
-        let with_port =
-            || line.parse().map(|address: SocketAddr| Server::new(address.ip(), Some(address.port())));
-        let server = line.parse().map(|address| Server::new(address, None)).or_else(|_| with_port());
-        let shown = || text::readable(line).chars().take(MAX_SHOWN).collect();
-        let server = server.map_err(|_| Error::Line(number, shown()))?;
+        let server = if let Ok(address) = line.parse::<IpAddr>() {
+            Server::new(address, None)
+        } else if let Ok(address) = line.parse::<SocketAddr>() {
+            Server::new(address.ip(), Some(address.port()))
+        } else {
+            let excerpt = text::readable(line).chars().take(MAX_SHOWN).collect();
+            return Err(Error::Line(number, excerpt));
+        };
         servers.push(Server { line: ListLine(number), ..server });
     }
     if servers.is_empty() { Err(Error::Empty) } else { Ok(servers) }

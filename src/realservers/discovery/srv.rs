@@ -36,7 +36,7 @@ pub(super) fn look_up(name: &str, last: &mut Targets) -> Result<(Found, Duration
     let file = fs::read(RESOLV_CONF).unwrap_or_default();
     for line in text::decode(&file).lines() {
         // Parse each line of `resolv.conf` separately, since the parser stops at the first line that it does not know.
-        drop(conf.parse(&mut line.as_bytes()));
+        let _ = conf.parse(&mut line.as_bytes());
     }
     conf.finalize();
     let runtime = threads::runtime().map_err(Error::of)?;
@@ -80,36 +80,45 @@ fn servers(
         Rcode::NXDOMAIN => return Err(Error::NoSuchName),
         other => return Err(Error::Failed(format!("the name server answers {other}"))),
     }
-    let mut known: HashMap<ParsedName<&[u8]>, Vec<IpAddr>> = HashMap::new();
+
+    let mut additional_addresses: HashMap<ParsedName<&[u8]>, Vec<IpAddr>> = HashMap::new();
     for record in answer.additional()? {
         let record = record?;
-        let v4 = record.to_record::<A>()?.map(|it| IpAddr::from(it.data().addr()));
-        let v6 = record.to_record::<Aaaa>()?.map(|it| IpAddr::from(it.data().addr()));
-        known.entry(record.owner().deref_octets()).or_default().extend(v4.or(v6));
+        let v4 = record.to_record::<A>()?.map(|a| IpAddr::from(a.data().addr()));
+        let v6 = record.to_record::<Aaaa>()?.map(|aaaa| IpAddr::from(aaaa.data().addr()));
+        additional_addresses.entry(record.owner().deref_octets()).or_default().extend(v4.or(v6));
     }
-    let (mut servers, mut valid) = (Vec::new(), Duration::MAX);
-    let (mut targets, mut unresolved) = (Targets::new(), BTreeSet::new());
+
+    let mut servers = Vec::new();
+    let mut lowest_ttl = Duration::MAX;
+    let mut targets = Targets::new();
+    let mut unresolved = BTreeSet::new();
     for record in answer.answer()?.limit_to::<Srv<ParsedName<_>>>() {
         let record = record?;
         let srv = record.data();
-        valid = valid.min(record.ttl().into_duration());
+        lowest_ttl = lowest_ttl.min(record.ttl().into_duration());
         // The SRV target `.` means that the service is not available.
         if srv.target().is_root() {
             continue;
         }
-        let addresses =
-            targets.entry(srv.target().to_string().to_ascii_lowercase()).or_insert_with_key(|target| {
-                let given = known.remove(srv.target()).filter(|addresses| !addresses.is_empty());
-                let mut addresses =
-                    given.or_else(|| addresses_of(&format!("{target}."))).unwrap_or_else(|| {
-                        unresolved.insert(target.clone());
-                        last.get(target).cloned().unwrap_or_default()
-                    });
-                // Some name servers repeat the addresses of an SRV target for each of its records.
-                addresses.sort_unstable();
-                addresses.dedup();
-                addresses
-            });
+
+        let target = srv.target().to_string().to_ascii_lowercase();
+        let addresses = targets.entry(target).or_insert_with_key(|target| {
+            let in_answer = additional_addresses.remove(srv.target()).unwrap_or_default();
+            let mut addresses = if !in_answer.is_empty() {
+                in_answer
+            } else if let Some(resolved) = addresses_of(&format!("{target}.")) {
+                resolved
+            } else {
+                unresolved.insert(target.clone());
+                last.get(target).cloned().unwrap_or_default()
+            };
+            // Some name servers repeat the addresses of an SRV target for each of its records.
+            addresses.sort_unstable();
+            addresses.dedup();
+            addresses
+        });
+
         if servers.len() + addresses.len() > MAX_SERVERS {
             return Err(Error::TooMany);
         }
@@ -119,11 +128,13 @@ fn servers(
         );
     }
     *last = targets;
-    Ok((Found { servers, warning: warning(&unresolved) }, valid))
+    Ok((Found { servers, warning: warning(&unresolved) }, lowest_ttl))
 }
 
 fn warning(unresolved: &BTreeSet<String>) -> Option<String> {
-    unresolved.first()?;
+    if unresolved.is_empty() {
+        return None;
+    }
     let targets = if unresolved.len() == 1 { "target" } else { "targets" };
     let names = listed(&Vec::from_iter(unresolved), MAX_NAMED);
     Some(format!("no address is found for its {targets} {names}; correct or delete the records"))

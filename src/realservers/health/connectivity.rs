@@ -26,7 +26,7 @@ impl HealthTracker {
     pub(in crate::realservers) fn reaches(&self, record: &HealthRecord) -> bool {
         record.health == Health::Up
             || record.path.is_some()
-            || record.endpoint.is_some_and(|it| self.broken_at_owners.contains(&it))
+            || record.endpoint.is_some_and(|endpoint| self.broken_at_owners.contains(&endpoint))
     }
 
     /// Whether a realserver can get new clients while it is up.
@@ -36,22 +36,24 @@ impl HealthTracker {
         realserver: &Realserver,
     ) -> bool {
         self.realserver(&service.name, &realserver.name)
-            .is_none_or(|it| it.full_weight > 0 && it.reason != Reason::Overridden)
+            .is_none_or(|member| member.full_weight > 0 && member.reason != Reason::Overridden)
     }
 
     /// Whether a service has a realserver for its address `id` that is not known to fail. A fallback and held realservers do not count.
     pub(in crate::realservers) fn serves(&self, service: &VirtualService, id: ServiceId) -> bool {
-        let works = |it: &Realserver| {
-            let record = self.get(&Key::Realserver(service.name.clone(), it.name.clone()));
-            self.is_enabled(service, it)
-                && record.is_none_or(|it| it.health == Health::Unknown || self.reaches(it))
+        let works = |realserver: &Realserver| {
+            let record = self.get(&Key::Realserver(service.name.clone(), realserver.name.clone()));
+            self.is_enabled(service, realserver)
+                && record.is_none_or(|record| record.health == Health::Unknown || self.reaches(record))
         };
         service.realservers_of(id).any(works) || self.has_retiring(service)
     }
 
     /// Whether realservers that have left the file still serve.
     pub(in crate::realservers) fn has_retiring(&self, service: &VirtualService) -> bool {
-        self.decisions.get(&service.name).is_some_and(|it| it.substitute == Some(Substitute::Retiring))
+        self.decisions
+            .get(&service.name)
+            .is_some_and(|decision| decision.substitute == Some(Substitute::Retiring))
     }
 
     /// Whether each realserver of a service fails or is out of service. Unlike for [`Self::serves`], a broken path is a failure.
@@ -61,12 +63,11 @@ impl HealthTracker {
             member.is_some_and(|member| matches!(member.status, Status::Down | Status::Held))
         };
         // A service that is only checked has no clients who would miss a disabled realserver.
-        (!service.ids.is_empty() || service.realservers.iter().any(fails))
-            && service
-                .realservers
-                .iter()
-                .all(|realserver| fails(realserver) || !self.is_enabled(service, realserver))
-            && !self.has_retiring(service)
+        if service.ids.is_empty() && !service.realservers.iter().any(fails) {
+            return false;
+        }
+        let is_unusable = |realserver| fails(realserver) || !self.is_enabled(service, realserver);
+        service.realservers.iter().all(is_unusable) && !self.has_retiring(service)
     }
 
     /// The services that are not up, or in which a realserver is down.
@@ -74,10 +75,11 @@ impl HealthTracker {
         let down = self
             .records
             .iter()
-            .filter(|(_, it)| it.health == Health::Down)
+            .filter(|(_, record)| record.health == Health::Down)
             .filter_map(|(key, _)| key.service());
-        down.chain(self.services.iter().filter(|(_, it)| it.state != ServiceState::Up).map(|(name, _)| name))
-            .collect()
+        let not_up =
+            self.services.iter().filter(|(_, health)| health.state != ServiceState::Up).map(|(name, _)| name);
+        down.chain(not_up).collect()
     }
 
     /// The number of ping hosts that answer and of monitors that do not fail. Without any ping host, a director is cut off, whatever
@@ -88,36 +90,39 @@ impl HealthTracker {
         let is_up = |host: &&IpAddr| {
             self.records.get(&Key::Ping(**host)).is_some_and(|record| record.health == Health::Up)
         };
-        match &cluster.ping {
-            None => monitors,
-            Some(ping) => match ping.hosts.iter().filter(is_up).count() {
-                0 => 0,
-                hosts => hosts + monitors,
-            },
-        }
+        let Some(ping) = &cluster.ping else { return monitors };
+        let hosts = ping.hosts.iter().filter(is_up).count();
+        if hosts == 0 { 0 } else { hosts + monitors }
     }
 
     /// This director's connectivity and readiness. It is not ready until all realservers and cluster monitors have a first result.
     #[must_use]
     pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
-        let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
-        for (key, record @ HealthRecord { health, .. }) in &self.records {
+        let mut realservers = 0;
+        let mut reached = 0;
+        let mut monitors_with_result = 0;
+        let mut lacks_results = false;
+        for (key, record) in &self.records {
+            let has_result = record.health != Health::Unknown;
             match key {
                 Key::Realserver(..) => {
-                    all += 1;
-                    up += usize::from(self.reaches(record));
-                    unknown |= *health == Health::Unknown;
+                    realservers += 1;
+                    if self.reaches(record) {
+                        reached += 1;
+                    }
+                    lacks_results |= !has_result;
                 }
-                Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),
-                Key::Ping(_) | Key::Draining(..) | Key::VipMonitor { .. } => {}
+                Key::Monitor(..) if has_result => monitors_with_result += 1,
+                Key::Monitor(..) | Key::Ping(_) | Key::Draining(..) | Key::VipMonitor { .. } => {}
             }
         }
-        unknown |= known_monitors < cluster.map_or(0, |cluster| cluster.monitors.len());
+        lacks_results |= monitors_with_result < cluster.map_or(0, |cluster| cluster.monitors.len());
+
         let connectivity = Connectivity {
             pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
-            realservers: share(up, all),
+            realservers: share(reached, realservers),
         };
-        (connectivity, unknown.then_some(NotReady::Checks))
+        (connectivity, lacks_results.then_some(NotReady::Checks))
     }
 
     /// The monitors of the cluster that fail.

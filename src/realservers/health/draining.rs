@@ -13,6 +13,12 @@ use crate::config::{Config, Name, VirtualService};
 /// How long a dead realserver keeps its record although its drain has ended. Meanwhile the standbys learn of the end.
 const LINGER: Duration = Duration::from_secs(60);
 
+/// Whether the deleted realservers of a service are checked while they drain.
+fn checks_drains(service: &VirtualService) -> bool {
+    let strands_when_down = strands_clients(service, true);
+    strands_when_down && service.policy.expiry.removed.is_some() && is_checked(service)
+}
+
 impl HealthTracker {
     /// Gives records to the realservers that drain. Returns whether the targets of the checks have changed.
     pub fn follow_drains(
@@ -22,32 +28,32 @@ impl HealthTracker {
         drains: impl Iterator<Item = (ServiceId, Endpoint)>,
     ) -> bool {
         let mut by_id = BTreeMap::<_, Vec<_>>::new();
-        drains.for_each(|(id, endpoint)| by_id.entry(id).or_default().push(endpoint));
+        for (id, endpoint) in drains {
+            by_id.entry(id).or_default().push(endpoint);
+        }
         if by_id.is_empty() && self.draining.is_empty() {
             return false;
         }
-        let needs_checks = |it: &&VirtualService| {
-            strands_clients(it, true) && it.policy.expiry.removed.is_some() && is_checked(it)
-        };
-        let draining = config.services.iter().filter(needs_checks).filter_map(|service| {
-            let dead = self
-                .draining_of(&service.name)
-                .filter(|(.., it)| it.is_expiry_due && now < it.since + LINGER);
-            let mut endpoints: BTreeSet<_> = dead.map(|(_, endpoint, _)| endpoint).collect();
-            for (configured, _) in service.servers() {
-                endpoints.remove(&configured);
-            }
+
+        let mut draining = BTreeMap::new();
+        for service in config.services.iter().filter(|service| checks_drains(service)) {
+            let mut endpoints = self.lingering_drains(now, service);
             for id in &service.ids {
-                endpoints.extend(by_id.get(id).into_iter().flatten().map(|it| service.server(*id, *it)));
+                let Some(destinations) = by_id.get(id) else { continue };
+                endpoints.extend(destinations.iter().map(|destination| service.server(*id, *destination)));
             }
-            (!endpoints.is_empty()).then(|| (service.name.clone(), endpoints))
-        });
-        let draining: BTreeMap<_, _> = draining.collect();
+            if !endpoints.is_empty() {
+                draining.insert(service.name.clone(), endpoints);
+            }
+        }
         if draining == self.draining {
             return false;
         }
+
         self.records.retain(|key, _| match key {
-            Key::Draining(service, endpoint) => draining.get(service).is_some_and(|it| it.contains(endpoint)),
+            Key::Draining(service, endpoint) => {
+                draining.get(service).is_some_and(|endpoints| endpoints.contains(endpoint))
+            }
             _ => true,
         });
         for (service, endpoints) in &draining {
@@ -58,6 +64,20 @@ impl HealthTracker {
         }
         self.draining = draining;
         true
+    }
+
+    /// The deleted realservers of a service that have died within [`LINGER`], and are not configured again.
+    fn lingering_drains(&self, now: Instant, service: &VirtualService) -> BTreeSet<Endpoint> {
+        let mut endpoints = BTreeSet::new();
+        for (_, endpoint, record) in self.draining_of(&service.name) {
+            if record.is_expiry_due && now < record.since + LINGER {
+                endpoints.insert(endpoint);
+            }
+        }
+        for (configured, _) in service.servers() {
+            endpoints.remove(&configured);
+        }
+        endpoints
     }
 
     pub(super) fn draining_of<'a>(
@@ -74,13 +94,13 @@ impl HealthTracker {
     pub(super) fn accepts_for_drain(&self, change: &HealthChange<Key>) -> bool {
         self.records
             .get(&change.key)
-            .is_some_and(|it| it.health != Health::Unknown || change.to == Health::Up)
+            .is_some_and(|record| record.health != Health::Unknown || change.to == Health::Up)
     }
 
     /// The deleted realservers of a service that are dead, each with whether it only refuses new connections.
     pub fn dead_drains<'a>(&'a self, service: &'a Name) -> impl Iterator<Item = (Endpoint, bool)> {
         let is_expired = |key, record: &HealthRecord| {
-            self.expired.as_ref().map_or(record.is_expiry_due, |it| it.contains(key))
+            self.expired.as_ref().map_or(record.is_expiry_due, |keys| keys.contains(key))
         };
         self.draining_of(service)
             .filter(move |(key, _, record)| is_expired(*key, record))

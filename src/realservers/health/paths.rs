@@ -10,6 +10,17 @@ use super::{HealthTracker, Key, monitors, requested_state};
 use crate::config::{Realserver, VirtualService};
 use crate::realservers::overrides::Overrides;
 
+/// The address families in which a service has an enabled realserver of a certain kind.
+#[derive(Default)]
+struct ServedFamilies {
+    /// The realserver passes a check through the VIP.
+    through_vip: BTreeSet<Family>,
+    /// The realserver is this machine, and is up.
+    by_this_machine: BTreeSet<Family>,
+    /// The realserver is not down, or fails only through the VIP and has not been removed.
+    by_any: BTreeSet<Family>,
+}
+
 impl HealthTracker {
     /// Decides which realservers of a service fail open: only their checks through the VIP fail, and no other realserver passes such a
     /// check. A sysctl or a firewall of this director would otherwise remove all realservers. A realserver that was already removed returns
@@ -17,60 +28,82 @@ impl HealthTracker {
     ///
     /// No realserver fails open while this machine is a healthy local node. Otherwise a pair would never remove its dead machine.
     pub(super) fn fail_open(&mut self, service: &VirtualService, overrides: &Overrides) {
-        let key = |it: &Realserver| Key::Realserver(service.name.clone(), it.name.clone());
-        let families = |it: &Realserver| -> Vec<Family> {
-            service.ids.iter().filter(|id| it.serves(**id)).map(|id| id.family()).collect()
-        };
-        let [mut proven, mut served, mut served_here] = [const { BTreeSet::new() }; 3];
-        let was_removed = |tracker: &Self, it: &Realserver| {
-            tracker.realserver(&service.name, &it.name).is_some_and(|member| member.status == Status::Down)
-        };
+        let families = self.served_families(service, overrides);
         for realserver in &service.realservers {
-            let record = self.records.get(&key(realserver));
-            if !matches!(requested_state(service, realserver, record, overrides), (None, 1..)) {
-                continue;
-            }
-            let (health, path) = record.map_or((Health::Up, None), |record| (record.health, record.path));
-            let uses_vip = monitors(service, realserver).iter().any(|it| it.origin.via == Some(Via::Vip));
-            if uses_vip && path == Some(PathHealth::Works) {
-                proven.extend(families(realserver));
-            }
-            if health == Health::Up && self.own_addresses.contains(&realserver.endpoint.address()) {
-                served_here.extend(families(realserver));
-            }
-            if health != Health::Down || path.is_some() && !was_removed(self, realserver) {
-                served.extend(families(realserver));
-            }
-        }
-        for realserver in &service.realservers {
-            let was_removed = was_removed(self, realserver);
-            let Some(record) = self.records.get_mut(&key(realserver)) else { continue };
+            let was_removed = self.was_removed(service, realserver);
+            let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+            let Some(record) = self.records.get_mut(&key) else { continue };
             record.fails_open = match (record.health, record.path) {
                 (Health::Down, Some(PathHealth::Broken { vip, is_confirmed })) => {
                     let family = Family::from(vip.ip());
-                    let is_needed = !proven.contains(&family) && (!was_removed || !served.contains(&family));
-                    (!is_confirmed || is_needed) && !served_here.contains(&family)
+                    let stays_removed = was_removed && families.by_any.contains(&family);
+                    let is_dispensable = families.through_vip.contains(&family) || stays_removed;
+                    let must_leave = is_confirmed && is_dispensable;
+                    !must_leave && !families.by_this_machine.contains(&family)
                 }
                 _ => false,
             };
         }
     }
 
+    fn served_families(&self, service: &VirtualService, overrides: &Overrides) -> ServedFamilies {
+        let mut served = ServedFamilies::default();
+        for realserver in &service.realservers {
+            let record = self.records.get(&Key::Realserver(service.name.clone(), realserver.name.clone()));
+            let (overridden, weight) = requested_state(service, realserver, record, overrides);
+            if overridden.is_some() || weight == 0 {
+                continue;
+            }
+
+            let families = || service.ids.iter().filter(|id| realserver.serves(**id)).map(|id| id.family());
+            let health = record.map_or(Health::Up, |record| record.health);
+            let path = record.and_then(|record| record.path);
+            let uses_vip =
+                monitors(service, realserver).iter().any(|monitor| monitor.origin.via == Some(Via::Vip));
+            if uses_vip && path == Some(PathHealth::Works) {
+                served.through_vip.extend(families());
+            }
+            if health == Health::Up && self.own_addresses.contains(&realserver.endpoint.address()) {
+                served.by_this_machine.extend(families());
+            }
+            if health != Health::Down || (path.is_some() && !self.was_removed(service, realserver)) {
+                served.by_any.extend(families());
+            }
+        }
+        served
+    }
+
+    /// Whether the previous decision took a realserver out of service because it was down.
+    fn was_removed(&self, service: &VirtualService, realserver: &Realserver) -> bool {
+        self.realserver(&service.name, &realserver.name).is_some_and(|member| member.status == Status::Down)
+    }
+
     /// The VIP and the realserver of each broken forwarding path that other directors should know. Leaves out realservers that are held in
     /// service, and services without any working path, since the cause may then be this director.
     #[must_use]
     pub fn broken_paths(&self) -> Vec<(SocketAddr, SocketAddr)> {
-        let (mut working, mut broken) = (BTreeSet::new(), Vec::new());
+        let mut working_services = BTreeSet::new();
+        let mut broken = Vec::new();
         for (key, record) in &self.records {
-            let (Key::Realserver(service, name), Some(path)) = (key, record.path) else { continue };
+            let Key::Realserver(service, name) = key else { continue };
+            let Some(path) = record.path else { continue };
             match path {
-                PathHealth::Works => drop(working.insert(service)),
+                PathHealth::Works => {
+                    working_services.insert(service);
+                }
                 PathHealth::Broken { vip, .. } => {
-                    let is_held = self.realserver(service, name).is_some_and(|it| it.status == Status::Held);
-                    broken.extend(record.endpoint.filter(|_| !is_held).map(|it| (service, (vip, it.into()))));
+                    let is_held =
+                        self.realserver(service, name).is_some_and(|member| member.status == Status::Held);
+                    if !is_held && let Some(endpoint) = record.endpoint {
+                        broken.push((service, (vip, endpoint.into())));
+                    }
                 }
             }
         }
-        broken.into_iter().filter(|(service, _)| working.contains(service)).map(|(_, path)| path).collect()
+        broken
+            .into_iter()
+            .filter(|(service, _)| working_services.contains(service))
+            .map(|(_, path)| path)
+            .collect()
     }
 }

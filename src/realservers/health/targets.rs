@@ -63,9 +63,9 @@ fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monit
 
 /// The monitors of a VIP, which check this director.
 pub fn vip_monitors(vip: &Vip) -> impl Iterator<Item = (Key, &VipMonitor)> {
-    (0..).zip(&vip.monitors).map(|(position, it)| {
-        let description = format!("monitor {} of vip {}", it.name(), vip.name).into();
-        (Key::VipMonitor { position, required: it.required, description }, it)
+    (0..).zip(&vip.monitors).map(|(position, monitor)| {
+        let description = format!("monitor {} of vip {}", monitor.name(), vip.name).into();
+        (Key::VipMonitor { position, required: monitor.required, description }, monitor)
     })
 }
 
@@ -83,7 +83,10 @@ pub fn monitors<'a>(service: &'a VirtualService, realserver: &'a Realserver) -> 
 #[must_use]
 pub fn path_destination(service: &VirtualService, realserver: &Realserver, vip_port: u16) -> Endpoint {
     let is_translated = realserver.destination.forward == Forward::Masquerade
-        && service.first_ids.iter().any(|id| id.endpoint().is_none_or(|it| it.port() == vip_port));
+        && service
+            .first_ids
+            .iter()
+            .any(|id| id.endpoint().is_none_or(|endpoint| endpoint.port() == vip_port));
     if is_translated { realserver.endpoint } else { realserver.endpoint.any_port() }
 }
 
@@ -96,7 +99,10 @@ fn realserver_target(
     realserver: &Realserver,
     paths: &PathMonitors,
 ) -> Option<(Key, Target)> {
-    let configured = Some(monitors(service, realserver)).filter(|monitors| !monitors.is_empty())?;
+    let configured = monitors(service, realserver);
+    if configured.is_empty() {
+        return None;
+    }
     let key = Key::Realserver(service.name.clone(), realserver.name.clone());
     let direct = configured.iter().filter(|monitor| monitor.origin.via != Some(Via::Vip));
     let monitors = direct.chain(paths.get(&key).into_iter().flatten()).cloned().collect();
@@ -111,10 +117,10 @@ fn service_target(service: &VirtualService, endpoint: Endpoint, monitors: Vec<Ar
 
 /// A deleted realserver keeps those monitors of its service that can find it unreachable. Without any, it gets connections or pings.
 fn draining_target(service: &VirtualService, endpoint: Endpoint) -> Target {
-    let is_direct = |it: &&Arc<Monitor>| {
-        it.origin.via != Some(Via::Vip)
-            && it.address.is_none()
-            && !matches!(it.check, Check::Exec(_) | Check::Agent(_))
+    let is_direct = |monitor: &&Arc<Monitor>| {
+        monitor.origin.via != Some(Via::Vip)
+            && monitor.address.is_none()
+            && !matches!(monitor.check, Check::Exec(_) | Check::Agent(_))
     };
     let mut target =
         service_target(service, endpoint, service.monitors.iter().filter(is_direct).cloned().collect());
@@ -128,49 +134,71 @@ fn draining_target(service: &VirtualService, endpoint: Endpoint) -> Target {
 /// Everything that a configuration requires to be checked, with the health known so far.
 #[must_use]
 pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) -> Vec<(Key, Target)> {
-    let mut targets: Vec<_> =
-        config.realservers().filter_map(|(service, it)| realserver_target(service, it, paths)).collect();
+    let mut targets: Vec<_> = config
+        .realservers()
+        .filter_map(|(service, realserver)| realserver_target(service, realserver, paths))
+        .collect();
     for service in &config.services {
         let draining = health.draining_of(&service.name);
         targets.extend(draining.map(|(key, endpoint, _)| (key.clone(), draining_target(service, endpoint))));
     }
-    let dependencies = config.services.iter().flat_map(|service| &service.depends);
-    let dependencies = dependencies.filter_map(|dependency| match dependency {
-        Dependency::Ping(address) => Some(*address),
-        Dependency::Service(_) => None,
-    });
-    let ping_hosts =
-        config.cluster.iter().flat_map(|cluster| &cluster.ping).flat_map(|ping| ping.hosts.clone());
-    let hosts: BTreeSet<IpAddr> = dependencies.chain(ping_hosts).collect();
+
     let ping = Arc::new(ping());
-    let host =
-        |address| (Key::Ping(address), Target::new(SocketAddr::new(address, 0), vec![Arc::clone(&ping)]));
-    targets.extend(hosts.into_iter().map(host));
-    let of_vips = config.vips.iter().filter(|_| !config.is_witness).flat_map(vip_monitors);
-    let monitors =
-        config.cluster.iter().flat_map(director_monitors).chain(of_vips.map(|(key, it)| (key, &it.monitor)));
-    targets
-        .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
+    for address in ping_hosts(config) {
+        targets.push((Key::Ping(address), Target::new(SocketAddr::new(address, 0), vec![Arc::clone(&ping)])));
+    }
+
+    let local_target = |monitor| Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]);
+    for (key, monitor) in config.cluster.iter().flat_map(director_monitors) {
+        targets.push((key, local_target(monitor)));
+    }
+    if !config.is_witness {
+        for (key, vip_monitor) in config.vips.iter().flat_map(vip_monitors) {
+            targets.push((key, local_target(&vip_monitor.monitor)));
+        }
+    }
+
     for (key, target) in &mut targets {
         if let Some(record) = health.records.get(key) {
-            (target.initial, target.agent_report) = (record.effective(), record.agent_report);
+            target.initial = record.effective();
+            target.agent_report = record.agent_report;
         }
     }
     targets
 }
 
+/// The hosts that services or the cluster depend on.
+fn ping_hosts(config: &Config) -> BTreeSet<IpAddr> {
+    let mut hosts = BTreeSet::new();
+    for dependency in config.services.iter().flat_map(|service| &service.depends) {
+        if let Dependency::Ping(address) = dependency {
+            hosts.insert(*address);
+        }
+    }
+    if let Some(cluster) = &config.cluster
+        && let Some(ping) = &cluster.ping
+    {
+        hosts.extend(&ping.hosts);
+    }
+    hosts
+}
+
 /// The hosts beside the realservers whose answers show that this director's network works: fallbacks, other nodes and ping hosts.
 pub fn neighbours(config: &Config) -> impl Iterator<Item = (SocketAddr, Arc<Monitor>)> {
-    let fallbacks = config.services.iter().filter_map(|it| Some(SocketAddr::from(it.fallback?.endpoint)));
+    let fallbacks =
+        config.services.iter().filter_map(|service| Some(SocketAddr::from(service.fallback?.endpoint)));
     // A firewall may let only one of both pass, so a fallback gets a connection and a ping. Port 0 stands for a ping.
-    let mut hosts: BTreeSet<_> = fallbacks.flat_map(|it| [it, SocketAddr::new(it.ip(), 0)]).collect();
+    let mut hosts: BTreeSet<_> =
+        fallbacks.flat_map(|fallback| [fallback, SocketAddr::new(fallback.ip(), 0)]).collect();
     if let Some(cluster) = &config.cluster {
-        hosts.extend(
-            cluster.nodes.iter().flat_map(|it| &it.links).map(|it| SocketAddr::new(*it, cluster.port)),
-        );
-        hosts.extend(cluster.ping.iter().flat_map(|it| &it.hosts).map(|it| SocketAddr::new(*it, 0)));
+        let links = cluster.nodes.iter().flat_map(|node| &node.links);
+        hosts.extend(links.map(|address| SocketAddr::new(*address, cluster.port)));
+        if let Some(ping) = &cluster.ping {
+            hosts.extend(ping.hosts.iter().map(|address| SocketAddr::new(*address, 0)));
+        }
     }
-    let (tcp, ping) = (Arc::new(Monitor { check: Check::Tcp, ..ping() }), Arc::new(ping()));
+    let tcp = Arc::new(Monitor { check: Check::Tcp, ..ping() });
+    let ping = Arc::new(ping());
     hosts.into_iter().map(move |host| (host, Arc::clone(if host.port() == 0 { &ping } else { &tcp })))
 }
 

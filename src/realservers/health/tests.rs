@@ -164,7 +164,8 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
     let broken = |is_confirmed| {
         (Health::Down, Some(PathHealth::Broken { vip: ([192, 0, 2, 1], 80).into(), is_confirmed }))
     };
-    let (works, dead) = ((Health::Up, Some(PathHealth::Works)), (Health::Down, None));
+    let works = (Health::Up, Some(PathHealth::Works));
+    let dead = (Health::Down, None);
     let steps = [
         ("the other one may fail next", [broken(false), works], [Status::Held, Status::Up]),
         ("it has answered", [broken(true), works], [Status::Down, Status::Up]),
@@ -174,7 +175,8 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
         ("it wants no clients", [broken(true), works], [Status::Held, Status::Up]),
         ("the other one is this machine", [broken(false), (Health::Up, None)], [Status::Down, Status::Up]),
     ];
-    let (mut health, now) = (HealthTracker::default(), Instant::now());
+    let mut health = HealthTracker::default();
+    let now = Instant::now();
     for (name, found, expected) in steps {
         health.own_addresses.extend(name.ends_with("this machine").then_some(IpAddr::from([10, 0, 0, 2])));
         for (realserver, (to, path)) in web.realservers.iter().zip(found) {
@@ -215,9 +217,11 @@ fn maintenance_keeps_connections_unless_other_clients_would_fail() {
         let config = config(&file.replace("\"tcp\"", "\"ping\""));
         let (web, realserver) = config.realservers().next().unwrap();
         let mut change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
-        (change.from, change.to) = (Health::Unknown, to);
+        change.from = Health::Unknown;
+        change.to = to;
         change.findings.agent_report = AgentReport::default().after(Reply::parse("maint"));
-        let (mut health, now) = (HealthTracker::default(), Instant::now());
+        let mut health = HealthTracker::default();
+        let now = Instant::now();
         health.record(&change, now);
         health.update(now, &config.services, &Overrides::default());
         let member = health.decisions()[&web.name].members[&realserver.name];

@@ -4,7 +4,7 @@
 //! reload or a restart, an override whose realserver has another name, or whose cluster is gone, is copied into the state file. From
 //! there, the director adds it to the cluster's document, unless it is local.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use ipvs::{Endpoint, ServiceId};
@@ -65,29 +65,36 @@ pub fn bind(overrides: &Overrides, config: &Config, before: &[Binding]) -> Vec<B
         return Vec::new();
     }
     let index = Index::new(config);
-    let is_omitted = |it: &&Binding| {
-        index.services(it).first().is_some_and(|service| service.is_discovered)
-            && !index.endpoints.contains_key(&(&it.service, &it.realserver))
+    let is_omitted = |binding: &&Binding| {
+        index.services(binding).first().is_some_and(|service| service.is_discovered)
+            && !index.endpoints.contains_key(&(&binding.service, &binding.realserver))
     };
-    let is_needed = |it: &&Binding| {
-        needed.contains(&it.command)
-            || needed.contains(&Override { former_names: Vec::new(), ..it.command.clone() })
+    let is_needed = |binding: &&Binding| {
+        needed.contains(&binding.command)
+            || needed.contains(&Override { former_names: Vec::new(), ..binding.command.clone() })
     };
     let omitted = before.iter().filter(is_omitted).filter(is_needed);
     let mut bindings: Vec<_> = omitted.cloned().collect();
+
     for (service, realserver) in config.realservers() {
         let history = overrides.history(service, realserver);
         // An `enable` matters while it cancels an override. What a local `enable` cancels still applies on the other directors.
-        let enable = history.iter().copied().rfind(|it| it.action == Action::Enable && !it.is_local);
-        let commands = history.into_iter().skip_while(|it| it.action == Action::Enable);
-        bindings.extend(commands.filter(|it| Some(*it) >= enable).map(|command| Binding {
-            service: service.name.to_string(),
-            ids: service.ids.clone(),
-            realserver: realserver.name.to_string(),
-            endpoint: realserver.endpoint,
-            command: command.clone(),
-            is_standalone: config.cluster.is_none(),
-        }));
+        let last_shared_enable =
+            history.iter().copied().rfind(|command| command.action == Action::Enable && !command.is_local);
+        for command in history.into_iter().skip_while(|command| command.action == Action::Enable) {
+            let is_cancelled = last_shared_enable.is_some_and(|enable| command < enable);
+            if is_cancelled {
+                continue;
+            }
+            bindings.push(Binding {
+                service: service.name.to_string(),
+                ids: service.ids.clone(),
+                realserver: realserver.name.to_string(),
+                endpoint: realserver.endpoint,
+                command: command.clone(),
+                is_standalone: config.cluster.is_none(),
+            });
+        }
     }
     bindings
 }
@@ -101,7 +108,8 @@ pub fn discard_outdated(
 ) {
     // An override of the cluster is also missing if this director has lost its document, or no longer reads it.
     let trusts_shared = config.cluster.is_none() || cluster_format_level >= FORMAT_LEVEL;
-    bindings.retain(|it| all.covers(&it.command, None) || !it.command.is_local && trusts_shared);
+    bindings
+        .retain(|binding| all.covers(&binding.command, None) || (!binding.command.is_local && trusts_shared));
 }
 
 /// Adds the overrides to `local` that would otherwise stop applying with `config`, and updates their `bindings`.
@@ -115,9 +123,12 @@ pub fn carry_over(
     if bindings.is_empty() {
         return Vec::new();
     }
-    let (index, all, is_standalone) = (Index::new(config), local.with(shared, now), config.cluster.is_none());
+    let index = Index::new(config);
+    let all_overrides = local.with(shared, now);
+    let is_standalone = config.cluster.is_none();
+
     let mut changes = Vec::new();
-    for binding in bindings.iter_mut().filter(|it| !it.command.has_ended(now)) {
+    for binding in bindings.iter_mut().filter(|binding| !binding.command.has_ended(now)) {
         let before = binding.clone();
         let Some((service, realserver, endpoint)) = index.successor(&before) else {
             if before.command.action != Action::Enable {
@@ -125,27 +136,38 @@ pub fn carry_over(
             }
             continue;
         };
-        let name = service.name.as_str();
+        let service_name = service.name.as_str();
+
         // The override follows the names, while its former machine can stay in the file under other names.
-        for (other, member) in index.members(&before).filter(|it| *it != (name, realserver.as_str())) {
-            let there =
-                Override { service: Some(other.into()), realserver: member.into(), ..before.command.clone() };
-            if !all.covers(&there, Some(before.endpoint.address())) {
-                let stays_as = Some(format!("{other}/{member}"));
+        for (other_service, other_name) in index.members(&before) {
+            if other_service == service_name && other_name == realserver {
+                continue;
+            }
+            let renamed_command = Override {
+                service: Some(other_service.into()),
+                realserver: other_name.into(),
+                ..before.command.clone()
+            };
+            if !all_overrides.covers(&renamed_command, Some(before.endpoint.address())) {
+                let stays_as = Some(format!("{other_service}/{other_name}"));
                 changes.push(Change { before: before.clone(), carried_to: None, stays_as });
             }
         }
+
+        let is_local_by_choice = before.command.is_local && !before.is_standalone;
         let mut command = Override {
-            service: Some(name.to_owned()),
+            service: Some(service_name.to_owned()),
             realserver: realserver.clone(),
-            is_local: is_standalone || before.command.is_local && !before.is_standalone,
+            is_local: is_standalone || is_local_by_choice,
             ..before.command.clone()
         };
         if is_standalone != before.is_standalone {
+            // The director has joined or left a cluster, so the new command replaces the old one even under the same names.
             local.remove(&before.command);
-        } else if all.covers(&command, Some(endpoint.address())) {
+        } else if all_overrides.covers(&command, Some(endpoint.address())) {
             continue;
         }
+
         command.former_names.push(FormerName {
             service: before.service.clone(),
             realserver: before.realserver.clone(),
@@ -153,9 +175,10 @@ pub fn carry_over(
             until: now,
         });
         local.insert(command.clone());
-        changes.push(Change { before, carried_to: Some(format!("{name}/{realserver}")), stays_as: None });
+        let carried_to = Some(format!("{service_name}/{realserver}"));
+        changes.push(Change { before, carried_to, stays_as: None });
         *binding = Binding {
-            service: name.to_owned(),
+            service: service_name.to_owned(),
             ids: service.ids.clone(),
             realserver,
             endpoint,
@@ -184,9 +207,9 @@ impl<'a> Index<'a> {
             index.services.insert(service.name.as_str(), service);
             index.ids.extend(service.ids.iter().map(|id| (*id, service)));
         }
-        for (service, it) in config.realservers() {
-            index.endpoints.insert((service.name.as_str(), it.name.as_str()), it.endpoint);
-            index.names.insert((service.name.as_str(), it.endpoint), it.name.as_str());
+        for (service, realserver) in config.realservers() {
+            index.endpoints.insert((service.name.as_str(), realserver.name.as_str()), realserver.endpoint);
+            index.names.insert((service.name.as_str(), realserver.endpoint), realserver.name.as_str());
         }
         index
     }
@@ -194,27 +217,37 @@ impl<'a> Index<'a> {
     /// The services that have the name or an address of a binding's service, in this order.
     fn services(&self, binding: &Binding) -> Vec<&'a VirtualService> {
         let by_address = binding.ids.iter().filter_map(|id| self.ids.get(id));
-        let all = self.services.get(binding.service.as_str()).into_iter().chain(by_address);
-        let mut seen = BTreeSet::new();
-        all.copied().filter(|it| seen.insert(it.name.as_str())).collect()
+        let by_name = self.services.get(binding.service.as_str());
+        let mut services: Vec<&VirtualService> = Vec::new();
+        for service in by_name.into_iter().chain(by_address) {
+            if !services.iter().any(|earlier| earlier.name == service.name) {
+                services.push(service);
+            }
+        }
+        services
     }
 
     /// The names of service and realserver under which the endpoint of a binding is in its [services](Self::services).
     fn members(&self, binding: &Binding) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let services = self.services(binding).into_iter().map(|it| it.name.as_str());
+        let services = self.services(binding).into_iter().map(|service| service.name.as_str());
         services.filter_map(|service| Some((service, *self.names.get(&(service, binding.endpoint))?)))
     }
 
     /// The service, name and endpoint that the realserver of a binding has now. An equal name counts before an equal address.
     fn successor(&self, binding: &Binding) -> Option<(&'a VirtualService, String, Endpoint)> {
         let name = binding.realserver.as_str();
-        self.services(binding).into_iter().find_map(|service| {
+        for service in self.services(binding) {
             if let Some(endpoint) = self.endpoints.get(&(service.name.as_str(), name)) {
                 return Some((service, name.to_owned(), *endpoint));
             }
-            let renamed = self.names.get(&(service.name.as_str(), binding.endpoint)).copied();
-            let name = renamed.or_else(|| service.is_discovered.then_some(name))?;
-            Some((service, name.to_owned(), binding.endpoint))
-        })
+            if let Some(&new_name) = self.names.get(&(service.name.as_str(), binding.endpoint)) {
+                return Some((service, new_name.to_owned(), binding.endpoint));
+            }
+            // A realserver that a lookup omits may return.
+            if service.is_discovered {
+                return Some((service, name.to_owned(), binding.endpoint));
+            }
+        }
+        None
     }
 }

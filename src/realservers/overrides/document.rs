@@ -37,9 +37,9 @@ pub fn read(cib: &Cib) -> Overrides {
     let Some(Value::Table(entries)) = cib.extension(KEY) else { return Overrides::default() };
     let mut overrides = Vec::new();
     for (realserver, groups) in entries {
-        let groups =
-            groups.as_array().into_iter().flatten().filter_map(|group| group.clone().try_into().ok());
-        for Group { action, by, node, until, services } in groups {
+        let Some(groups) = groups.as_array() else { continue };
+        for group in groups {
+            let Ok(Group { action, by, node, until, services }) = group.clone().try_into() else { continue };
             overrides.extend(services.into_iter().map(|(service, at)| Override {
                 at: Timestamp::from_millisecond(at).ok(),
                 realserver: realserver.clone(),
@@ -68,21 +68,24 @@ pub fn size(overrides: &Overrides) -> usize {
 }
 
 fn table(overrides: &Overrides) -> Value {
-    let entry = |(realserver, overrides): (&String, &BTreeSet<Override>)| {
-        let mut groups: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-        for Override { at, service, action, until, by, node, .. } in overrides {
-            let service = service.as_deref().unwrap_or(ALL_SERVICES).to_owned();
-            let group = groups.entry((*action, by.clone(), node.clone(), *until)).or_default();
-            group.insert(service, at.unwrap_or_default().as_millisecond());
+    let entries = overrides.0.iter().map(|(realserver, commands)| (realserver.clone(), groups(commands)));
+    Value::Table(entries.collect())
+}
+
+/// The overrides of one realserver, as an array of [`Group`].
+fn groups(overrides: &BTreeSet<Override>) -> Value {
+    let mut services_by_command: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for Override { at, service, action, until, by, node, .. } in overrides {
+        let service = service.as_deref().unwrap_or(ALL_SERVICES).to_owned();
+        let services = services_by_command.entry((*action, by.clone(), node.clone(), *until)).or_default();
+        services.insert(service, at.unwrap_or_default().as_millisecond());
+    }
+
+    let mut groups = Vec::new();
+    for ((action, by, node, until), services) in services_by_command {
+        if let Ok(group) = Value::try_from(Group { action, by, node, until, services }) {
+            groups.push(group);
         }
-        let groups = groups.into_iter().map(|((action, by, node, until), services)| Group {
-            action,
-            by,
-            node,
-            until,
-            services,
-        });
-        (realserver.clone(), Value::Array(groups.filter_map(|group| Value::try_from(group).ok()).collect()))
-    };
-    Value::Table(overrides.0.iter().map(entry).collect())
+    }
+    Value::Array(groups)
 }

@@ -26,15 +26,19 @@ struct Fields {
 }
 
 /// The service under which the state file's legacy format lists an override. `None` if that format cannot express it.
-fn word_service(it: &Override) -> Option<&String> {
-    it.service.as_ref().filter(|_| matches!(it.action, Action::Drain | Action::Disable))
+fn word_service(command: &Override) -> Option<&String> {
+    match command.action {
+        Action::Drain | Action::Disable => command.service.as_ref(),
+        Action::Enable | Action::Weight(_) => None,
+    }
 }
 
 /// Converts overrides to the state file's legacy format. The overrides of a realserver are sorted by time, so the latest wins.
 fn to_words(overrides: &[Override]) -> Words {
     let mut words = Words::new();
-    for (service, it) in overrides.iter().filter_map(|it| Some((word_service(it)?, it))) {
-        words.entry(service.clone()).or_default().insert(it.realserver.clone(), it.action);
+    for command in overrides {
+        let Some(service) = word_service(command) else { continue };
+        words.entry(service.clone()).or_default().insert(command.realserver.clone(), command.action);
     }
     words
 }
@@ -46,12 +50,16 @@ pub fn serialize<S: Serializer>(overrides: &Overrides, serializer: S) -> Result<
 
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Overrides, D::Error> {
     let Fields { words, mut overrides } = Fields::deserialize(deserializer)?;
-    let written = to_words(&overrides);
+    let expected_words = to_words(&overrides);
     let is_changed = |service: &str, realserver: &str| {
         let word = |words: &Words| words.get(service)?.get(realserver).copied();
-        word(&words) != word(&written)
+        word(&words) != word(&expected_words)
     };
-    overrides.retain(|it| !word_service(it).is_some_and(|service| is_changed(service, &it.realserver)));
+
+    // Where an earlier release has changed `words` after a downgrade, they replace the overrides.
+    overrides.retain(|command| {
+        !word_service(command).is_some_and(|service| is_changed(service, &command.realserver))
+    });
     for (service, realservers) in &words {
         let changed = realservers.iter().filter(|(realserver, _)| is_changed(service, realserver));
         overrides.extend(changed.map(|(realserver, action)| Override {

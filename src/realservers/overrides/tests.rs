@@ -144,7 +144,8 @@ fn another_override_returns_after_a_limited_one() {
 
 /// Replaces `FILE` with `text` after these commands. Returns the new configuration, the director's overrides and the reload's notes.
 fn reload(commands: &[&str], text: &str) -> (Config, Overrides, Vec<String>) {
-    let ([mut local, shared], now) = (run(commands), Timestamp::now());
+    let [mut local, shared] = run(commands);
+    let now = Timestamp::now();
     let mut bound = bindings::bind(&local.with(&shared, now), &config(), &[]);
     let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
     let changes = bindings::carry_over(&mut bound, &mut local, &shared, &config, now);

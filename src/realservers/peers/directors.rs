@@ -70,7 +70,10 @@ impl DirectorSet {
         let mut vips =
             config.vips.iter().zip(&self.owners).filter(|(vip, _)| vip.has_service(service)).peekable();
         let may_be_routed = service.endpoints().next().is_none() && !config.routed_vips.is_empty();
-        (vips.peek().is_some() && !may_be_routed).then(|| vips.map(|(_, owner)| *owner))
+        if vips.peek().is_none() || may_be_routed {
+            return None;
+        }
+        Some(vips.map(|(_, owner)| *owner))
     }
 
     pub(super) fn report(&self, peer: NodeId) -> Option<&HealthReport> {

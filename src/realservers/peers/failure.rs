@@ -24,9 +24,10 @@ pub(super) struct Delays {
 
 impl Delays {
     pub(super) fn of(config: &Config, service: &VirtualService) -> Self {
-        let answer = service.all_monitors().map(|it| it.timeout).max().unwrap_or_default();
-        let interval = service.all_monitors().map(|it| it.pace.interval).max().unwrap_or_default();
-        let placement = config.cluster.as_ref().map(|it| it.dampen() + it.deadtime).unwrap_or_default();
+        let answer = service.all_monitors().map(|monitor| monitor.timeout).max().unwrap_or_default();
+        let interval = service.all_monitors().map(|monitor| monitor.pace.interval).max().unwrap_or_default();
+        let placement =
+            config.cluster.as_ref().map(|cluster| cluster.dampen() + cluster.deadtime).unwrap_or_default();
         Self { answer, vip_move: interval + answer + TRANSIT + placement }
     }
 }
@@ -70,7 +71,8 @@ impl Failure {
 
     /// Discards the answers, and asks for new checks.
     pub(super) fn request_again(&mut self, now: Instant, request: RequestId) {
-        (self.request, self.requested) = (request, now);
+        self.request = request;
+        self.requested = now;
         self.passes.clear();
     }
 
@@ -84,25 +86,38 @@ impl Failure {
     ) {
         self.is_acknowledged = answers.iter().any(|(_, answer)| answer.is_some());
         self.is_unanimous = answers.iter().all(|(_, answer)| *answer == Some(RecheckAnswer::Failed));
-        let passed = answers.iter().filter(|(_, answer)| *answer == Some(RecheckAnswer::Passed));
-        self.passes =
-            passed.map(|(peer, _)| (*peer, self.passes.get(peer).copied().unwrap_or(now))).collect();
-        self.keep_until =
-            self.passes.values().fold(self.keep_until, |until, at| until.max(*at + delays.vip_move));
+
+        let earlier_passes = std::mem::take(&mut self.passes);
+        for (peer, answer) in answers {
+            if *answer == Some(RecheckAnswer::Passed) {
+                let passed_at = earlier_passes.get(peer).copied().unwrap_or(now);
+                self.passes.insert(*peer, passed_at);
+                self.keep_until = self.keep_until.max(passed_at + delays.vip_move);
+            }
+        }
+
         // A realserver that returns passes at one director first, so this director must fail again after the other's pass. That can take a
         // timeout, for which a prompt answer does not wait: the realserver has hardly returned right after its failure.
         let is_prompt = |at: Instant| at <= self.requested + delays.answer + TRANSIT;
-        let confirmed = self
-            .passes
-            .iter()
-            .filter(|(_, at)| recheck(**at).map_or_else(|| is_prompt(**at), |passed| !passed));
-        self.reached_by = confirmed.map(|(peer, _)| *peer).collect();
+        let mut reached_by = NodeSet::default();
+        for (&peer, &passed_at) in &self.passes {
+            let fails_only_here = match recheck(passed_at) {
+                Some(has_passed_here) => !has_passed_here,
+                None => is_prompt(passed_at),
+            };
+            if fails_only_here {
+                reached_by.insert(peer);
+            }
+        }
+        self.reached_by = reached_by;
     }
 
     /// Disregards the latest answers, and begins the wait for answers again, until [`MAX_POSTPONEMENT`] has passed.
     pub(super) fn postpone(&mut self, now: Instant, delays: Delays) {
         let limit = self.since + MAX_POSTPONEMENT;
-        self.is_unanimous &= limit <= now;
+        if now < limit {
+            self.is_unanimous = false;
+        }
         self.keep_until = self.keep_until.max(limit.min(now + delays.answer));
     }
 
@@ -113,8 +128,8 @@ impl Failure {
             self.keep_until = self.keep_until.max(now + delays.vip_move);
         }
         self.forwards = forwards;
-        self.is_expired =
-            forwards && is_due && (self.is_expired || self.is_unanimous || self.keep_until <= now);
+        let has_waited = self.is_expired || self.is_unanimous || self.keep_until <= now;
+        self.is_expired = forwards && is_due && has_waited;
     }
 
     /// Whether the fault may lie with this director: another director reaches the realserver, or none can be asked.

@@ -3,16 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use healthcheck::Health;
+
 use crate::realservers::health::{HealthRecord, Key};
 
-/// How old a recheck gets before it is repeated, if it contradicts the regular checks. One of both has then met a passing fault.
+/// How old a recheck gets before it is repeated, if it contradicts the regular checks. One of the two has then seen a transient fault.
 const RETRY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct RecheckRequests {
-    /// When the latest recheck of each realserver was requested, and whether it was needed since the last [`Self::take_due`].
-    requested: BTreeMap<Key, (Instant, bool)>,
+    /// The latest request for each realserver.
+    requested: BTreeMap<Key, RecheckRequest>,
     due: Vec<Key>,
+}
+
+#[derive(Debug)]
+struct RecheckRequest {
+    at: Instant,
+    /// Whether the result was needed since the last [`RecheckRequests::take_due`].
+    is_needed: bool,
 }
 
 impl RecheckRequests {
@@ -23,23 +32,34 @@ impl RecheckRequests {
         key: &Key,
         record: &HealthRecord,
         since: Instant,
-        expected: bool,
+        expected: Health,
     ) -> Option<bool> {
-        let latest = record.recheck.filter(|it| it.requested >= since);
-        let passed = latest.and_then(|it| it.passed);
-        if passed != Some(expected) {
-            let requested = self.requested.get(key).map(|(at, _)| *at).filter(|at| *at >= since);
-            let current =
-                requested.filter(|at| now < *at + RETRY || latest.is_none_or(|it| it.requested < *at));
-            self.due.extend(current.is_none().then(|| key.clone()));
-            self.requested.insert(key.clone(), (current.unwrap_or(now), true));
+        let latest = record.recheck.filter(|recheck| recheck.requested >= since);
+        let passed = latest.and_then(|recheck| recheck.passed);
+        let expects_pass = expected == Health::Up;
+        if passed == Some(expects_pass) {
+            return passed;
+        }
+
+        let is_unanswered = |at: Instant| latest.is_none_or(|recheck| recheck.requested < at);
+        let is_current = |at: Instant| at >= since && (now < at + RETRY || is_unanswered(at));
+        if let Some(request) = self.requested.get_mut(key)
+            && is_current(request.at)
+        {
+            request.is_needed = true;
+        } else {
+            self.due.push(key.clone());
+            self.requested.insert(key.clone(), RecheckRequest { at: now, is_needed: true });
         }
         passed
     }
 
     /// Returns the realservers to recheck now, and forgets the requests that nobody waits for.
     pub(super) fn take_due(&mut self) -> Vec<Key> {
-        self.requested.retain(|_, (_, is_needed)| std::mem::take(is_needed));
+        self.requested.retain(|_, request| request.is_needed);
+        for request in self.requested.values_mut() {
+            request.is_needed = false;
+        }
         std::mem::take(&mut self.due)
     }
 }

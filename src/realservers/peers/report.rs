@@ -80,8 +80,9 @@ impl HealthReport {
         realserver: Endpoint,
         request: RequestId,
     ) -> Option<RecheckAnswer> {
-        self.failure(service, realserver)
-            .map(|_| RecheckAnswer::Failed)
-            .or_else(|| self.answers.get(&request).copied())
+        if self.failure(service, realserver).is_some() {
+            return Some(RecheckAnswer::Failed);
+        }
+        self.answers.get(&request).copied()
     }
 }

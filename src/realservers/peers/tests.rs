@@ -251,7 +251,8 @@ fn vips_with_nat_and_their_gateway_have_the_same_coverage() {
         (2, Deficit::ConfirmedService),
         "a gateway that has left does not return"
     );
-    (pair.owners, pair.pinned) = ([0; 3], [false, true, false]);
+    pair.owners = [0; 3];
+    pair.pinned = [false, true, false];
     pair.run(1);
     assert_eq!(pair.coverage(0)[2], (2, Deficit::None), "the gateway stays with a vip that cannot move");
 }

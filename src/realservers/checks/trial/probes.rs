@@ -16,7 +16,7 @@ pub(super) struct Probe {
     pub(super) monitor: Arc<Monitor>,
     /// Whether silence or a refusal is a failure. Without NAT, a server that is checked through the VIP may listen only there.
     pub(super) is_conclusive: bool,
-    /// The number of the configured monitor in [`Numbers`].
+    /// The number of the configured monitor in [`MonitorNumbers`].
     number: usize,
 }
 
@@ -31,55 +31,64 @@ impl Probe {
 
 /// Gives equal monitors the same number. A monitor can contain the addresses of all its realservers, and is therefore compared only once.
 #[derive(Default)]
-struct Numbers {
+struct MonitorNumbers {
     /// Each entry keeps its monitor, so that no other monitor gets the same pointer.
     by_pointer: HashMap<*const Monitor, (usize, Arc<Monitor>)>,
     by_value: HashMap<Arc<Monitor>, usize>,
 }
 
-impl Numbers {
-    fn of(&mut self, monitor: &Arc<Monitor>) -> usize {
-        let next = self.by_value.len();
-        let add = || (*self.by_value.entry(Arc::clone(monitor)).or_insert(next), Arc::clone(monitor));
-        self.by_pointer.entry(Arc::as_ptr(monitor)).or_insert_with(add).0
+impl MonitorNumbers {
+    fn assign(&mut self, monitor: &Arc<Monitor>) -> usize {
+        let pointer = Arc::as_ptr(monitor);
+        if let Some((number, _)) = self.by_pointer.get(&pointer) {
+            return *number;
+        }
+        let next_number = self.by_value.len();
+        let number = *self.by_value.entry(Arc::clone(monitor)).or_insert(next_number);
+        self.by_pointer.insert(pointer, (number, Arc::clone(monitor)));
+        number
     }
 }
 
 pub(super) fn new_probes(config: &Config, active: &Config) -> BTreeMap<Key, Vec<Probe>> {
-    let files = config.files.changed_since(&active.files);
+    let changed_files = config.files.changed_since(&active.files);
     let has_new_authorities = |probe: &Probe| {
-        probe.monitor.check.tls().and_then(|tls| tls.trust.file()).is_some_and(|file| files.contains(file))
+        let ca_file = probe.monitor.check.tls().and_then(|tls| tls.trust.file());
+        ca_file.is_some_and(|file| changed_files.contains(file))
     };
-    let mut numbers = Numbers::default();
-    let [mut new, running] = [config, active].map(|config| all_probes(config, &mut numbers));
-    new.retain(|key, probes| {
-        let running = running.get(key).map_or(&[][..], Vec::as_slice);
-        probes.retain(|probe| running.iter().all(|it| it.id() != probe.id()) || has_new_authorities(probe));
-        !probes.is_empty()
-    });
-    new
+    let mut numbers = MonitorNumbers::default();
+    let mut probes_by_target = all_probes(config, &mut numbers);
+    let active_by_target = all_probes(active, &mut numbers);
+
+    for (key, probes) in &mut probes_by_target {
+        let Some(active_probes) = active_by_target.get(key) else { continue };
+        let is_active = |id| active_probes.iter().any(|probe| probe.id() == id);
+        probes.retain(|probe| !is_active(probe.id()) || has_new_authorities(probe));
+    }
+    probes_by_target.retain(|_, probes| !probes.is_empty());
+    probes_by_target
 }
 
-fn all_probes(config: &Config, numbers: &mut Numbers) -> BTreeMap<Key, Vec<Probe>> {
+fn all_probes(config: &Config, numbers: &mut MonitorNumbers) -> BTreeMap<Key, Vec<Probe>> {
     let mut probes: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (key, target) in targets(config, &HealthTracker::default(), &PathMonitors::new()) {
         let probe = |monitor: Arc<Monitor>| Probe {
             address: monitor.address_for(target.address),
-            number: numbers.of(&monitor),
+            number: numbers.assign(&monitor),
             monitor,
             is_conclusive: true,
         };
         probes.insert(key, target.monitors.into_iter().map(probe).collect());
     }
+
+    // Without `PathMonitors`, the targets lack the checks through a VIP.
     for (service, realserver) in config.realservers() {
-        for monitor in monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip)) {
+        for monitor in
+            monitors(service, realserver).iter().filter(|monitor| monitor.origin.via == Some(Via::Vip))
+        {
             let key = Key::Realserver(service.name.clone(), realserver.name.clone());
-            probes.entry(key).or_default().push(without_vip(
-                service,
-                realserver,
-                monitor,
-                numbers.of(monitor),
-            ));
+            let number = numbers.assign(monitor);
+            probes.entry(key).or_default().push(without_vip(service, realserver, monitor, number));
         }
     }
     probes

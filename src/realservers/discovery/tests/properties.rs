@@ -27,7 +27,8 @@ proptest! {
 
         let at = at.index(lines.len());
         lines[at] = wrong;
-        let (error, start) = (parse(&lines.join("\n")).unwrap_err(), format!("line {} ", at + 1));
+        let error = parse(&lines.join("\n")).unwrap_err();
+        let start = format!("line {} ", at + 1);
         prop_assert!(error.starts_with(&start) && !error.contains(char::is_control), "{}", error);
     }
 }
