@@ -143,14 +143,16 @@ impl Observed {
             kernel.lock().observe(&sysctls.collect())
         };
         let mut paths = Paths::look_up(config, examined, |to| kernel.lock().routes(to))?;
-        let mut kernel = observe(&paths)?;
-        paths.local_node = LocalNode::default().next(config, &kernel);
+        let mut observed = observe(&paths)?;
+
+        // These depend on the kernel's state, and can need sysctls that the first reading has not covered.
+        paths.local_node = LocalNode::default().next(config, &observed);
         paths.accept_ra =
-            kernel.sysctls.keys().filter(|it| matches!(it, Sysctl::AcceptRa(_))).cloned().collect();
+            observed.sysctls.keys().filter(|sysctl| matches!(sysctl, Sysctl::AcceptRa(_))).cloned().collect();
         if paths.local_node.has_ipv4() || !paths.accept_ra.is_empty() {
-            kernel = observe(&paths)?;
+            observed = observe(&paths)?;
         }
-        Ok(Self { paths, kernel })
+        Ok(Self { paths, kernel: observed })
     }
 }
 
@@ -231,7 +233,10 @@ impl Reconciler {
 
     /// Records the addresses at which other directors are realservers. They are never removed: a local node also serves without its daemon.
     pub fn add_directors<'a>(&mut self, addresses: impl Iterator<Item = &'a IpAddr>) {
-        addresses.for_each(|address| self.has_moved |= self.directors.insert(*address));
+        for address in addresses {
+            let is_new = self.directors.insert(*address);
+            self.has_moved |= is_new;
+        }
     }
 
     /// The routing problems that keep clients from getting answers.
@@ -359,21 +364,26 @@ impl Reconciler {
         // After a failure, the services may depend on changes that are still missing, such as sysctls.
         let has_failed = self.error.is_some() || self.next_retry.is_some();
         if has_failed || !ids.iter().all(|id| plan::is_self_contained(&self.desired, &self.state, *id)) {
-            return self.converge(observed, cause);
+            self.converge(observed, cause);
+            return;
         }
+
         let changes = self.service_changes(&observed, &ids);
         if changes.is_empty() {
-            return self.expiry.update(&self.desired, &observed);
+            self.expiry.update(&self.desired, &observed);
+            return;
         }
         let failures = match self.apply_round(&changes, &mut observed) {
             Ok(failures) => failures,
             Err(error) => return self.on_read_error(&error, cause),
         };
+
         // The `kernel` thread will not report the drift that was read back with the changes.
         let has_drift =
             !observed.has_same_host(&self.observed) || !self.service_changes(&observed, &ids).is_empty();
         if has_drift && failures.is_empty() {
-            return self.converge(observed, Cause::Drift);
+            self.converge(observed, Cause::Drift);
+            return;
         }
         self.report_failures(&failures, cause);
         self.settle(observed, cause);
@@ -445,8 +455,9 @@ impl Reconciler {
     /// Repairs at once what has changed outside IPVS, which the `kernel` thread would report up to 100 ms later.
     pub fn repair_host(&mut self, config: &Config, decisions: &Decisions) {
         let observed = self.kernel.lock().observe_host(&self.sysctls(&self.desired));
-        if !observed.is_ok_and(|observed| Arc::ptr_eq(&observed, &self.observed) || observed == self.observed)
-        {
+        let is_unchanged = observed
+            .is_ok_and(|observed| Arc::ptr_eq(&observed, &self.observed) || observed == self.observed);
+        if !is_unchanged {
             self.repair(config, decisions, Cause::Drift);
         }
     }
@@ -471,10 +482,12 @@ impl Reconciler {
         if !has_moved {
             return Ok(observed);
         }
+
         let paths = Paths::look_up(config, self.paths.examined.clone(), |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
         let accept_ra = std::mem::take(&mut self.paths.accept_ra);
         self.paths = Paths { accept_ra, local_node: self.paths.local_node.next(config, &observed), ..paths };
+
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         sources::track_connections(&mut self.desired, &self.state);
@@ -483,11 +496,12 @@ impl Reconciler {
 
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        let (instant, now) = (Instant::now(), BootTime::now());
-        let announcement = self
-            .address_watch
-            .poll_timeout()
-            .and_then(|at| (instant + at.since(now)).checked_sub(now.since(at)));
+        let now = Instant::now();
+        let boot_now = BootTime::now();
+        let to_instant = |at: BootTime| {
+            if at >= boot_now { Some(now + at.since(boot_now)) } else { now.checked_sub(boot_now.since(at)) }
+        };
+        let announcement = self.address_watch.poll_timeout().and_then(to_instant);
         let timeouts = [
             self.next_drain_check,
             self.next_renewal,
@@ -501,8 +515,12 @@ impl Reconciler {
 
     /// Does what is due: announcements, drains, expiries, renewals, and attempts after failures.
     pub fn on_timeout(&mut self, now: Instant, config: &Config, decisions: &Decisions) {
-        self.transmit(BootTime::now() + now.saturating_duration_since(Instant::now()));
-        if self.next_drain_check.take_if(|due| *due <= now).is_some() {
+        let is_due = |timer: Option<Instant>| timer.is_some_and(|due| due <= now);
+        let boot_now = BootTime::now() + now.saturating_duration_since(Instant::now());
+        self.transmit(boot_now);
+
+        if is_due(self.next_drain_check) {
+            self.next_drain_check = None;
             let services: Vec<_> = self.draining_services().collect();
             let observed = self.kernel.lock().refresh(&services);
             match observed {
@@ -513,17 +531,25 @@ impl Reconciler {
                 self.remove_drained_sources(config);
             }
         }
-        if self.expire(now) {
+
+        let has_read_kernel = self.expire(now);
+        if has_read_kernel {
             // The expiry has read the kernel, so the `kernel` thread will not report what other programs have changed meanwhile.
             self.repair(config, decisions, Cause::Drift);
         }
-        if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
-            self.repair(config, decisions, Cause::Drift);
+
+        if is_due(self.next_renewal) {
+            self.next_renewal = None;
+            let has_drift = self.renew_routes();
+            if has_drift {
+                self.repair(config, decisions, Cause::Drift);
+            }
         }
-        if self.next_retry.take_if(|due| *due <= now).is_some() {
+        if is_due(self.next_retry) {
+            self.next_retry = None;
             self.repair(config, decisions, Cause::Retry);
         }
-        if self.vip_routes.next_poll.is_some_and(|due| due <= now) {
+        if is_due(self.vip_routes.next_poll) {
             // A route can be gone because its VIP has just left.
             self.repair_host(config, decisions);
             self.update_vip_routes(now);
@@ -569,6 +595,7 @@ impl Reconciler {
             self.report_started_drains(&state, cause);
             self.save(state);
         }
+
         let mut failures = Vec::new();
         for round in 0..ATTEMPTS {
             let changes = plan::changes(&self.desired, &self.state, &observed, BootTime::now());
@@ -584,7 +611,7 @@ impl Reconciler {
                 self.report_drift(&changes, &observed);
             }
             match self.apply_round(&changes, &mut observed) {
-                Ok(new) => failures = new,
+                Ok(round_failures) => failures = round_failures,
                 Err(error) => return self.on_read_error(&error, cause),
             }
         }
@@ -633,34 +660,49 @@ impl Reconciler {
         self.expiry.remove_unknown(&mut state.hash_weights);
         self.report_ended_drains(&state);
         self.save(state);
+
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
         self.expiry.update(&self.desired, &observed);
-        if self
-            .rules
-            .as_mut()
-            .is_some_and(|rules| plan::adapt_rules(rules, &self.desired, &self.state, &observed))
-        {
-            self.request_rules();
+        if let Some(rules) = &mut self.rules {
+            let are_changed = plan::adapt_rules(rules, &self.desired, &self.state, &observed);
+            if are_changed {
+                self.request_rules();
+            }
         }
+
         if observed.addresses != self.observed.addresses {
             self.has_moved = true;
             // The gateway or the source of a route can need the address of another VIP.
             self.vip_routes.next_poll = None;
         }
-        if std::mem::replace(&mut self.observed, observed).links != self.observed.links {
+        let have_links_changed = observed.links != self.observed.links;
+        self.observed = observed;
+        if have_links_changed {
             self.watch_addresses();
         }
         self.update_vip_routes(Instant::now());
-        let is_advertising = !self.desired.routes.advertised.is_empty();
-        // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
-        self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
+        self.update_timers();
+    }
+
+    /// Starts or stops the timers for the renewal of advertised addresses and for drains.
+    fn update_timers(&mut self) {
+        if self.desired.routes.advertised.is_empty() {
+            self.next_renewal = None;
+        } else if self.next_renewal.is_none() {
+            // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
+            self.next_renewal = Some(Instant::now());
+        }
+
         let is_draining = self.draining_services().next().is_some()
             || self.translation_deadlines().next().is_some()
             || self.has_drained_sources();
-        // Frequent changes of other services must not postpone the end of a drain.
-        self.next_drain_check =
-            is_draining.then(|| self.next_drain_check.unwrap_or_else(|| Instant::now() + DRAIN_CHECK));
+        // A running timer stays: frequent changes of other services must not postpone the end of a drain.
+        if !is_draining {
+            self.next_drain_check = None;
+        } else if self.next_drain_check.is_none() {
+            self.next_drain_check = Some(Instant::now() + DRAIN_CHECK);
+        }
     }
 
     /// The sysctls that matter: those to set, and those to restore.
@@ -681,7 +723,8 @@ impl Reconciler {
     fn save(&mut self, state: State) {
         if state != self.state {
             self.store.save(&state);
-            (self.state, self.planned) = (state, None);
+            self.state = state;
+            self.planned = None;
         }
     }
 }

@@ -73,48 +73,69 @@ impl Reconciler {
 
     /// Applies the planned changes to the kernel, and rolls them back on failure. Returns a summary of the changes.
     pub async fn apply(&mut self, plan: Plan, cause: Cause) -> Result<String, ApplyError> {
-        if self.save_plan(&plan) && !self.is_configured() {
+        let changes_ownership = self.save_plan(&plan);
+        if changes_ownership && !self.is_configured() {
             // Ignore a failure to write the state file: the store reports it, and retries.
-            drop(self.store.flushed(START_TIMEOUT).await);
+            let _ = self.store.flushed(START_TIMEOUT).await;
         }
         let summary = plan.summary();
         let Plan { paths, desired, state, before, changes, rules, cut, .. } = plan;
         let changes = self.expiry.restrict(changes, &before, &desired);
+
         // An address that the active configuration could not add either is no reason to reject the new configuration.
-        let fails_already = |change: &KernelChange| matches!(change, KernelChange::AddAddress(address) if self.desired.addresses.contains(address));
+        let fails_already = |change: &KernelChange| match change {
+            KernelChange::AddAddress(address) => self.desired.addresses.contains(address),
+            _ => false,
+        };
         let (failing, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(fails_already);
+
+        // The NAT rules are installed before the first address is added.
         let adds_address = |change: &KernelChange| matches!(change, KernelChange::AddAddress(_));
-        let (first, addresses) =
-            changes.split_at(changes.iter().position(adds_address).unwrap_or(changes.len()));
-        let (mut first, mut last) = (Cow::Borrowed(first), addresses.to_vec());
+        let first_address = changes.iter().position(adds_address).unwrap_or(changes.len());
+        let (before_rules, after_rules) = changes.split_at(first_address);
+        let mut before_rules = Cow::Borrowed(before_rules);
+        let mut after_rules = after_rules.to_vec();
         // A service that loses its clients to another mark, or to none, must serve until the rules are installed.
-        if !(state.marks.is_empty() && self.state.marks.is_empty()) {
-            last.splice(0..0, take_former_services(first.to_mut(), &desired));
+        if !state.marks.is_empty() || !self.state.marks.is_empty() {
+            let former_services = take_former_services(before_rules.to_mut(), &desired);
+            if let Some(change) = former_services {
+                after_rules.insert(0, change);
+            }
         }
-        let mut applied = self.make_changes(&first, &rules).await;
+
+        let mut applied = self.make_changes(&before_rules, &rules).await;
         let is_ready = applied.actual.is_ok() && applied.failures.is_empty();
-        if is_ready && !last.is_empty() {
-            applied = self.kernel.lock().apply(&last);
+        if is_ready && !after_rules.is_empty() {
+            applied = self.kernel.lock().apply(&after_rules);
         }
+
         // At start-up, an address that cannot be added must not keep the other VIPs from being served.
         let tolerates_failures = is_ready && !self.is_configured();
         let Applied { actual, mut failures } = applied;
         // If the kernel cannot be read back, it is unknown which changes were made, so treat that as a race.
-        failures.extend(actual.as_ref().err().cloned().map(Failure::Raced));
+        if let Err(error) = &actual {
+            failures.push(Failure::Raced(error.clone()));
+        }
         let after = match actual {
             Ok(after) if failures.is_empty() || tolerates_failures => after,
             actual => {
-                failures.extend(self.undo(&desired, &state, &before, actual)?);
+                let undo_failures = self.undo(&desired, &state, &before, actual)?;
+                failures.extend(undo_failures);
                 return Err(ApplyError::Failed(failures));
             }
         };
+
         self.expiry.note_deletions(&changes, &before);
         self.observed = before;
         if !cut {
             self.report_started_drains(&state, cause);
         }
-        (self.desired, self.state, self.rules, self.paths) = (desired, state, Some(rules), paths);
+        self.desired = desired;
+        self.state = state;
+        self.rules = Some(rules);
+        self.paths = paths;
         self.planned = None;
+
         self.watch_addresses();
         self.announce_changes(&changes);
         self.check_flows_after(&changes);
@@ -137,8 +158,14 @@ impl Reconciler {
         self.request_rules();
         // The snapshot for the rollback also has the sysctls that the kernel has overwritten as a side effect.
         let sysctls = self.sysctls(desired).into_iter().chain(before.sysctls.keys().cloned()).collect();
-        let after = self.kernel.lock().observe(&sysctls).or_else(|error| after.map_err(|_| error))?;
+        let observed = self.kernel.lock().observe(&sysctls);
+        let after = match observed {
+            Ok(observed) => observed,
+            // Fall back on what was read back with the changes.
+            Err(error) => after.map_err(|_| error)?,
+        };
         let failures = self.kernel.lock().apply(&plan::undo(desired, state, before, &after)).failures;
+
         if plan::hash_weights(desired, before) != self.state.hash_weights {
             // The failed plan may have changed the `mh` weights in the kernel. Forget them, so that the next update sets them again.
             self.state.hash_weights.clear();
@@ -151,21 +178,23 @@ impl Reconciler {
     /// Makes the kernel changes that precede adding addresses, and installs the NAT rules after old addresses are gone.
     async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Applied {
         // A connection that began between this sysctl and the rules would be tracked, and could get another program's source NAT.
+        let starts_tracking = changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into()));
         if self.is_configured()
-            && changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into()))
-            && let Err(what) = self.install_rules(rules).await
+            && starts_tracking
+            && let Err(error) = self.install_rules(rules).await
         {
             return Applied {
                 actual: Ok(Arc::clone(&self.observed)),
-                failures: vec![Failure::Refused(what)],
+                failures: vec![Failure::Refused(error)],
             };
         }
+
         let mut applied = self.kernel.lock().apply(changes);
         if applied.actual.is_ok()
             && applied.failures.is_empty()
-            && let Err(what) = self.install_rules(rules).await
+            && let Err(error) = self.install_rules(rules).await
         {
-            applied.failures.push(Failure::Refused(what));
+            applied.failures.push(Failure::Refused(error));
         }
         applied
     }
@@ -180,7 +209,7 @@ impl Reconciler {
         }
         if rules.has_local_node() {
             // The configuration does not ask for local-node rules, so their failure only shows as a problem in the status.
-            drop(self.nat.installed(revision).await);
+            let _ = self.nat.installed(revision).await;
         }
         Ok(())
     }
@@ -188,7 +217,9 @@ impl Reconciler {
     /// Requests the active configuration's NAT rules again or, without a configuration, the rules that the last run left.
     pub(super) fn request_rules(&self) {
         match &self.rules {
-            Some(rules) => drop(self.nat.configure(rules.clone())),
+            Some(rules) => {
+                let _revision = self.nat.configure(rules.clone());
+            }
             None => self.nat.restore(),
         }
     }

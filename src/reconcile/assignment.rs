@@ -25,14 +25,17 @@ impl Plan {
                 services.entry(&info.name).or_default().push(before.moved_clients(&after));
             }
         }
-        let line = |(name, moved): (&Name, Vec<usize>)| {
-            // The share of reassigned clients in thousandths, rounded up.
-            let share = moved.iter().sum::<usize>().div_ceil(10 * moved.len());
-            let text =
-                format!("service {name}: {}.{} % of clients get another realserver", share / 10, share % 10);
-            (share > 0).then_some(text)
-        };
-        services.into_iter().filter_map(line).collect()
+
+        let mut lines = Vec::new();
+        for (name, shares) in services {
+            // The average over the IPVS services, converted from ten-thousandths and rounded up.
+            let per_mille = shares.iter().sum::<usize>().div_ceil(10 * shares.len());
+            if per_mille > 0 {
+                let percent = format!("{}.{}", per_mille / 10, per_mille % 10);
+                lines.push(format!("service {name}: {percent} % of clients get another realserver"));
+            }
+        }
+        lines
     }
 }
 

@@ -34,15 +34,7 @@ pub(super) enum KernelObject {
 pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> Vec<Difference> {
     let mut services: BTreeMap<ServiceId, ServiceDifference> = BTreeMap::new();
     let mut differences = Vec::new();
-    let (mut removed, mut added) = (BTreeSet::new(), BTreeSet::new());
-    for change in changes {
-        match change {
-            KernelChange::RemoveAddress(address) => _ = removed.insert(address),
-            KernelChange::AddAddress(address) => _ = added.insert(address),
-            _ => {}
-        }
-    }
-    let moved = &removed & &added;
+    let moved = readded_addresses(changes);
     for change in changes {
         match change {
             KernelChange::Table(ops) => {
@@ -51,30 +43,48 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
                 }
             }
             KernelChange::Sysctl(sysctl, value) => {
-                let found = observed.sysctls.get(sysctl).map(|it| format!("{it}, ")).unwrap_or_default();
+                let found =
+                    observed.sysctls.get(sysctl).map(|current| format!("{current}, ")).unwrap_or_default();
                 differences.push(of_host(sysctl, &format!("was {found}not {value}")));
             }
             KernelChange::Withdraw(to) => differences.push(of_host(to, "was advertised")),
             KernelChange::Advertise(to) => differences.push(of_host(to, "was not advertised")),
             KernelChange::AddLocalRoute(to) => differences.push(of_host(to, "had no local route")),
             KernelChange::RemoveLocalRoute(to) => differences.push(of_host(to, "had a local route")),
-            KernelChange::RemoveInterface(it) => differences.push(of_host(it, "was not needed")),
-            KernelChange::RemoveAddress(it) if moved.contains(it) => {
-                differences.push(of_host(it, "came before this machine's own address"));
+            KernelChange::RemoveInterface(name) => differences.push(of_host(name, "was not needed")),
+            KernelChange::RemoveAddress(address) if moved.contains(address) => {
+                differences.push(of_host(address, "came before this machine's own address"));
             }
-            KernelChange::RemoveAddress(it) => differences.push(of_host(it, "was not in the file")),
-            KernelChange::AddAddress(it) if moved.contains(it) => {}
-            KernelChange::AddAddress(it) => differences.push(Difference {
-                object: KernelObject::MissingAddress(it.clone()),
+            KernelChange::RemoveAddress(address) => differences.push(of_host(address, "was not in the file")),
+            KernelChange::AddAddress(address) if moved.contains(address) => {}
+            KernelChange::AddAddress(address) => differences.push(Difference {
+                object: KernelObject::MissingAddress(address.clone()),
                 found: "was missing".into(),
             }),
         }
     }
-    differences.extend(services.into_iter().map(|(id, differences)| Difference {
-        object: KernelObject::Service(id),
-        found: differences.to_string(),
-    }));
+    for (id, service) in services {
+        differences.push(Difference { object: KernelObject::Service(id), found: service.to_string() });
+    }
     differences
+}
+
+/// The addresses that `changes` remove and add again.
+fn readded_addresses(changes: &[KernelChange]) -> BTreeSet<&InterfaceAddress> {
+    let mut removed = BTreeSet::new();
+    let mut added = BTreeSet::new();
+    for change in changes {
+        match change {
+            KernelChange::RemoveAddress(address) => {
+                removed.insert(address);
+            }
+            KernelChange::AddAddress(address) => {
+                added.insert(address);
+            }
+            _ => {}
+        }
+    }
+    &removed & &added
 }
 
 fn of_host(object: impl fmt::Display, found: &str) -> Difference {
@@ -85,33 +95,44 @@ fn of_host(object: impl fmt::Display, found: &str) -> Difference {
 #[derive(Default)]
 struct ServiceDifference {
     service: Option<String>,
-    /// The observed and the desired destination of each realserver. `None` means that the realserver is absent.
-    realservers: BTreeMap<Endpoint, (Option<Destination>, Option<Destination>)>,
+    realservers: BTreeMap<Endpoint, RealserverDifference>,
+}
+
+/// The observed and the desired destination of a realserver. `None` means that the realserver is absent.
+struct RealserverDifference {
+    found: Option<Destination>,
+    wanted: Option<Destination>,
 }
 
 impl ServiceDifference {
     fn note(&mut self, op: &Op, observed: &Table) {
         let present = observed.get(&op.service());
-        let (endpoint, wanted) = match op {
-            Op::AddService(..) => return self.service = Some("was missing".into()),
-            Op::DeleteService(_) => return self.service = Some("was not in the file".into()),
+        let mut note_realserver = |endpoint: &Endpoint, wanted| {
+            let found = present.and_then(|entry| entry.destinations.get(endpoint)).copied();
+            self.realservers.insert(*endpoint, RealserverDifference { found, wanted });
+        };
+        match op {
+            Op::AddService(..) => self.service = Some("was missing".into()),
+            Op::DeleteService(_) => self.service = Some("was not in the file".into()),
             Op::EditService(_, wanted) => {
-                return self.service = present.map(|bound| difference_of_services(&bound.service, wanted));
+                self.service = present.map(|entry| difference_of_services(&entry.service, wanted));
             }
             Op::AddDestination { endpoint, destination, .. }
-            | Op::EditDestination { endpoint, destination, .. } => (endpoint, Some(*destination)),
-            Op::DeleteDestination { endpoint, .. } => (endpoint, None),
-        };
-        let found = present.and_then(|bound| bound.destinations.get(endpoint)).copied();
-        self.realservers.insert(*endpoint, (found, wanted));
+            | Op::EditDestination { endpoint, destination, .. } => {
+                note_realserver(endpoint, Some(*destination));
+            }
+            Op::DeleteDestination { endpoint, .. } => note_realserver(endpoint, None),
+        }
     }
 }
 
 impl fmt::Display for ServiceDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut missing, mut surplus, mut changed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut surplus = Vec::new();
+        let mut changed = Vec::new();
         for (endpoint, realserver) in &self.realservers {
-            match realserver {
+            match (&realserver.found, &realserver.wanted) {
                 (None, _) => missing.push(endpoint),
                 (_, None) => surplus.push(endpoint),
                 (Some(found), Some(wanted)) if found == wanted => {}
@@ -120,6 +141,7 @@ impl fmt::Display for ServiceDifference {
                 }
             }
         }
+
         let lists = [named("missing: ", &missing), named("not in the file: ", &surplus), named("", &changed)];
         let parts: Vec<String> = self.service.iter().cloned().chain(lists.into_iter().flatten()).collect();
         if parts.is_empty() {
@@ -167,26 +189,12 @@ pub fn summary(changes: &[KernelChange]) -> String {
             KernelChange::Withdraw(_) | KernelChange::RemoveLocalRoute(_) => count(Verb::Removed, "route"),
             KernelChange::RemoveInterface(_) => count(Verb::Removed, "interface"),
             KernelChange::Table(ops) => {
-                let mut objects = BTreeMap::new();
-                for op in ops {
-                    let (endpoint, verb) = match op {
-                        Op::AddService(..) => (None, Verb::Added),
-                        Op::EditService(..) => (None, Verb::Changed),
-                        Op::DeleteService(_) => (None, Verb::Removed),
-                        Op::AddDestination { endpoint, .. } => (Some(endpoint), Verb::Added),
-                        Op::EditDestination { endpoint, .. } => (Some(endpoint), Verb::Changed),
-                        Op::DeleteDestination { endpoint, .. } => (Some(endpoint), Verb::Removed),
-                    };
-                    // With several operations on one object, the first decides, except that a deletion and re-addition count as a change.
-                    let again = |first: &mut Verb| *first = (*first).min(Verb::Changed);
-                    objects.entry((op.service(), endpoint)).and_modify(again).or_insert(verb);
-                }
-                for ((id, endpoint), verb) in objects {
-                    match (is_path_check(id), endpoint) {
-                        (false, None) => count(verb, "service"),
-                        (false, Some(_)) => count(verb, "realserver"),
-                        (true, None) => count(verb, "check through the VIP"),
-                        (true, Some(_)) => {}
+                for ((id, endpoint), verb) in verbs_by_object(ops) {
+                    match endpoint {
+                        None if is_path_check(id) => count(verb, "check through the VIP"),
+                        Some(_) if is_path_check(id) => {}
+                        None => count(verb, "service"),
+                        Some(_) => count(verb, "realserver"),
                     }
                 }
             }
@@ -195,16 +203,45 @@ pub fn summary(changes: &[KernelChange]) -> String {
     if counts.is_empty() {
         return "nothing to change".into();
     }
-    let part = |((verb, noun), count): (&(Verb, &str), &usize)| {
-        let (noun, rest) = noun.split_at(noun.find(' ').unwrap_or(noun.len()));
-        let plural = match (count, noun.ends_with('s')) {
-            (1, _) => "",
-            (_, true) => "es",
-            (_, false) => "s",
+    let parts: Vec<_> = counts
+        .into_iter()
+        .map(|((verb, noun), count)| format!("{} {verb}", with_count(count, noun)))
+        .collect();
+    parts.join(", ")
+}
+
+/// What `ops` do to each service, whose key has no endpoint, and to each destination.
+fn verbs_by_object(ops: &[Op]) -> BTreeMap<(ServiceId, Option<&Endpoint>), Verb> {
+    let mut verbs = BTreeMap::new();
+    for op in ops {
+        let (endpoint, verb) = match op {
+            Op::AddService(..) => (None, Verb::Added),
+            Op::EditService(..) => (None, Verb::Changed),
+            Op::DeleteService(_) => (None, Verb::Removed),
+            Op::AddDestination { endpoint, .. } => (Some(endpoint), Verb::Added),
+            Op::EditDestination { endpoint, .. } => (Some(endpoint), Verb::Changed),
+            Op::DeleteDestination { endpoint, .. } => (Some(endpoint), Verb::Removed),
         };
-        format!("{count} {noun}{plural}{rest} {verb}")
-    };
-    counts.iter().map(part).collect::<Vec<_>>().join(", ")
+        // With several operations on one object, the first decides, except that a deletion and re-addition count as a change.
+        let object = (op.service(), endpoint);
+        let combined_verb = match verbs.get(&object) {
+            None => verb,
+            Some(Verb::Removed) => Verb::Changed,
+            Some(&first) => first,
+        };
+        verbs.insert(object, combined_verb);
+    }
+    verbs
+}
+
+/// A number and a phrase whose first word takes the plural: `2 checks through the VIP`.
+fn with_count(count: usize, phrase: &str) -> String {
+    if count == 1 {
+        return format!("1 {phrase}");
+    }
+    let (noun, rest) = phrase.split_at(phrase.find(' ').unwrap_or(phrase.len()));
+    let plural = if noun.ends_with('s') { "es" } else { "s" };
+    format!("{count} {noun}{plural}{rest}")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]

@@ -113,9 +113,10 @@ pub fn desired(
 ) -> Desired {
     let (table, check_sources) = path_checks::requirements(config, &paths.examined, slots);
     let services =
-        table.iter().map(|(id, it)| (*id, ServiceInfo::of_path_check(it.destinations.keys().copied())));
+        table.iter().map(|(id, entry)| (*id, ServiceInfo::of_path_check(entry.destinations.keys().copied())));
     let mut desired =
         Desired { services: services.collect(), table, routes, check_sources, ..Desired::default() };
+
     for service in &config.services {
         desired.update_table(service, decisions.get(&service.name));
         for &id in &service.ids {
@@ -128,19 +129,18 @@ pub fn desired(
             desired.services.insert(id, info);
         }
     }
-    let addresses = match config.cluster {
-        None => &mut desired.addresses,
-        Some(_) => &mut desired.cluster_addresses,
-    };
-    for vip in config.vips.iter().filter(|_| !config.is_witness) {
-        let interface = &vip.interface;
-        addresses
-            .extend(vip.addresses.iter().map(|&net| InterfaceAddress { interface: interface.clone(), net }));
-    }
-    desired.unprobed = config.unprobed_addresses();
+
     if !config.is_witness {
+        let addresses =
+            if config.cluster.is_some() { &mut desired.cluster_addresses } else { &mut desired.addresses };
+        for vip in &config.vips {
+            for &net in &vip.addresses {
+                addresses.insert(InterfaceAddress { interface: vip.interface.clone(), net });
+            }
+        }
         desired.vip_routing = vip_routes::of_config(config);
     }
+    desired.unprobed = config.unprobed_addresses();
     desired.addresses.extend(paths.local_node.addresses.iter().cloned());
     desired.own_services.clone_from(&paths.local_node.services);
     desired.sysctls = sysctls(config, paths);
@@ -153,7 +153,7 @@ pub(super) fn members(service: &VirtualService, id: ServiceId) -> BTreeSet<Endpo
     let fallback = service.fallback.filter(|fallback| fallback.serves(id));
     realservers
         .chain(fallback.map(|fallback| fallback.endpoint))
-        .map(|it| service.destination(id, it))
+        .map(|server| service.destination(id, server))
         .collect()
 }
 
@@ -164,7 +164,9 @@ impl Desired {
     pub fn selection<'a>(&self, ids: impl IntoIterator<Item = &'a ServiceId>) -> u32 {
         let ids: BTreeSet<_> = ids.into_iter().collect();
         let mut digest = Sha256::new();
-        ids.into_iter().filter_map(|id| self.assignments.get(id)).for_each(|part| digest.update(part));
+        for assignment in ids.into_iter().filter_map(|id| self.assignments.get(id)) {
+            digest.update(assignment);
+        }
         let [a, b, c, d, ..]: [u8; 32] = digest.finalize().into();
         u32::from_be_bytes([a, b, c, d])
     }
@@ -189,35 +191,22 @@ impl Desired {
     /// Updates a service's entries in the desired IPVS table from `decision`. Without a decision, all its realservers serve.
     pub fn update_table(&mut self, service: &VirtualService, decision: Option<&Decision<Name>>) {
         for &id in &service.ids {
-            let at = |server| service.destination(id, server);
+            let endpoint_of = |server| service.destination(id, server);
             let mut entry = ServiceEntry::new(service.definition_of(id));
             entry.destinations = service
                 .realservers_of(id)
-                .filter_map(|realserver| Some((at(realserver.endpoint), destination(realserver, decision)?)))
-                .collect();
-            // Waiting realservers get no share of the `mh` lookup table: IPVS refuses the clients that it assigns to a quiesced realserver.
-            let is_waiting = |realserver: &&Realserver| {
-                let member = decision.and_then(|decision| decision.members.get(&realserver.name));
-                member.is_some_and(|member| match member.reason {
-                    Reason::AwaitingFirstChecks => service.policy.on_failure == OnFailure::Remove,
-                    reason => reason == Reason::Backup,
+                .filter_map(|realserver| {
+                    Some((endpoint_of(realserver.endpoint), destination(realserver, decision)?))
                 })
-            };
-            let weights = service.definition.uses_maglev().then(|| {
-                hash_weights(
-                    service
-                        .realservers_of(id)
-                        .filter(|realserver| !is_waiting(realserver))
-                        .map(|it| (at(it.endpoint), it)),
-                    decision,
-                    &entry,
-                )
-            });
+                .collect();
+            let weights =
+                service.definition.uses_maglev().then(|| hash_weights(service, id, decision, &entry));
             if decision.is_some_and(|decision| decision.substitute == Some(Substitute::Fallback))
                 && let Some(fallback) = service.fallback.filter(|fallback| fallback.serves(id))
             {
-                entry.destinations.insert(at(fallback.endpoint), fallback.destination);
+                entry.destinations.insert(endpoint_of(fallback.endpoint), fallback.destination);
             }
+
             if decision.is_some_and(|decision| is_understaffed(service, id, decision, &entry)) {
                 self.understaffed.insert(id);
             } else {
@@ -225,15 +214,24 @@ impl Desired {
             }
             if let Some(weights) = weights {
                 self.assignments.insert(id, assignment_digest(id, &entry, &weights));
-                self.hash_weights.remove(&id);
-                self.hash_weights.extend((!weights.is_empty()).then_some((id, weights)));
+                if weights.is_empty() {
+                    self.hash_weights.remove(&id);
+                } else {
+                    self.hash_weights.insert(id, weights);
+                }
             }
+
             let failed: BTreeMap<_, _> = service
                 .realservers_of(id)
-                .filter_map(|it| Some((at(it.endpoint), failed(it, decision?)?)))
+                .filter_map(|realserver| {
+                    Some((endpoint_of(realserver.endpoint), failed(realserver, decision?)?))
+                })
                 .collect();
-            self.failed.remove(&id);
-            self.failed.extend((!failed.is_empty()).then_some((id, failed)));
+            if failed.is_empty() {
+                self.failed.remove(&id);
+            } else {
+                self.failed.insert(id, failed);
+            }
             self.table.insert(id, entry);
         }
     }
@@ -263,10 +261,12 @@ fn is_understaffed(
 ) -> bool {
     let will_serve = |realserver: &Realserver| {
         let member = decision.members.get(&realserver.name);
-        member.is_some_and(|it| it.full_weight > 0 && matches!(it.status, Status::Probing | Status::Down))
+        member.is_some_and(|member| {
+            member.full_weight > 0 && matches!(member.status, Status::Probing | Status::Down)
+        })
     };
     decision.substitute == Some(Substitute::Retiring)
-        || !has_server(entry) && service.realservers_of(id).any(will_serve)
+        || (!has_server(entry) && service.realservers_of(id).any(will_serve))
 }
 
 /// A digest of all that determines the assignment of clients to the realservers of a service.
@@ -284,17 +284,32 @@ fn assignment_digest(
 }
 
 /// The full weights of a service's quiesced realservers, by which they keep their share of the `mh` lookup table.
-fn hash_weights<'a>(
-    realservers: impl Iterator<Item = (Endpoint, &'a Realserver)>,
+fn hash_weights(
+    service: &VirtualService,
+    id: ServiceId,
     decision: Option<&Decision<Name>>,
     entry: &ServiceEntry,
 ) -> BTreeMap<Endpoint, u32> {
-    let weight = |(endpoint, realserver): (Endpoint, &Realserver)| {
-        let weight = decision?.members.get(&realserver.name)?.full_weight;
-        let is_quiesced = entry.destinations.get(&endpoint)?.weight == Weight::QUIESCED;
-        (is_quiesced && weight > 0).then_some((endpoint, weight))
-    };
-    realservers.filter_map(weight).collect()
+    let mut weights = BTreeMap::new();
+    let Some(decision) = decision else { return weights };
+    for realserver in service.realservers_of(id) {
+        let Some(member) = decision.members.get(&realserver.name) else { continue };
+        // Waiting realservers get no share of the `mh` lookup table: IPVS refuses the clients that it assigns to a quiesced realserver.
+        let is_waiting = match member.reason {
+            Reason::AwaitingFirstChecks => service.policy.on_failure == OnFailure::Remove,
+            Reason::Backup => true,
+            _ => false,
+        };
+        if is_waiting || member.full_weight == 0 {
+            continue;
+        }
+        let endpoint = service.destination(id, realserver.endpoint);
+        if entry.destinations.get(&endpoint).is_some_and(|destination| destination.weight == Weight::QUIESCED)
+        {
+            weights.insert(endpoint, member.full_weight);
+        }
+    }
+    weights
 }
 
 /// A realserver's IPVS destination according to `decision`. `None` if the realserver should be absent from the table.
@@ -310,11 +325,32 @@ fn destination(realserver: &Realserver, decision: Option<&Decision<Name>>) -> Op
 }
 
 /// The sysctls that a configuration needs, with their values.
-///
-/// NAT needs forwarding. If realservers and clients are on the same network, the kernel must not send ICMP redirects, since replies would
-/// bypass the director. Monitors that are programs have no capabilities, and may use ping.
 #[must_use]
 pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
+    let mut sysctls = forwarding_sysctls(config, paths);
+    sysctls.extend(ipvs_sysctls(config));
+
+    sysctls.extend(
+        paths.accept_local.iter().map(|interface| (Sysctl::AcceptLocal(interface.clone()), true.into())),
+    );
+    if paths.local_node.has_ipv4() {
+        sysctls.insert(Sysctl::ArpIgnoreAll, true.into());
+        sysctls.insert(Sysctl::ArpAnnounceAll, ANNOUNCE_BEST_ADDRESS.into());
+        // The route to the VIP leads to `lo`, so a strict `rp_filter` would drop the answers to checks through it.
+        let loose = paths.accept_local.union(&paths.local_node.other_interfaces);
+        sysctls.extend(loose.map(|interface| (Sysctl::RpFilter(interface.clone()), LOOSE_FILTER.into())));
+    }
+
+    // Monitors that are programs have no capabilities, and may use ping.
+    if config.services.iter().any(VirtualService::runs_programs) {
+        sysctls.insert(Sysctl::PingGroupRange, PING_GROUP_RANGE.into());
+    }
+    sysctls
+}
+
+/// NAT needs forwarding. If realservers and clients are on the same network, the kernel must not send ICMP redirects, since replies would
+/// bypass the director.
+fn forwarding_sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     let forwards_by_nat = |family| {
         config
             .services
@@ -323,36 +359,37 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
             .flat_map(|service| &service.realservers)
             .any(|realserver| realserver.destination.forward == Forward::Masquerade)
     };
-    let (nat4, nat6) = (forwards_by_nat(Family::V4), forwards_by_nat(Family::V6));
+    let nat4 = forwards_by_nat(Family::V4);
+    let nat6 = forwards_by_nat(Family::V6);
+    let masquerades = |family| {
+        let mut sources = config.host.masquerade.iter().filter_map(|traffic| traffic.source);
+        sources.any(|net| Family::from(net.addr()) == family)
+    };
 
     let mut sysctls = BTreeMap::new();
-    let masquerades = |v4| {
-        let nets = config.host.masquerade.iter().filter_map(|traffic| traffic.source);
-        nets.map(|net| net.addr().is_ipv4()).any(|it| it == v4)
-    };
+    if config.host.ip_forward.unwrap_or_else(|| nat4 || masquerades(Family::V4)) {
+        sysctls.insert(Sysctl::Ipv4Forward, true.into());
+    }
+    if (nat6 || masquerades(Family::V6)) && config.host.ip_forward != Some(false) {
+        sysctls.insert(Sysctl::Ipv6Forward, true.into());
+        sysctls.extend(paths.accept_ra.iter().map(|sysctl| (sysctl.clone(), ACCEPT_RA_AS_ROUTER.into())));
+    }
+    let sends_redirects = config.host.send_redirects.unwrap_or(!nat4);
+    if !sends_redirects {
+        let interfaces = paths.egress.iter().chain(config.vips.iter().map(|vip| &vip.interface));
+        sysctls.extend(interfaces.map(|interface| (Sysctl::SendRedirects(interface.clone()), false.into())));
+        sysctls.insert(Sysctl::SendRedirectsAll, false.into());
+    }
+    sysctls
+}
+
+/// The settings of IPVS itself.
+fn ipvs_sysctls(config: &Config) -> BTreeMap<Sysctl, Value> {
+    let mut sysctls = BTreeMap::new();
     if config.tracks_connections() {
         sysctls.insert(Sysctl::IpvsConntrack, true.into());
     }
-    if config.host.ip_forward.unwrap_or_else(|| nat4 || masquerades(true)) {
-        sysctls.insert(Sysctl::Ipv4Forward, true.into());
-    }
-    if (nat6 || masquerades(false)) && config.host.ip_forward != Some(false) {
-        sysctls.insert(Sysctl::Ipv6Forward, true.into());
-        sysctls.extend(paths.accept_ra.iter().map(|it| (it.clone(), ACCEPT_RA_AS_ROUTER.into())));
-    }
-    if !config.host.send_redirects.unwrap_or(!nat4) {
-        let used = paths.egress.iter().chain(config.vips.iter().map(|vip| &vip.interface));
-        sysctls.extend(used.map(|interface| (Sysctl::SendRedirects(interface.clone()), false.into())));
-        sysctls.insert(Sysctl::SendRedirectsAll, false.into());
-    }
-    sysctls.extend(paths.accept_local.iter().map(|it| (Sysctl::AcceptLocal(it.clone()), true.into())));
-    if paths.local_node.has_ipv4() {
-        sysctls.insert(Sysctl::ArpIgnoreAll, true.into());
-        sysctls.insert(Sysctl::ArpAnnounceAll, ANNOUNCE_BEST_ADDRESS.into());
-        // The route to the VIP leads to `lo`, so a strict `rp_filter` would drop the answers to checks through it.
-        let loose = paths.accept_local.union(&paths.local_node.other_interfaces);
-        sysctls.extend(loose.map(|it| (Sysctl::RpFilter(it.clone()), LOOSE_FILTER.into())));
-    }
+
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
     if forwarding().next().is_some() {
         // With `expire_nodest_conn=1`, each deletion would end the connections of realservers that may return, and of realservers that are
@@ -360,18 +397,21 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
         sysctls.insert(Sysctl::ExpireNodestConn, config.host.expire_nodest_conn.unwrap_or(false).into());
     }
     let mut realservers = forwarding().flat_map(|service| &service.realservers);
-    let is_direct =
-        realservers.any(|it| matches!(it.destination.forward, Forward::Route | Forward::Tunnel(_)));
+    let is_direct = realservers
+        .any(|realserver| matches!(realserver.destination.forward, Forward::Route | Forward::Tunnel(_)));
     let reuse_mode = config.host.conn_reuse_mode.or_else(|| is_direct.then_some(REUSE_AFTER_FIN));
-    sysctls.extend(reuse_mode.map(|mode| (Sysctl::ConnReuseMode, mode.into())));
+    if let Some(mode) = reuse_mode {
+        sysctls.insert(Sysctl::ConnReuseMode, mode.into());
+    }
+
     let Timeouts { tcp, tcp_fin, udp } = config.host.timeouts;
     let timeouts = [(Sysctl::TcpTimeout, tcp), (Sysctl::TcpFinTimeout, tcp_fin), (Sysctl::UdpTimeout, udp)];
-    sysctls.extend(
-        timeouts.into_iter().filter(|(_, seconds)| *seconds > 0).map(|(it, seconds)| (it, seconds.into())),
-    );
-    if config.services.iter().any(VirtualService::runs_programs) {
-        sysctls.insert(Sysctl::PingGroupRange, PING_GROUP_RANGE.into());
+    for (sysctl, seconds) in timeouts {
+        if seconds > 0 {
+            sysctls.insert(sysctl, seconds.into());
+        }
     }
+
     if !config.routed_vips.is_empty() {
         // Routers can send packets of a connection to a director that has not seen its beginning, and ICMP errors, too.
         sysctls.insert(Sysctl::SloppyTcp, true.into());

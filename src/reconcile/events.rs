@@ -31,7 +31,9 @@ impl Reconciler {
             KernelChange::RemoveAddress(address) if self.desired.is_for_local_node(address) => None,
             change => Some(change.clone()),
         };
-        let differences = differences(&changes.iter().filter_map(drift).collect::<Vec<_>>(), observed);
+        let repairs: Vec<_> = changes.iter().filter_map(drift).collect();
+
+        let differences = differences(&repairs, observed);
         let others = differences.len().saturating_sub(MAX_EVENTS);
         for Difference { object, found, .. } in differences.into_iter().take(MAX_EVENTS) {
             let (object, subkind) = match object {
@@ -54,22 +56,27 @@ impl Reconciler {
 
     /// Records one event for each service with realservers that drain in `state` but not in `other`.
     fn report_drains(&self, kind: Kind, state: &State, other: &State, what: &str, cause: Cause) {
-        let drains =
-            state.services.iter().filter(|(id, _)| !is_path_check(**id)).filter_map(|(id, owned)| {
-                let others = other.services.get(id).map(|owned| &owned.draining);
-                let present = self.observed.table.get(id).map(|service| &service.destinations);
-                let is_reported = |realserver: &&Endpoint| {
-                    present.is_some_and(|present| present.contains_key(*realserver))
-                        && others.is_none_or(|others| !others.contains_key(*realserver))
-                };
-                let realservers: Vec<_> = owned.draining.keys().filter(is_reported).collect();
-                (!realservers.is_empty()).then_some((id, owned, realservers))
-            });
+        let mut drains = Vec::new();
+        for (id, owned) in state.services.iter().filter(|(id, _)| !is_path_check(**id)) {
+            let Some(entry) = self.observed.table.get(id) else { continue };
+            let drains_in_other = |realserver| {
+                other.services.get(id).is_some_and(|service| service.draining.contains_key(realserver))
+            };
+            let realservers: Vec<_> = owned
+                .draining
+                .keys()
+                .filter(|realserver| {
+                    entry.destinations.contains_key(*realserver) && !drains_in_other(*realserver)
+                })
+                .collect();
+            if !realservers.is_empty() {
+                drains.push((id, owned, realservers));
+            }
+        }
+
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
-            (
-                Object::IpvsService(owned.name.clone(), id.to_string()),
-                format!("{what} {}", listed(&realservers, MAX_NAMES)),
-            )
+            let object = Object::IpvsService(owned.name.clone(), id.to_string());
+            (object, format!("{what} {}", listed(&realservers, MAX_NAMES)))
         };
         self.events.record_all(kind, drains, describe, "not listed", cause);
     }
@@ -83,14 +90,14 @@ impl Reconciler {
         if foreign == self.foreign {
             return;
         }
-        let changes = [
-            (Kind::ForeignAppeared, &foreign - &self.foreign, "not created by lvsd; ignored"),
-            (Kind::ForeignGone, &self.foreign - &foreign, "gone"),
-        ];
-        for (kind, services, what) in changes {
-            let services = services.iter().filter(|id| !is_owned(id));
+
+        let record = |kind, mut services: BTreeSet<ServiceId>, what: &str| {
+            // A service that lvsd has taken over is no longer foreign, but is not gone.
+            services.retain(|id| !is_owned(&id));
             self.events.record_all(kind, services, |id| (id.to_string(), what.to_owned()), what, cause);
-        }
+        };
+        record(Kind::ForeignAppeared, &foreign - &self.foreign, "not created by lvsd; ignored");
+        record(Kind::ForeignGone, &self.foreign - &foreign, "gone");
         self.foreign = foreign;
     }
 
@@ -99,17 +106,16 @@ impl Reconciler {
         let interfaces = self.desired.addresses.iter().map(|address| &address.interface);
         let missing: BTreeSet<Interface> =
             interfaces.filter(|interface| !observed.links.contains_key(interface)).cloned().collect();
-        let changes = [
-            (
-                Kind::KernelError,
-                &missing - &self.missing,
-                "does not exist; lvsd adds its vips when it appears",
-            ),
-            (Kind::KernelRecovered, &self.missing - &missing, "exists again, or is not needed any more"),
-        ];
-        for (kind, interfaces, what) in changes {
-            self.events.record_all(kind, interfaces, |it| (it.to_string(), what.to_owned()), what, cause);
-        }
+
+        let record = |kind, names: BTreeSet<Interface>, what: &str| {
+            self.events.record_all(kind, names, |name| (name.to_string(), what.to_owned()), what, cause);
+        };
+        record(
+            Kind::KernelError,
+            &missing - &self.missing,
+            "does not exist; lvsd adds its vips when it appears",
+        );
+        record(Kind::KernelRecovered, &self.missing - &missing, "exists again, or is not needed any more");
         self.missing = missing;
     }
 
@@ -120,7 +126,8 @@ impl Reconciler {
         if !failures.is_empty() {
             self.retry_later();
         }
-        self.set_error((!lasting.is_empty()).then(|| listed(&lasting, MAX_NAMES)), cause);
+        let error = if lasting.is_empty() { None } else { Some(listed(&lasting, MAX_NAMES)) };
+        self.set_error(error, cause);
     }
 
     pub(super) fn on_read_error(&mut self, error: &KernelError, cause: Cause) {
@@ -129,7 +136,7 @@ impl Reconciler {
     }
 
     fn set_error(&mut self, error: Option<String>, cause: Cause) {
-        if error.as_ref() == self.error.as_ref().map(|(_, known)| known) {
+        if error.as_ref() == self.error.as_ref().map(|(_, text)| text) {
             return;
         }
         let (kind, what) = match &error {

@@ -25,12 +25,15 @@ use steps::{Flush, Resets, Search};
 /// How long a deleted IPVS destination is remembered, since other directors may still have the realserver.
 const MEMORY: Duration = Duration::from_secs(3600);
 
+/// The realservers that are down and do not serve, by service.
+type FailedRealservers = BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>;
+
 /// Tracks the IPVS destinations whose connections must be expired.
 #[derive(Default)]
 pub(super) struct Expiry {
     pending: Destinations,
     /// The failed realservers as of the last update, kept to detect changes.
-    failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
+    failed: FailedRealservers,
     /// The failed realservers that are temporarily out of the IPVS table and known to have no connections.
     unused: Destinations,
     /// The deleted IPVS destinations whose connections have been or will be expired, each with the time when an expiry was last pending.
@@ -65,12 +68,16 @@ impl Expiry {
                 Op::DeleteDestination { endpoint, .. } => present.range(endpoint..=endpoint),
                 _ => continue,
             };
-            let used = deleted.filter(|(endpoint, destination)| {
-                destination.weight != Weight::QUIESCED || before.connections.contains_key(&(id, **endpoint))
-            });
-            for destination in used.map(|(endpoint, _)| (id, *endpoint)) {
-                self.pending.insert(destination);
-                self.entries.extend(before.connections.get(&destination).map(|count| (destination, *count)));
+            for (endpoint, destination) in deleted {
+                let key = (id, *endpoint);
+                let connections = before.connections.get(&key);
+                let is_drained = destination.weight == Weight::QUIESCED && connections.is_none();
+                if !is_drained {
+                    self.pending.insert(key);
+                }
+                if let Some(count) = connections {
+                    self.entries.insert(key, *count);
+                }
             }
         }
     }
@@ -78,17 +85,23 @@ impl Expiry {
     /// Updates which failed realservers must have their connections expired, after the IPVS table was changed to `observed`.
     pub(super) fn update(&mut self, desired: &Desired, observed: &KernelState) {
         if self.failed != desired.failed {
-            let is_expired = |(_, failed): &(_, Failed)| *failed == Failed::Expired;
-            let expired = all(&desired.failed).filter(is_expired).map(|(it, _)| it);
-            self.pending.extend(expired.filter(|it| get(&self.failed, *it) != Some(Failed::Expired)));
+            for (destination, failure) in all_failures(&desired.failed) {
+                if failure == Failed::Expired
+                    && failure_of(&self.failed, destination) != Some(Failed::Expired)
+                {
+                    self.pending.insert(destination);
+                }
+            }
             // Realservers that no longer count as failed but are not back in IPVS were disabled or have left the configuration.
-            self.pending.extend(all(&self.failed).filter(|it| !is_expired(it)).map(|(it, _)| it));
+            // The `retain` below takes out those that are back or still suspended.
+            self.pending.extend(suspended(&self.failed));
             self.failed.clone_from(&desired.failed);
         }
-        self.pending.retain(|it| match get(&desired.failed, *it) {
-            Some(failed) => failed == Failed::Expired,
-            None => !observed.has_destination(*it),
+        self.pending.retain(|destination| match failure_of(&desired.failed, *destination) {
+            Some(failure) => failure == Failed::Expired,
+            None => !observed.has_destination(*destination),
         });
+
         let is_urgent = self.pending.iter().any(|(service, _)| {
             !Clients::can_use(*service)
                 || desired.services.get(service).is_some_and(|info| info.expires_at_once)
@@ -97,16 +110,23 @@ impl Expiry {
         if let Some(search) = &mut self.search {
             search.covered.retain(|destination| self.pending.contains(destination));
         }
+
         let is_suspended = |destination: &(ServiceId, Endpoint)| {
-            matches!(get(&desired.failed, *destination), Some(Failed::Suspended(_)))
+            matches!(failure_of(&desired.failed, *destination), Some(Failed::Suspended(_)))
         };
         self.unused.retain(is_suspended);
         self.entries.retain(|destination, _| self.pending.contains(destination) || is_suspended(destination));
+
         let now = Instant::now();
-        self.gone.extend(self.pending.iter().map(|it| (*it, now)));
-        self.gone.retain(|it, since| {
-            !observed.has_destination(*it)
-                && get(&desired.failed, *it).map_or(now - *since < MEMORY, |it| it == Failed::Expired)
+        self.gone.extend(self.pending.iter().map(|destination| (*destination, now)));
+        self.gone.retain(|destination, since| {
+            if observed.has_destination(*destination) {
+                return false;
+            }
+            match failure_of(&desired.failed, *destination) {
+                Some(failure) => failure == Failed::Expired,
+                None => now - *since < MEMORY,
+            }
         });
         self.earliest.get_or_insert(now);
     }
@@ -122,34 +142,42 @@ impl Expiry {
     /// The IPVS operations before connections are expired: delete quiesced realservers whose connections must end, and add suspended
     /// realservers with weight 0, so that their connections survive.
     fn preparation(&self, observed: &KernelState) -> Vec<Op> {
-        let op = |(it @ (service, endpoint), failed)| match failed {
-            Failed::Suspended(destination)
-                if observed.table.contains_key(&service)
-                    && !observed.has_destination(it)
-                    && !self.unused.contains(&it) =>
-            {
-                let destination = Destination { weight: Weight::QUIESCED, ..destination };
-                Some(Op::AddDestination { service, endpoint, destination })
+        let mut ops = Vec::new();
+        for (key, failure) in all_failures(&self.failed) {
+            let (service, endpoint) = key;
+            match failure {
+                Failed::Suspended(destination) => {
+                    let is_absent = observed.table.contains_key(&service) && !observed.has_destination(key);
+                    if is_absent && !self.unused.contains(&key) {
+                        let destination = Destination { weight: Weight::QUIESCED, ..destination };
+                        ops.push(Op::AddDestination { service, endpoint, destination });
+                    }
+                }
+                Failed::Expired => {
+                    if observed.has_destination(key) && self.pending.contains(&key) {
+                        ops.push(Op::DeleteDestination { service, endpoint });
+                    }
+                }
             }
-            Failed::Expired if observed.has_destination(it) && self.pending.contains(&it) => {
-                Some(Op::DeleteDestination { service, endpoint })
-            }
-            _ => None,
-        };
-        all(&self.failed).filter_map(op).collect()
+        }
+        ops
     }
 }
 
-fn all(
-    failed: &BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
-) -> impl Iterator<Item = ((ServiceId, Endpoint), Failed)> {
-    failed.iter().flat_map(|(id, failed)| failed.iter().map(|(endpoint, failed)| ((*id, *endpoint), *failed)))
+fn all_failures(failed: &FailedRealservers) -> impl Iterator<Item = ((ServiceId, Endpoint), Failed)> {
+    failed.iter().flat_map(|(id, realservers)| {
+        realservers.iter().map(|(endpoint, failure)| ((*id, *endpoint), *failure))
+    })
 }
 
-fn get(
-    failed: &BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
-    (id, endpoint): (ServiceId, Endpoint),
-) -> Option<Failed> {
+/// The failed destinations whose connections may still resume.
+fn suspended(failed: &FailedRealservers) -> impl Iterator<Item = (ServiceId, Endpoint)> {
+    all_failures(failed)
+        .filter(|(_, failure)| *failure != Failed::Expired)
+        .map(|(destination, _)| destination)
+}
+
+fn failure_of(failed: &FailedRealservers, (id, endpoint): (ServiceId, Endpoint)) -> Option<Failed> {
     failed.get(&id)?.get(&endpoint).copied()
 }
 
@@ -161,45 +189,55 @@ impl Reconciler {
 
     /// The IPVS destinations that are deleted because they failed, or whose connections were ended.
     pub fn removed(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
-        let suspended =
-            all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);
-        self.expiry.gone.keys().copied().chain(suspended)
+        self.expiry.gone.keys().copied().chain(suspended(&self.expiry.failed))
     }
 
     /// Ends the drains of deleted realservers that are dead. A realserver that only refuses new connections may be finishing its open
     /// ones, and drains until it has none.
     pub fn end_drains(&mut self, dead: impl Iterator<Item = ((ServiceId, Endpoint), bool)>) {
         let now = BootTime::now();
-        let end = |(id, endpoint): &(_, _)| self.state.services.get(id)?.draining.get(endpoint).copied();
-        let active =
-            |(id, endpoint): &(_, _)| Some(self.counters().get(id)?.destinations.get(endpoint)?.active);
-        let dead = dead.filter(|(it, refuses)| end(it) > Some(now) && !(*refuses && active(it) > Some(0)));
-        let dead: Vec<_> = dead.map(|(it, _)| it).collect();
-        if dead.is_empty() {
+        let drain_end = |id, endpoint| self.state.services.get(&id)?.draining.get(&endpoint).copied();
+        let active_connections =
+            |id, endpoint| Some(self.counters().get(&id)?.destinations.get(&endpoint)?.active);
+        let mut ending = Vec::new();
+        for ((id, endpoint), refuses) in dead {
+            let is_draining = drain_end(id, endpoint).is_some_and(|end| end > now);
+            if !is_draining {
+                continue;
+            }
+            let may_be_finishing = refuses && active_connections(id, endpoint).is_some_and(|count| count > 0);
+            if !may_be_finishing {
+                ending.push((id, endpoint));
+            }
+        }
+        if ending.is_empty() {
             return;
         }
+
         let mut state = self.state.clone();
-        for (id, endpoint) in &dead {
-            state.services.entry(*id).and_modify(|owned| owned.draining.extend([(*endpoint, now)]));
+        for (id, endpoint) in &ending {
+            if let Some(owned) = state.services.get_mut(id) {
+                owned.draining.insert(*endpoint, now);
+            }
         }
         self.save(state);
-        self.report_deaths(dead.iter());
+        self.report_deaths(ending.iter());
         self.converge(Arc::clone(&self.observed), Cause::Check);
     }
 
     fn prepare_flush(&mut self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
         let ops = self.expiry.preparation(observed);
-        if !ops.is_empty()
-            && let Some(Failure::Raced(error) | Failure::Refused(error)) =
-                self.apply_each(&[KernelChange::Table(ops)], observed)?.first()
-        {
-            return Err(error.clone());
+        if !ops.is_empty() {
+            let failures = self.apply_each(&[KernelChange::Table(ops)], observed)?;
+            if let Some(Failure::Raced(error) | Failure::Refused(error)) = failures.first() {
+                return Err(error.clone());
+            }
         }
-        let suspended =
-            all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);
-        self.expiry.unused.extend(
-            suspended.filter(|it| observed.has_destination(*it) && !observed.connections.contains_key(it)),
-        );
+        for destination in suspended(&self.expiry.failed) {
+            if observed.has_destination(destination) && !observed.connections.contains_key(&destination) {
+                self.expiry.unused.insert(destination);
+            }
+        }
         Ok(())
     }
 

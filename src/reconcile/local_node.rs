@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use ipvs::{Forward, ServiceId};
 
-use crate::config::{Config, Interface};
+use crate::config::{Config, Interface, VirtualService};
 use crate::kernel::{InterfaceAddress, KernelState};
 
 /// This director's role as a local node. Empty unless the director is a realserver.
@@ -33,32 +33,30 @@ impl LocalNode {
     /// missing, as an IPv6 address is while its interface is down.
     pub(super) fn next(&self, config: &Config, kernel: &KernelState) -> Self {
         let mut local_node = Self::default();
-        let (Some(_), Some(loopback)) = (&config.cluster, kernel.loopback()) else { return local_node };
+        if config.cluster.is_none() {
+            return local_node;
+        }
+        let Some(loopback) = kernel.loopback() else { return local_node };
+
         // The lease filter works only on Ethernet interfaces.
-        let vips = config
-            .vips
-            .iter()
-            .filter(|vip| kernel.links.get(&vip.interface).is_none_or(|it| it.mac.is_some()));
-        let vips: BTreeSet<IpAddr> = vips.flat_map(|vip| &vip.addresses).map(IpNet::addr).collect();
-        let mut own = &kernel.own_addresses() | &self.servers;
-        own.retain(|address| !address.is_loopback() && config.vip_addresses().all(|vip| vip != *address));
+        let may_be_ethernet = |interface| kernel.links.get(interface).is_none_or(|link| link.mac.is_some());
+        let vips = config.vips.iter().filter(|vip| may_be_ethernet(&vip.interface));
+        let vip_addresses: BTreeSet<IpAddr> = vips.flat_map(|vip| &vip.addresses).map(IpNet::addr).collect();
+        let mut own_addresses = &kernel.own_addresses() | &self.servers;
+        own_addresses
+            .retain(|address| !address.is_loopback() && config.vip_addresses().all(|vip| vip != *address));
+
         for service in &config.services {
-            let direct = service.servers().filter(|(_, destination)| destination.forward == Forward::Route);
-            for (server, _) in direct.filter(|(server, _)| own.contains(&server.address())) {
-                for id in service.ids.iter().filter(|id| id.family() == server.family()) {
-                    // A service with `fwmark` can get packets for any VIP of its address family.
-                    let is_served = |vip: &&IpAddr| {
-                        service
-                            .entry_points(*id)
-                            .find_map(ServiceId::endpoint)
-                            .map_or_else(|| id.family() == (**vip).into(), |it| it.address() == **vip)
-                    };
-                    for vip in vips.iter().filter(is_served) {
+            for (server, destination) in service.servers() {
+                if destination.forward != Forward::Route || !own_addresses.contains(&server.address()) {
+                    continue;
+                }
+                for &id in service.ids.iter().filter(|id| id.family() == server.family()) {
+                    for &vip in vip_addresses.iter().filter(|vip| gets_packets_for(service, id, **vip)) {
                         local_node.servers.insert(server.address());
-                        local_node.services.insert(*id);
-                        local_node
-                            .addresses
-                            .insert(InterfaceAddress { interface: loopback.clone(), net: (*vip).into() });
+                        local_node.services.insert(id);
+                        let on_loopback = InterfaceAddress { interface: loopback.clone(), net: vip.into() };
+                        local_node.addresses.insert(on_loopback);
                     }
                 }
             }
@@ -67,18 +65,27 @@ impl LocalNode {
             // The other directors must still know that their checks through the VIP cannot reach this server.
             return Self { servers: local_node.servers, ..Self::default() };
         }
+
         // Clients' packets arrive on the interface of the realserver address, although the route back to the clients leads elsewhere.
-        let own = kernel
-            .addresses
-            .iter()
-            .filter(|own| own.net.addr().is_ipv4() && local_node.servers.contains(&own.net.addr()));
-        let others =
-            own.map(|own| &own.interface).filter(|it| config.vips.iter().any(|vip| vip.interface != **it));
-        local_node.other_interfaces = others.cloned().collect();
+        for InterfaceAddress { interface, net } in &kernel.addresses {
+            let is_ipv4_realserver = net.addr().is_ipv4() && local_node.servers.contains(&net.addr());
+            if is_ipv4_realserver && config.vips.iter().any(|vip| vip.interface != *interface) {
+                local_node.other_interfaces.insert(interface.clone());
+            }
+        }
         local_node
     }
 
     pub(super) fn has_ipv4(&self) -> bool {
         self.addresses.iter().any(|address| address.net.addr().is_ipv4())
+    }
+}
+
+/// Whether the IPVS service `id` of `service` can get packets that are sent to `vip`.
+fn gets_packets_for(service: &VirtualService, id: ServiceId, vip: IpAddr) -> bool {
+    match service.entry_points(id).find_map(ServiceId::endpoint) {
+        Some(endpoint) => endpoint.address() == vip,
+        // A service with `fwmark` can get packets for any VIP of its address family.
+        None => id.family() == vip.into(),
     }
 }

@@ -26,22 +26,34 @@ impl Reconciler {
 
     /// Sends the announcements and probes that are due, except for addresses that the kernel has refused or another program has removed.
     pub(super) fn transmit(&mut self, now: BootTime) {
-        for due in self.address_watch.poll(now).iter().filter(|it| self.observed.has_address(&it.0)) {
+        for due in &self.address_watch.poll(now) {
+            let (address, kind) = due;
+            if !self.observed.has_address(address) {
+                continue;
+            }
             // A probe that cannot be sent only delays the detection of a conflict.
-            if let (Err(error), (address, Transmit::Announcement)) = (self.kernel.lock().transmit(due), due) {
+            if let Err(error) = self.kernel.lock().transmit(due)
+                && matches!(kind, Transmit::Announcement)
+            {
                 self.events.record(Kind::KernelError, address.object(), error.to_string(), "announcement");
             }
         }
     }
 
     pub(crate) fn on_claims(&mut self, claims: &[Claim]) {
-        let conflicts = claims
-            .iter()
-            .filter(|claim| self.observed.is_local(claim.address))
-            .filter(|claim| !(claim.is_solicited && self.desired.unprobed.contains(&claim.address)))
-            .filter_map(|claim| self.address_watch.on_claim(BootTime::now(), claim))
-            .inspect(|conflict| self.conflicts.record(conflict, Timestamp::now()))
-            .filter(|conflict| conflict.is_reported);
+        let mut conflicts = Vec::new();
+        for claim in claims {
+            let is_ignored = claim.is_solicited && self.desired.unprobed.contains(&claim.address);
+            if !self.observed.is_local(claim.address) || is_ignored {
+                continue;
+            }
+            let Some(conflict) = self.address_watch.on_claim(BootTime::now(), claim) else { continue };
+            self.conflicts.record(&conflict, Timestamp::now());
+            if conflict.is_reported {
+                conflicts.push(conflict);
+            }
+        }
+
         let describe = |conflict: Conflict| (conflict.address.to_string(), conflict.describe());
         self.events.record_all(
             Kind::VipConflict,

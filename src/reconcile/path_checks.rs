@@ -60,18 +60,16 @@ pub(super) fn wanted<'a>(
     config: &'a Config,
     examined: &BTreeSet<Name>,
 ) -> impl Iterator<Item = PathCheck<'a>> {
-    let asked = config.realservers().flat_map(|(service, realserver)| {
-        let monitors = monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip));
+    let configured_checks = config.realservers().flat_map(|(service, realserver)| {
+        let monitors =
+            monitors(service, realserver).iter().filter(|monitor| monitor.origin.via == Some(Via::Vip));
         monitors.flat_map(move |monitor| through_each_vip(service, realserver, Monitor::clone(monitor)))
     });
-    let advisory = config.realservers().filter_map(|(service, realserver)| {
-        Some(through_each_vip(
-            service,
-            realserver,
-            advisory(service, realserver, examined.contains(&service.name))?,
-        ))
+    let advisory_checks = config.realservers().filter_map(|(service, realserver)| {
+        let monitor = advisory(service, realserver, examined.contains(&service.name))?;
+        Some(through_each_vip(service, realserver, monitor))
     });
-    asked.chain(advisory.flatten())
+    configured_checks.chain(advisory_checks.flatten())
 }
 
 fn through_each_vip<'a>(
@@ -98,17 +96,26 @@ fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool
         forward => is_examined && forward == Forward::Masquerade,
     };
     let ServiceId::Address { protocol, endpoint } = service.first_ids.first()? else { return None };
-    if !is_wanted || monitors.iter().any(|it| it.origin.via.is_some()) {
+    if !is_wanted || monitors.iter().any(|monitor| monitor.origin.via.is_some()) {
         return None;
     }
-    let mut of_service = monitors.iter().filter(|it| it.port.is_none_or(|port| port == endpoint.port()));
-    let by_udp = of_service.find(|it| it.check.uses_udp() && it.check.can_test_path());
-    let check = match by_udp.filter(|_| *protocol == Protocol::Udp) {
-        Some(monitor) => monitor.check.clone(),
-        None if is_examined || *protocol == Protocol::Tcp => Check::Tcp,
-        None => return None,
+
+    let udp_monitor = monitors
+        .iter()
+        .filter(|monitor| monitor.port.is_none_or(|port| port == endpoint.port()))
+        .find(|monitor| monitor.check.uses_udp() && monitor.check.can_test_path());
+    let check = if *protocol == Protocol::Udp
+        && let Some(monitor) = udp_monitor
+    {
+        monitor.check.clone()
+    } else if is_examined || *protocol == Protocol::Tcp {
+        Check::Tcp
+    } else {
+        return None;
     };
-    let (mut pace, mut timeout) = (ADVISORY_TIMING, ADVISORY_TIMEOUT);
+
+    let mut pace = ADVISORY_TIMING;
+    let mut timeout = ADVISORY_TIMEOUT;
     if let Some(first) = monitors.first() {
         pace.interval = pace.interval.max(first.pace.interval);
         pace.down_interval = pace.down_interval.max(first.pace.down_interval);
@@ -134,7 +141,8 @@ impl PathCheck<'_> {
     /// Checks with the same key share a firewall mark and its source ports. Only TCP can use one port for several VIPs. With NAT it cannot:
     /// the realserver would see the same addresses and ports for all.
     fn key(&self) -> String {
-        let (destination, forward) = (self.destination(), self.realserver.destination.forward);
+        let destination = self.destination();
+        let forward = self.realserver.destination.forward;
         if self.is_nat() || self.monitor.check.uses_udp() {
             format!("{destination} {forward:?} {}", self.vip)
         } else {
@@ -155,25 +163,30 @@ impl PathCheck<'_> {
 
     /// The check's source address, if the configuration or the forwarding method determines it.
     fn fixed_source(&self) -> Option<IpAddr> {
-        let mut sources = self
-            .monitor
-            .origin
-            .address
-            .into_iter()
-            .chain(NAT_SOURCES.into_iter().filter(|_| self.is_nat() && !self.service.source_nat));
-        sources.find(|source| source.is_ipv4() == self.vip.is_ipv4())
+        let has_family_of_vip = |source: &IpAddr| source.is_ipv4() == self.vip.is_ipv4();
+        if let Some(source) = self.monitor.origin.address.filter(has_family_of_vip) {
+            return Some(source);
+        }
+        if self.is_nat() && !self.service.source_nat {
+            return NAT_SOURCES.into_iter().find(has_family_of_vip);
+        }
+        None
     }
 
     /// The check's source address. `None` if this machine is the realserver itself, or has no address besides its VIPs.
     fn source(&self, hops: &Hops, vips: &BTreeSet<IpAddr>, kernel: &KernelState) -> Option<IpAddr> {
         let (interface, selected) = hops.get(&self.realserver.endpoint.address())?;
-        let own = kernel.addresses.iter().filter(|own| own.interface == *interface).map(|own| own.net.addr());
+        let on_interface = kernel
+            .addresses
+            .iter()
+            .filter(|address| address.interface == *interface)
+            .map(|address| address.net.addr());
         let is_usable = |source: &IpAddr| {
             source.is_ipv4() == self.vip.is_ipv4()
                 && !(vips.contains(source) || self.service.has_address(*source))
                 && !matches!(source, IpAddr::V6(source) if source.is_unicast_link_local())
         };
-        self.fixed_source().or_else(|| selected.iter().copied().chain(own).find(is_usable))
+        self.fixed_source().or_else(|| selected.iter().copied().chain(on_interface).find(is_usable))
     }
 }
 
@@ -186,11 +199,42 @@ pub fn assign_slots(
     former: &PathSlots,
     now: BootTime,
 ) -> PathSlots {
-    let released = former.iter().filter_map(|(key, slot)| {
+    // All former slots count as released, until their checks take them again below.
+    let mut slots = PathSlots::new();
+    for (key, slot) in former {
         let free_at = slot.free_at.unwrap_or(now + QUARANTINE);
-        (free_at > now).then(|| (key.clone(), PathSlot { free_at: Some(free_at), ..*slot }))
-    });
-    let mut slots: PathSlots = released.collect();
+        if free_at > now {
+            slots.insert(key.clone(), PathSlot { free_at: Some(free_at), ..*slot });
+        }
+    }
+
+    let mut free = free_numbers(config, &slots);
+    for check in wanted(config, examined) {
+        let key = check.key();
+        let has_via = check.monitor.origin.via.is_some();
+        let is_examined = examined.contains(&check.service.name);
+        let number = if let Some(slot) = slots.get(&key)
+            && (has_via || is_examined || slot.number < ADVISORY_SLOTS)
+        {
+            Some(slot.number)
+        } else if has_via {
+            free.first().copied()
+        } else if is_examined {
+            // `lvsd doctor` takes only the upper half of the firewall marks, and leaves the rest to other checks.
+            free.last().copied().filter(|number| *number >= ProbeMark::COUNT / 2)
+        } else {
+            free.first().copied().filter(|number| *number < ADVISORY_SLOTS)
+        };
+        if let Some(number) = number {
+            free.remove(&number);
+            slots.insert(key, PathSlot { number, free_at: None });
+        }
+    }
+    slots
+}
+
+/// The numbers that none of `slots` has, and whose firewall mark no configured service uses.
+fn free_numbers(config: &Config, slots: &PathSlots) -> BTreeSet<u16> {
     let taken: BTreeSet<u16> = slots.values().map(|slot| slot.number).collect();
     let ids: BTreeSet<_> = config.services.iter().flat_map(|service| &service.ids).collect();
     let is_configured = |slot: ProbeMark| {
@@ -200,52 +244,58 @@ pub fn assign_slots(
     };
     let is_free =
         |number: &u16| !taken.contains(number) && !ProbeMark::new(*number).is_some_and(is_configured);
-    let mut free: BTreeSet<u16> = (0..ProbeMark::COUNT).filter(is_free).collect();
-    for check in wanted(config, examined) {
-        let (key, is_asked) = (check.key(), check.monitor.origin.via.is_some());
-        let is_examined = !is_asked && examined.contains(&check.service.name);
-        let number = slots
-            .get(&key)
-            .map(|slot| slot.number)
-            .filter(|it| is_asked || is_examined || *it < ADVISORY_SLOTS);
-        let number = number.or_else(|| match (is_asked, is_examined) {
-            (true, _) => free.pop_first(),
-            // `lvsd doctor` takes only the upper half of the firewall marks, and leaves the rest to other checks.
-            (_, true) => {
-                free.last().is_some_and(|last| *last >= ProbeMark::COUNT / 2).then(|| free.pop_last())?
-            }
-            _ => free.first().is_some_and(|first| *first < ADVISORY_SLOTS).then(|| free.pop_first())?,
-        });
-        if let Some(number) = number {
-            slots.insert(key, PathSlot { number, free_at: None });
-        }
+    (0..ProbeMark::COUNT).filter(is_free).collect()
+}
+
+#[derive(Default)]
+struct ChecksWithoutSlot<'a> {
+    first: Option<PathCheck<'a>>,
+    count: usize,
+}
+
+impl<'a> ChecksWithoutSlot<'a> {
+    fn add(&mut self, check: PathCheck<'a>) {
+        self.first.get_or_insert(check);
+        self.count += 1;
     }
-    slots
+
+    /// `None` if there is no such check.
+    fn describe(&self) -> Option<String> {
+        let PathCheck { service, realserver, .. } = self.first.as_ref()?;
+        Some(format!("{} of them, beginning with {}/{}", self.count, service.name, realserver.name))
+    }
 }
 
 /// Warns about the checks through VIPs for which no firewall mark is left.
 #[must_use]
 pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<Diagnostic> {
-    let mut missing = BTreeMap::new();
+    let mut with_via = ChecksWithoutSlot::default();
+    let mut advisory = ChecksWithoutSlot::default();
     for check in wanted(config, &BTreeSet::new()).filter(|check| check.slot(slots).is_none()) {
-        let is_asked = check.monitor.origin.via.is_some();
-        let (_, count) = missing.entry(is_asked).or_insert((check, 0_usize));
-        *count += 1;
-    }
-    let warning = |(is_asked, (first, count)): (bool, (PathCheck<'_>, usize))| {
-        let which =
-            format!("{count} of them, beginning with {}/{}", first.service.name, first.realserver.name);
-        let (checks, limit, effect, help) = if is_asked {
-            let help = "take `via` out of some monitors";
-            ("checks with via = \"vip\"", ProbeMark::COUNT, "uses the realserver's own address for", help)
+        if check.monitor.origin.via.is_some() {
+            with_via.add(check);
         } else {
-            let help = "add a monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without";
-            ("the default tests through the vip", ADVISORY_SLOTS, "leaves out", help)
-        };
-        let message = format!("{checks} have reached the limit of {limit} marks: lvsd {effect} {which}");
-        Diagnostic::warning(Place::File, message, help)
-    };
-    missing.into_iter().map(warning).collect()
+            advisory.add(check);
+        }
+    }
+
+    let mut warnings = Vec::new();
+    if let Some(checks) = advisory.describe() {
+        let message = format!(
+            "the default tests through the vip have reached the limit of {ADVISORY_SLOTS} marks: lvsd leaves out {checks}"
+        );
+        let help =
+            "add a monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without";
+        warnings.push(Diagnostic::warning(Place::File, message, help));
+    }
+    if let Some(checks) = with_via.describe() {
+        let message = format!(
+            "checks with via = \"vip\" have reached the limit of {} marks: lvsd uses the realserver's own address for {checks}",
+            ProbeMark::COUNT
+        );
+        warnings.push(Diagnostic::warning(Place::File, message, "take `via` out of some monitors"));
+    }
+    warnings
 }
 
 /// The IPVS services for checks through VIPs, and the source addresses that need a local route. They do not depend on who owns a VIP, so
@@ -255,7 +305,8 @@ pub(super) fn requirements(
     examined: &BTreeSet<Name>,
     slots: &PathSlots,
 ) -> (Table, BTreeSet<IpAddr>) {
-    let (mut table, mut sources) = (Table::new(), BTreeSet::new());
+    let mut table = Table::new();
+    let mut sources = BTreeSet::new();
     let scheduler = Scheduler::new("rr").unwrap_or_else(|_| Scheduler::none());
     for check in wanted(config, examined) {
         let Some(slot) = check.slot(slots) else { continue };
@@ -264,7 +315,11 @@ pub(super) fn requirements(
         entry
             .destinations
             .insert(check.destination(), Destination::new(check.realserver.destination.forward));
-        sources.extend(check.fixed_source().filter(|source| NAT_SOURCES.contains(source)));
+        if let Some(source) = check.fixed_source()
+            && NAT_SOURCES.contains(&source)
+        {
+            sources.insert(source);
+        }
     }
     (table, sources)
 }
@@ -302,13 +357,21 @@ pub fn path_monitors(
     let mut monitors = PathMonitors::new();
     for check in wanted(config, examined) {
         let is_possible = !check.needs_owner(config, directors) || kernel.owns(config, check.vip.ip());
-        let source = check.source(hops, &vips, kernel).filter(|_| is_possible);
-        let (source, slot) = source.zip(check.slot(slots)).unzip();
-        let port = Some(check.vip.port()).filter(|_| check.destination().port() == 0);
-        let PathCheck { service, realserver, monitor, vip } = check;
-        if slot.is_none() && monitor.origin.via.is_none() {
+        let mut source = None;
+        let mut slot = None;
+        if is_possible
+            && let Some(address) = check.source(hops, &vips, kernel)
+            && let Some(mark) = check.slot(slots)
+        {
+            source = Some(address);
+            slot = Some(mark);
+        } else if check.monitor.origin.via.is_none() {
+            // An advisory check is left out, while one with `via` goes to the realserver's own address.
             continue;
         }
+
+        let port = if check.destination().port() == 0 { Some(check.vip.port()) } else { None };
+        let PathCheck { service, realserver, monitor, vip } = check;
         let path = Some(Box::new(Path { vip, realserver: realserver.endpoint.into(), slot }));
         let origin = Origin { address: source, path, ..monitor.origin };
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());

@@ -86,19 +86,23 @@ impl Paths {
             .flat_map(|service| service.realservers.iter().map(move |realserver| (service, realserver)))
             .collect();
         let vips: BTreeSet<IpAddr> = config.vip_addresses().collect();
-        let own: Vec<_> = services()
+        let non_vip_addresses: Vec<_> = services()
             .flat_map(|service| addresses(service).map(move |address| (service, address)))
             .filter(|(_, address)| !vips.contains(address))
             .collect();
-        let to_realservers = realservers.iter().map(|(_, realserver)| realserver.endpoint.address());
-        let targets: Vec<IpAddr> = to_realservers.chain(own.iter().map(|(_, address)| *address)).collect();
+
+        let mut targets: Vec<IpAddr> =
+            realservers.iter().map(|(_, realserver)| realserver.endpoint.address()).collect();
+        targets.extend(non_vip_addresses.iter().map(|(_, address)| *address));
         let routes = routes(&targets)?;
         let (to_realservers, to_services) = routes.split_at(realservers.len().min(routes.len()));
 
         let mut paths = Self { examined, ..Self::default() };
-        let mut on_path: BTreeMap<IpAddr, bool> = BTreeMap::new();
+        // The realservers that are checked through a VIP, each with whether any of its checks needs `accept_local`.
+        let mut checked_via_vip: BTreeMap<IpAddr, bool> = BTreeMap::new();
         for check in path_checks::wanted(config, &paths.examined) {
-            *on_path.entry(check.realserver.endpoint.address()).or_default() |= check.needs_accept_local();
+            let needs_accept_local = checked_via_vip.entry(check.realserver.endpoint.address()).or_default();
+            *needs_accept_local |= check.needs_accept_local();
         }
         for ((service, realserver), route) in realservers.into_iter().zip(to_realservers) {
             let Route::Egress { interface, source, gateway } = route else { continue };
@@ -106,33 +110,41 @@ impl Paths {
             if address.is_ipv4() && !paths.egress.contains(interface) {
                 paths.egress.insert(interface.clone());
             }
-            if let Some(needs_accept_local) = on_path.remove(&address) {
+            if let Some(needs_accept_local) = checked_via_vip.remove(&address) {
                 paths.hops.insert(address, (interface.clone(), *source));
-                paths.accept_local.extend(needs_accept_local.then(|| interface.clone()));
+                if needs_accept_local {
+                    paths.accept_local.insert(interface.clone());
+                }
             }
+
             let forward = realserver.destination.forward;
             let has_vip = matches!(forward, Forward::Route | Forward::Tunnel(_));
-            let why = match (gateway, source) {
-                (Some(gateway), _) if forward == Forward::Route => RoutingProblemKind::Router(*gateway),
-                (_, Some(source)) if has_vip && vips.contains(source) && service.has_address(*source) => {
-                    RoutingProblemKind::SourceIsVip(*source)
-                }
-                _ => continue,
-            };
-            if matches!(why, RoutingProblemKind::SourceIsVip(_)) && !uses_own_address(service, realserver) {
+            let why = if forward == Forward::Route
+                && let Some(gateway) = gateway
+            {
+                RoutingProblemKind::Router(*gateway)
+            } else if has_vip
+                && let Some(source) = source
+                && vips.contains(source)
+                && service.has_address(*source)
+                && uses_own_address(service, realserver)
+            {
+                RoutingProblemKind::SourceIsVip(*source)
+            } else {
                 continue;
-            }
+            };
             // Report one routing problem per service: one realserver is enough as an example.
             if paths.routing_problems.last().is_none_or(|last| last.service != service.name) {
                 paths.routing_problems.push(RoutingProblem { service: service.name.clone(), address, why });
             }
         }
-        let not_local = own.into_iter().zip(to_services).filter(|(_, route)| **route != Route::Local);
-        paths.routing_problems.extend(not_local.map(|((service, address), _)| RoutingProblem {
-            service: service.name.clone(),
-            address,
-            why: RoutingProblemKind::NotLocal,
-        }));
+
+        for ((service, address), route) in non_vip_addresses.into_iter().zip(to_services) {
+            if *route != Route::Local {
+                let why = RoutingProblemKind::NotLocal;
+                paths.routing_problems.push(RoutingProblem { service: service.name.clone(), address, why });
+            }
+        }
         Ok(paths)
     }
 }

@@ -23,7 +23,7 @@ use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
 use super::state::{OwnedService, State};
 use super::{Observed, summary};
-use crate::config::{Config, Interface, Name, VirtualService};
+use crate::config::{Config, Interface, Name};
 use crate::kernel::nat::RuleSet;
 use crate::kernel::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, Sysctl, is_path_check,
@@ -65,30 +65,31 @@ impl Plan {
         claim(&mut state, &desired, &before);
         adapt_rules(&mut rules, &desired, &state, &before);
         let changes = changes(&desired, &state, &before, now);
-        let later = retiring(&desired, &state, &before);
-        let later =
-            later.map(|(id, endpoint)| format!("drain destination {endpoint} of {id} when others serve"));
-        Self { paths, later: later.collect(), desired, state, before, changes, rules, cut }
+        let later = retiring(&desired, &state, &before)
+            .map(|(id, endpoint)| format!("drain destination {endpoint} of {id} when others serve"))
+            .collect();
+        Self { paths, later, desired, state, before, changes, rules, cut }
     }
 
     /// The effects on the host and on other services of the sysctls that this plan sets.
     #[must_use]
     pub fn side_effects(&self) -> Vec<String> {
-        let set = self
-            .desired
-            .sysctls
-            .iter()
-            .filter(|(sysctl, value)| self.before.sysctls.get(sysctl) != Some(value));
-        let end = KernelChange::Sysctl(Sysctl::IpvsConntrack, false.into());
-        let ends_later =
+        let mut effects = Vec::new();
+        for (sysctl, value) in &self.desired.sysctls {
+            if self.before.sysctls.get(sysctl) != Some(value) {
+                effects.extend(sysctl.side_effect(value));
+            }
+        }
+
+        let tracking_ends_now =
+            self.changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, false.into()));
+        let tracking_ends_later =
             self.desired.tracks_for_drains && self.state.sysctls.contains_key(&Sysctl::IpvsConntrack);
-        let ended = (ends_later || self.changes.contains(&end))
-            .then(|| Sysctl::IpvsConntrack.side_effect(&false.into()));
-        set.map(|(sysctl, value)| sysctl.side_effect(value))
-            .chain(ended)
-            .flatten()
-            .chain(self.scheduler_gaps())
-            .collect()
+        if tracking_ends_now || tracking_ends_later {
+            effects.extend(Sysctl::IpvsConntrack.side_effect(&false.into()));
+        }
+        effects.extend(self.scheduler_gaps());
+        effects
     }
 
     /// `ip_vs_edit_service` leaves a service without a scheduler for an RCU grace period.
@@ -134,35 +135,38 @@ pub(super) fn adapt_rules(
     observed: &KernelState,
 ) -> bool {
     let is_changed = rules.observe(state.services.keys().copied(), observed);
-    rules.set_local_node(local_node(desired, state, observed).as_ref()) || is_changed
+    let is_local_node_changed = rules.set_local_node(local_node(desired, state, observed).as_ref());
+    is_changed || is_local_node_changed
 }
 
 /// The services of the local node, including services that it is still leaving. `None` unless this director is a realserver.
 fn local_node(desired: &Desired, state: &State, observed: &KernelState) -> Option<BTreeSet<ServiceId>> {
-    if desired.own_services.is_empty() && !state.addresses.iter().any(|it| desired.is_for_local_node(it)) {
+    if desired.own_services.is_empty()
+        && !state.addresses.iter().any(|address| desired.is_for_local_node(address))
+    {
         return None;
     }
-    let leaves = |(id, owned): &(&ServiceId, &OwnedService)| {
+
+    let mut services = desired.own_services.clone();
+    for (id, owned) in &state.services {
         let members = desired.services.get(id).map(|info| &info.members);
-        let mut left =
-            owned.realservers.iter().filter(|it| members.is_none_or(|members| !members.contains(it)));
-        members != Some(&owned.realservers) && left.any(|it| is_local_node(desired, observed, **id, *it))
-    };
-    Some(
-        state
-            .services
-            .iter()
-            .filter(leaves)
-            .map(|(id, _)| *id)
-            .chain(desired.own_services.iter().copied())
-            .collect(),
-    )
+        if members == Some(&owned.realservers) {
+            continue;
+        }
+        let is_deleted = |realserver: &&Endpoint| members.is_none_or(|members| !members.contains(realserver));
+        let mut deleted = owned.realservers.iter().filter(is_deleted);
+        if deleted.any(|realserver| is_local_node(desired, observed, *id, *realserver)) {
+            services.insert(*id);
+        }
+    }
+    Some(services)
 }
 
 /// Whether other directors may forward packets to this machine for a destination of its IPVS table.
 fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, realserver: Endpoint) -> bool {
     let destination = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
-    let has_vip = |vip: &InterfaceAddress| id.endpoint().is_none_or(|it| it.address() == vip.net.addr());
+    let has_vip =
+        |vip: &InterfaceAddress| id.endpoint().is_none_or(|endpoint| endpoint.address() == vip.net.addr());
     destination.is_some_and(|destination| destination.forward == Forward::Route)
         && desired.cluster_addresses.iter().any(has_vip)
         && !(is_path_check(id) || realserver.address().is_loopback())
@@ -172,16 +176,21 @@ fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, reals
 /// The services in which realservers that have left the configuration still serve.
 #[must_use]
 pub fn services_with_retiring(config: &Config, state: &State, observed: &KernelState) -> BTreeSet<ServiceId> {
-    let has_retiring = |service: &VirtualService, id: ServiceId| {
-        let (owned, present) = (state.services.get(&id)?, observed.table.get(&id)?);
-        let members = members(service, id);
-        let is_retiring = |(endpoint, destination): (&Endpoint, &Destination)| {
-            destination.weight != Weight::QUIESCED && owned.has(*endpoint) && !members.contains(endpoint)
-        };
-        present.destinations.iter().any(is_retiring).then_some(id)
-    };
-    let ids = config.services.iter().flat_map(|service| service.ids.iter().map(move |&id| (service, id)));
-    ids.filter_map(|(service, id)| has_retiring(service, id)).collect()
+    let mut ids = BTreeSet::new();
+    for service in &config.services {
+        for &id in &service.ids {
+            let Some(owned) = state.services.get(&id) else { continue };
+            let Some(entry) = observed.table.get(&id) else { continue };
+            let members = members(service, id);
+            let has_retiring = entry.destinations.iter().any(|(endpoint, destination)| {
+                destination.weight != Weight::QUIESCED && owned.has(*endpoint) && !members.contains(endpoint)
+            });
+            if has_retiring {
+                ids.insert(id);
+            }
+        }
+    }
+    ids
 }
 
 /// The retiring realservers: they have left the configuration, but serve until enough configured realservers do.
@@ -204,9 +213,9 @@ pub(super) fn retiring_of<'a>(
     observed: &'a KernelState,
     id: ServiceId,
 ) -> impl Iterator<Item = Endpoint> + use<'a> {
-    let present = observed.table.get(&id).filter(|_| desired.understaffed.contains(&id));
-    let present = present.into_iter().flat_map(|service| service.destinations.keys().copied());
-    present.filter(move |endpoint| is_retiring(desired, state, id, *endpoint))
+    let entry = if desired.understaffed.contains(&id) { observed.table.get(&id) } else { None };
+    let endpoints = entry.into_iter().flat_map(|entry| entry.destinations.keys().copied());
+    endpoints.filter(move |endpoint| is_retiring(desired, state, id, *endpoint))
 }
 
 /// Whether a realserver left the configuration, and does not drain yet.
@@ -223,21 +232,27 @@ pub(super) fn retarget(
     now: BootTime,
     cut: bool,
 ) {
+    for (id, info) in &desired.services {
+        claim_service(state, *id, info);
+    }
     // Leftover IPVS services of checks through VIPs belong to lvsd, even without a state file.
-    let left =
-        observed.table.iter().filter(|(id, _)| is_path_check(**id) && !desired.services.contains_key(id));
-    let left: Vec<_> = left.map(|(id, _)| (id, ServiceInfo::of_path_check(iter::empty()))).collect();
-    for (id, info) in desired.services.iter().chain(left.iter().map(|(id, info)| (*id, info))) {
-        let owned = state.services.entry(*id).or_insert_with(|| OwnedService {
-            name: info.name.to_string(),
-            drain_timeout: info.drain_timeout,
-            realservers: Arc::default(),
-            draining: BTreeMap::new(),
-        });
-        owned.name = info.name.to_string();
-        owned.drain_timeout = info.drain_timeout;
+    for id in observed.table.keys() {
+        if is_path_check(*id) && !desired.services.contains_key(id) {
+            claim_service(state, *id, &ServiceInfo::of_path_check(iter::empty()));
+        }
     }
     drain(state, desired, observed, now, cut);
+}
+
+fn claim_service(state: &mut State, id: ServiceId, info: &ServiceInfo) {
+    let owned = state.services.entry(id).or_insert_with(|| OwnedService {
+        name: info.name.to_string(),
+        drain_timeout: info.drain_timeout,
+        realservers: Arc::default(),
+        draining: BTreeMap::new(),
+    });
+    owned.name = info.name.to_string();
+    owned.drain_timeout = info.drain_timeout;
 }
 
 /// Starts to drain owned realservers that are not in `desired` and not needed any more. With `cut`, all drains end at once.
@@ -247,19 +262,25 @@ pub(super) fn drain(state: &mut State, desired: &Desired, observed: &KernelState
         if owned.draining.is_empty() && members == Some(&owned.realservers) {
             continue;
         }
+
         let timeout = if cut { Duration::ZERO } else { owned.drain_timeout };
-        let serving = observed.table.get(id).filter(|_| !cut && desired.understaffed.contains(id));
-        let is_needed = |realserver: &Endpoint| {
-            let destination = serving.and_then(|service| service.destinations.get(realserver));
+        let needs_retiring = !cut && desired.understaffed.contains(id);
+        let is_serving = |realserver: &Endpoint| {
+            let destination = observed.table.get(id).and_then(|entry| entry.destinations.get(realserver));
             destination.is_some_and(|destination| destination.weight != Weight::QUIESCED)
         };
         for realserver in owned.realservers.iter() {
-            let is_member = members.is_some_and(|members| members.contains(realserver));
-            if !is_member && (owned.draining.contains_key(realserver) || !is_needed(realserver)) {
-                let end = owned.draining.entry(*realserver).or_insert_with(|| now + timeout);
+            if members.is_some_and(|members| members.contains(realserver)) {
+                continue;
+            }
+            if let Some(end) = owned.draining.get_mut(realserver) {
+                // A running drain can become shorter, but never longer.
                 *end = (*end).min(now + timeout);
+            } else if !needs_retiring || !is_serving(realserver) {
+                owned.draining.insert(*realserver, now + timeout);
             }
         }
+
         if let Some(members) = members {
             owned.draining.retain(|realserver, _| !members.contains(realserver));
             if owned.realservers.is_subset(members) {
@@ -285,44 +306,58 @@ pub(super) fn changes(
     // Tracking ends before the rules that contain it are removed. While a service with source NAT drains, `desired` has the sysctl.
     let is_tracking =
         |change: &KernelChange| matches!(change, KernelChange::Sysctl(Sysctl::IpvsConntrack, _));
-    let (tracking, restored): (Vec<_>, Vec<_>) =
+    let (restored_tracking, restored_sysctls): (Vec<_>, Vec<_>) =
         sysctls::restoration(state, desired, observed).into_iter().partition(is_tracking);
-    let needed = sysctls::changes(&desired.sysctls, &observed.sysctls).into_iter().chain(tracking);
-    // Draining connections still need the sysctls and the local node's addresses.
+    // Draining connections still need the sysctls and the local node's addresses. `target` is a copy only if it has gained
+    // draining or retiring realservers.
     let is_draining = matches!(target, Cow::Owned(_));
-    let restored = restored.into_iter().filter(|_| !is_draining);
+
     // Remove primary addresses last, since the kernel promotes a secondary address in their place.
-    let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
+    let is_primary = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();
-    removed.retain(|address| !(is_draining && desired.is_for_local_node(address)));
-    removed.sort_by_key(is_first);
-    let mut moved: Vec<_> = misplaced_addresses(desired, state, observed).into_iter().collect();
-    moved.sort_by_key(is_first);
-    let moved = moved.into_iter().flat_map(|address| {
-        [KernelChange::RemoveAddress(address.clone()), KernelChange::AddAddress(address)]
-    });
+    if is_draining {
+        removed.retain(|address| !desired.is_for_local_node(address));
+    }
+    removed.sort_by_key(is_primary);
+    let mut misplaced: Vec<_> = misplaced_addresses(desired, state, observed).into_iter().collect();
+    misplaced.sort_by_key(is_primary);
     let added = added_addresses(desired, state, observed);
-    let (present, routes) = (observed.routes(), desired.all_routes());
-    let (added_routes, removed_routes) = (routes.without(&present), present.without(&routes));
-    let interface = advertised_interface(observed).filter(|_| desired.routes == Routes::default());
-    needed
-        .chain(removed.into_iter().map(KernelChange::RemoveAddress))
-        .chain(removed_routes.advertised.into_iter().map(KernelChange::Withdraw))
-        .chain(table)
-        .chain(added_routes.accepted.into_iter().map(KernelChange::AddLocalRoute))
-        .chain(moved)
-        .chain(added.into_iter().map(KernelChange::AddAddress))
-        .chain(added_routes.advertised.into_iter().map(KernelChange::Advertise))
-        .chain(removed_routes.accepted.into_iter().map(KernelChange::RemoveLocalRoute))
-        .chain(interface.map(KernelChange::RemoveInterface))
-        .chain(restored)
-        .collect()
+
+    let present_routes = observed.routes();
+    let desired_routes = desired.all_routes();
+    let added_routes = desired_routes.without(&present_routes);
+    let removed_routes = present_routes.without(&desired_routes);
+
+    // Addresses are removed before the IPVS table changes, and added afterwards, so that no packet arrives that IPVS cannot forward.
+    let mut changes = sysctls::changes(&desired.sysctls, &observed.sysctls);
+    changes.extend(restored_tracking);
+    changes.extend(removed.into_iter().map(KernelChange::RemoveAddress));
+    changes.extend(removed_routes.advertised.into_iter().map(KernelChange::Withdraw));
+    changes.extend(table);
+    changes.extend(added_routes.accepted.into_iter().map(KernelChange::AddLocalRoute));
+    for address in misplaced {
+        changes.push(KernelChange::RemoveAddress(address.clone()));
+        changes.push(KernelChange::AddAddress(address));
+    }
+    changes.extend(added.into_iter().map(KernelChange::AddAddress));
+    changes.extend(added_routes.advertised.into_iter().map(KernelChange::Advertise));
+    changes.extend(removed_routes.accepted.into_iter().map(KernelChange::RemoveLocalRoute));
+    if desired.routes == Routes::default()
+        && let Some(interface) = advertised_interface(observed)
+    {
+        changes.push(KernelChange::RemoveInterface(interface));
+    }
+    if !is_draining {
+        changes.extend(restored_sysctls);
+    }
+    changes
 }
 
 /// Whether a service has neither retiring nor draining realservers, so that its health affects nothing but its own IPVS entries.
 pub(super) fn is_self_contained(desired: &Desired, state: &State, id: ServiceId) -> bool {
-    let known = desired.services.get(&id).zip(state.services.get(&id));
-    known.is_some_and(|(info, owned)| owned.draining.is_empty() && info.members == owned.realservers)
+    let Some(info) = desired.services.get(&id) else { return false };
+    let Some(owned) = state.services.get(&id) else { return false };
+    owned.draining.is_empty() && info.members == owned.realservers
 }
 
 /// The part of [`changes`] that concerns the given [self-contained](is_self_contained) services.
@@ -406,8 +441,10 @@ pub(super) fn undo(
     let is_touched =
         |address: &&InterfaceAddress| desired.addresses.contains(address) || address.is_in(&state.addresses);
 
-    let (former_routes, routes) = (before.routes(), after.routes());
-    let (added_routes, removed_routes) = (routes.without(&former_routes), former_routes.without(&routes));
+    let former_routes = before.routes();
+    let routes = after.routes();
+    let added_routes = routes.without(&former_routes);
+    let removed_routes = former_routes.without(&routes);
 
     let added = after.addresses.difference(&before.addresses).filter(is_touched);
     let removed = before.addresses.difference(&after.addresses).filter(is_touched);
@@ -434,7 +471,8 @@ fn table_changes(
     let is_deletion = |op: &Op| matches!(op, Op::DeleteService(_) | Op::DeleteDestination { .. });
     let mut rest = diff(present, target);
     // The diff of two IPVS tables has its deletions last.
-    let mut deletions = rest.split_off(rest.iter().position(is_deletion).unwrap_or(rest.len()));
+    let first_deletion = rest.iter().position(is_deletion).unwrap_or(rest.len());
+    let mut deletions = rest.split_off(first_deletion);
     deletions.retain(|op| target.contains_key(&op.service()) || is_owned(&op.service()));
     let changes = [rest, deletions].into_iter().filter(|ops| !ops.is_empty());
     changes.map(KernelChange::Table).collect()
@@ -449,8 +487,10 @@ fn target_table<'a>(
 ) -> Cow<'a, Table> {
     let mut target = Cow::Borrowed(&desired.table);
     for (id, owned) in &state.services {
-        let is_left = !owned.draining.is_empty() || desired.understaffed.contains(id);
-        let Some(present) = observed.table.get(id).filter(|_| is_left) else { continue };
+        if owned.draining.is_empty() && !desired.understaffed.contains(id) {
+            continue;
+        }
+        let Some(present) = observed.table.get(id) else { continue };
         for (realserver, destination) in &present.destinations {
             let weight = if is_retiring(desired, state, *id, *realserver) {
                 destination.weight
@@ -508,6 +548,7 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
         owned.draining.retain(|realserver, _| is_present(realserver));
     }
     state.services.retain(|id, _| desired.table.contains_key(id) || observed.table.contains_key(id));
+
     let unwanted = &observed.addresses - &desired.addresses;
     state.addresses.retain(|address| desired.addresses.contains(address) || address.is_in(&unwanted));
     state.cluster_addresses.retain(|address| {
@@ -516,6 +557,7 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
         let is_left = observed.addresses.iter().any(is_same) && !desired.addresses.iter().any(is_same);
         desired.cluster_addresses.contains(address) || is_left
     });
+
     state.hash_weights = hash_weights(desired, observed);
     sysctls::disown(state, desired, observed);
 }

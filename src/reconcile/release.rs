@@ -28,8 +28,8 @@ impl Reconciler {
         let nothing = Desired::default();
         let mut observed = self.kernel.lock().observe(&self.sysctls(&nothing))?;
         self.set_vip_routes(BTreeMap::new());
-        let left: Vec<_> = self.state.of_cluster(&observed.addresses).cloned().collect();
-        self.state.addresses.extend(left);
+        let left_by_cluster: Vec<_> = self.state.of_cluster(&observed.addresses).cloned().collect();
+        self.state.addresses.extend(left_by_cluster);
         let now = BootTime::now();
         plan::retarget(&mut self.state, &nothing, &observed, now, true);
 
@@ -37,7 +37,10 @@ impl Reconciler {
         let failures = self.apply_each(&changes, &mut observed)?;
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
         failures.extend(self.route_problems().iter().map(|problem| problem.what.clone()));
-        failures.extend(self.install_rules(&RuleSet::default()).await.err().map(|error| error.to_string()));
+        if let Err(error) = self.install_rules(&RuleSet::default()).await {
+            failures.push(error.to_string());
+        }
+
         plan::disown(&mut self.state, &nothing, &observed);
         if failures.is_empty() {
             self.state.sources = Arc::default();
@@ -51,7 +54,9 @@ impl Reconciler {
             self.retry_later();
             return Err(ReleaseError::Failed(failures));
         }
-        (self.desired, self.rules) = (nothing, None);
+
+        self.desired = nothing;
+        self.rules = None;
         let summary = summary(&changes);
         self.events.record(Kind::Released, "kernel", summary.clone(), Cause::Release);
         Ok(summary)

@@ -111,17 +111,23 @@ enum Decision {
 
 impl RouteInputs {
     fn decision(self) -> Decision {
-        match self.serving {
-            _ if self.standby => Decision::Withdraw,
-            None => Decision::Keep,
-            // Withdraw the route while isolated: when connectivity returns, routers could otherwise send traffic before the checks pass.
-            Some(_) if self.cut_off => Decision::Withdraw,
-            Some(_) if self.realservers == Realservers::Elsewhere => Decision::Inferior,
-            Some(serving) if serving == self.services && self.realservers == Realservers::Here => {
-                Decision::Advertise
-            }
-            Some(serving) if serving < self.services && Some(serving) < self.elsewhere => Decision::Inferior,
-            Some(_) => Decision::AdvertiseAnyway,
+        if self.standby {
+            return Decision::Withdraw;
+        }
+        let Some(serving) = self.serving else { return Decision::Keep };
+        // Withdraw the route while isolated: when connectivity returns, routers could otherwise send traffic before the checks pass.
+        if self.cut_off {
+            return Decision::Withdraw;
+        }
+
+        let another_serves_more =
+            serving < self.services && self.elsewhere.is_some_and(|elsewhere| serving < elsewhere);
+        if another_serves_more || self.realservers == Realservers::Elsewhere {
+            Decision::Inferior
+        } else if serving == self.services && self.realservers == Realservers::Here {
+            Decision::Advertise
+        } else {
+            Decision::AdvertiseAnyway
         }
     }
 }
@@ -129,71 +135,77 @@ impl RouteInputs {
 /// Explains why the VIP's route is advertised or withdrawn.
 impl fmt::Display for RouteInputs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.serving, self.elsewhere) {
-            _ if self.standby => f.write_str("this director is in standby"),
-            (None, _) => f.write_str("the first checks have not finished"),
-            (_, Some(_)) if self.cut_off => {
-                f.write_str("this director has lost heartbeats of its cluster, and reaches no realserver")
-            }
-            _ if self.cut_off => {
-                f.write_str("this director hears no majority of its cluster, and reaches no realserver")
-            }
-            (Some(serving), Some(elsewhere)) if serving < self.services && serving < elsewhere => write!(
+        if self.standby {
+            return f.write_str("this director is in standby");
+        }
+        let Some(serving) = self.serving else { return f.write_str("the first checks have not finished") };
+        let services = self.services;
+
+        if self.cut_off && self.elsewhere.is_some() {
+            f.write_str("this director has lost heartbeats of its cluster, and reaches no realserver")
+        } else if self.cut_off {
+            f.write_str("this director hears no majority of its cluster, and reaches no realserver")
+        } else if let Some(elsewhere) = self.elsewhere
+            && serving < services
+            && serving < elsewhere
+        {
+            write!(
                 f,
-                "{serving} of {} services have a realserver here, and {elsewhere} at another director",
-                self.services
-            ),
-            _ if self.realservers == Realservers::Elsewhere => {
-                f.write_str("a service has a working realserver only at another director")
-            }
-            (Some(0), _) if self.services > 0 => {
-                f.write_str("no other director has a realserver for it either, so clients are refused")
-            }
-            (Some(serving), _) => write!(f, "{serving} of {} services have a realserver", self.services),
+                "{serving} of {services} services have a realserver here, and {elsewhere} at another director"
+            )
+        } else if self.realservers == Realservers::Elsewhere {
+            f.write_str("a service has a working realserver only at another director")
+        } else if serving == 0 && services > 0 {
+            f.write_str("no other director has a realserver for it either, so clients are refused")
+        } else {
+            write!(f, "{serving} of {services} services have a realserver")
         }
     }
+}
+
+/// How long the slowest monitor of these services takes to change a verdict, within [`DAMPEN`] and [`MAX_OUTDATED`].
+fn catch_up_time<'a>(services: impl Iterator<Item = &'a VirtualService>) -> Duration {
+    let detection_times = services.flat_map(VirtualService::all_monitors).map(|monitor| {
+        let checks = monitor.pace.fall.max(monitor.pace.rise).get();
+        (monitor.pace.interval + monitor.timeout).saturating_mul(checks)
+    });
+    detection_times.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED)
 }
 
 impl RoutedVips {
     /// Applies a new configuration. VIPs that the kernel already advertises stay advertised. `standby` is the saved state of a
     /// standalone director.
     pub fn configure(&mut self, config: &Config, advertised: &BTreeSet<IpAddr>, standby: bool, now: Instant) {
-        let mut former = std::mem::take(&mut self.0);
-        self.0.extend(config.routed_vips.iter().map(|vip| {
-            let is_advertised = vip.addresses.iter().any(|address| advertised.contains(address));
-            let state = match (is_advertised, standby) {
-                (true, _) => RouteState::Advertised,
-                (false, true) => RouteState::Withdrawn,
-                (false, false) => RouteState::Starting,
+        let mut former_vips = std::mem::take(&mut self.0);
+        for configured in &config.routed_vips {
+            let is_advertised = configured.addresses.iter().any(|address| advertised.contains(address));
+            let state = if is_advertised {
+                RouteState::Advertised
+            } else if standby {
+                RouteState::Withdrawn
+            } else {
+                RouteState::Starting
             };
-            let (state, since, outdated_until, cut_off_at) =
-                former.remove(&vip.name).map_or((state, now, None, None), |it| {
-                    (it.state, it.since, it.outdated_until, it.cut_off_at)
-                });
-            let monitors = config
-                .services
-                .iter()
-                .filter(|it| vip.has_service(it))
-                .flat_map(VirtualService::all_monitors);
-            let detection = monitors.map(|it| {
-                (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.max(it.pace.rise).get())
-            });
-            let catch_up = detection.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED);
-            let (addresses, withdraw_delay) = (vip.addresses.clone(), vip.withdraw_delay);
-            (
-                vip.name.clone(),
-                RoutedVip {
-                    addresses,
-                    withdraw_delay,
-                    state,
-                    since,
-                    dampened_until: None,
-                    outdated_until,
-                    cut_off_at,
-                    catch_up,
-                },
-            )
-        }));
+            let services = config.services.iter().filter(|service| configured.has_service(service));
+            let mut vip = RoutedVip {
+                addresses: configured.addresses.clone(),
+                withdraw_delay: configured.withdraw_delay,
+                state,
+                since: now,
+                dampened_until: None,
+                outdated_until: None,
+                cut_off_at: None,
+                catch_up: catch_up_time(services),
+            };
+
+            if let Some(former) = former_vips.remove(&configured.name) {
+                vip.state = former.state;
+                vip.since = former.since;
+                vip.outdated_until = former.outdated_until;
+                vip.cut_off_at = former.cut_off_at;
+            }
+            self.0.insert(configured.name.clone(), vip);
+        }
     }
 
     /// Notes that the kernel has withdrawn all routes while this director hung. Its verdicts may be as old, and the routes wait until a
@@ -201,13 +213,14 @@ impl RoutedVips {
     pub fn expire(&mut self, config: &Config, now: Instant) -> Vec<Change> {
         let mut changes = Vec::new();
         for configured in &config.routed_vips {
-            let Some(vip) = self.0.get_mut(&configured.name).filter(|it| it.state == RouteState::Advertised)
-            else {
+            let Some(vip) = self.0.get_mut(&configured.name) else { continue };
+            if vip.state != RouteState::Advertised {
                 continue;
-            };
+            }
 
-            (vip.state, vip.since, vip.outdated_until) =
-                (RouteState::Starting, now, Some(now + vip.catch_up));
+            vip.state = RouteState::Starting;
+            vip.since = now;
+            vip.outdated_until = Some(now + vip.catch_up);
             changes.push(Change {
                 vip: configured.name.clone(),
                 advertised: false,
@@ -226,18 +239,24 @@ impl RoutedVips {
             let is_alone = inputs.elsewhere.is_none_or(|serving| serving == 0);
             let current_from =
                 vip.outdated_until.map(|until| if is_alone { vip.since + DAMPEN } else { until });
+
             // The failures of a director that was cut off are outdated. With them, `mh` would send open connections to other realservers.
             let wait = if is_alone { DAMPEN } else { vip.catch_up };
-            vip.cut_off_at = if inputs.cut_off {
-                Some(now)
-            } else {
-                vip.cut_off_at.filter(|at| inputs.has_failures && now < *at + wait)
-            };
+            if inputs.cut_off {
+                vip.cut_off_at = Some(now);
+            } else if !inputs.has_failures || vip.cut_off_at.is_some_and(|at| at + wait <= now) {
+                vip.cut_off_at = None;
+            }
             let decision = match inputs.decision() {
                 Decision::Advertise | Decision::AdvertiseAnyway if vip.cut_off_at.is_some() => Decision::Keep,
                 decision => decision,
             };
-            if let Some(advertised) = vip.update(now, decision, current_from) {
+
+            let was_advertised = vip.state == RouteState::Advertised;
+            vip.update(now, decision, current_from);
+            let advertised = vip.state == RouteState::Advertised;
+            if advertised != was_advertised {
+                vip.since = now;
                 changes.push(Change { vip: name.clone(), advertised, inputs });
             }
         }
@@ -285,32 +304,28 @@ impl RoutedVips {
 }
 
 impl RoutedVip {
-    /// Applies a decision about the VIP's route. Returns `Some(true)` if the VIP becomes advertised, and `Some(false)` if it ceases to be.
-    /// A route that the kernel has withdrawn is not advertised before `current_from`.
-    fn update(&mut self, now: Instant, decision: Decision, current_from: Option<Instant>) -> Option<bool> {
+    /// Applies a decision about the VIP's route. A route that the kernel has withdrawn is not advertised before `current_from`.
+    fn update(&mut self, now: Instant, decision: Decision, current_from: Option<Instant>) {
         let due = match (self.state, decision) {
             (RouteState::Starting, Decision::Advertise) => current_from.unwrap_or(now),
             (RouteState::Advertised, Decision::Inferior) => self.dampened_until.unwrap_or(now + DAMPEN),
             (RouteState::Starting, Decision::AdvertiseAnyway) => current_from.unwrap_or(self.since + DAMPEN),
             _ => now,
         };
-        self.dampened_until = (now < due).then_some(due);
-        let state = match (self.state, decision) {
-            _ if now < due => return None,
+        if now < due {
+            self.dampened_until = Some(due);
+            return;
+        }
+        self.dampened_until = None;
+
+        self.state = match (self.state, decision) {
             (RouteState::Advertised, Decision::Inferior | Decision::Withdraw) => {
                 RouteState::Withdrawing(now + self.withdraw_delay)
             }
-            (RouteState::Advertised, _) => return None,
             (_, Decision::Advertise | Decision::AdvertiseAnyway) => RouteState::Advertised,
             (RouteState::Withdrawing(until), _) if until <= now => RouteState::Withdrawn,
             (RouteState::Starting, Decision::Withdraw) => RouteState::Withdrawn,
-            _ => return None,
+            (unchanged, _) => unchanged,
         };
-        let was_advertised = std::mem::replace(&mut self.state, state) == RouteState::Advertised;
-        let is_advertised = state == RouteState::Advertised;
-        (was_advertised != is_advertised).then(|| {
-            self.since = now;
-            is_advertised
-        })
     }
 }

@@ -26,27 +26,38 @@ pub fn plan_rules(
     observed: &KernelState,
     cut: bool,
 ) -> RuleSet {
-    let used: BTreeSet<ServiceId> = observed.connections.keys().map(|(id, _)| *id).collect();
+    let with_connections: BTreeSet<ServiceId> = observed.connections.keys().map(|(id, _)| *id).collect();
     let is_draining = |id: &ServiceId| {
-        !cut && !desired.services.contains_key(id) && state.services.contains_key(id) && used.contains(id)
+        !cut && !desired.services.contains_key(id)
+            && state.services.contains_key(id)
+            && with_connections.contains(id)
     };
+
     let now = BootTime::now();
     let mut draining = Vec::new();
-    for mut source in state.sources.iter().filter(|source| !cut && used.contains(&source.id)).cloned() {
+    for source in state.sources.iter() {
+        if cut || !with_connections.contains(&source.id) {
+            continue;
+        }
+        let mut source = source.clone();
         if let Some(service) = desired.services.get(&source.id)
             && source.is_translated()
         {
-            let latest = now + service.drain_timeout;
-            source.translated_until =
-                Some(source.translated_until.map_or(latest, |deadline| deadline.min(latest)));
+            // The service may lose its source NAT. An earlier deadline for its translated connections stays.
+            let drain_end = now + service.drain_timeout;
+            let deadline = source.translated_until.unwrap_or(drain_end);
+            source.translated_until = Some(deadline.min(drain_end));
         }
-        source.translated_until.take_if(|deadline| *deadline <= now);
+        if source.translated_until.is_some_and(|deadline| deadline <= now) {
+            source.translated_until = None;
+        }
         let is_changing = source.translated_until.is_some() && desired.services.contains_key(&source.id);
         if is_changing || is_draining(&source.id) {
             draining.push(source);
         }
     }
-    let marks = state.marks.iter().filter(|(id, _)| is_draining(id)).map(|(id, it)| (*id, it.clone()));
+
+    let marks = state.marks.iter().filter(|(id, _)| is_draining(id)).map(|(id, ports)| (*id, ports.clone()));
     state.marks = Arc::new(marks.chain(config.marks()).collect());
     state.sources = Arc::new(ServiceSource::list(config, draining));
     track_connections(desired, state);
@@ -55,8 +66,11 @@ pub fn plan_rules(
 
 /// Adds the sysctl that source NAT needs.
 pub(super) fn track_connections(desired: &mut Desired, state: &State) {
-    desired.tracks_for_drains =
-        state.has_source_nat() && desired.sysctls.insert(Sysctl::IpvsConntrack, true.into()).is_none();
+    desired.tracks_for_drains = false;
+    if state.has_source_nat() {
+        let configured_value = desired.sysctls.insert(Sysctl::IpvsConntrack, true.into());
+        desired.tracks_for_drains = configured_value.is_none();
+    }
 }
 
 impl Plan {
@@ -75,10 +89,14 @@ impl Plan {
         {
             let ports = PortGroup::of(service.id, &self.state.marks);
             let may_have_udp = ports.is_none_or(|group| group.ports.protocols.contains(&Protocol::Udp));
-            if may_have_udp && matches!(service.source, Source::Translated(_)) {
-                names.extend(self.desired.services.get(&service.id).map(|info| &info.name));
+            if may_have_udp
+                && matches!(service.source, Source::Translated(_))
+                && let Some(info) = self.desired.services.get(&service.id)
+            {
+                names.insert(&info.name);
             }
         }
+
         let line = |name| {
             format!(
                 "service {name}: present UDP flows keep their client's address; if such clients get no answers, run \
@@ -110,7 +128,7 @@ impl Reconciler {
 
     /// Whether a service has rules although its drain has ended.
     pub(super) fn has_drained_sources(&self) -> bool {
-        let mut ids = self.state.sources.iter().map(|it| &it.id).chain(self.state.marks.keys());
+        let mut ids = self.state.sources.iter().map(|source| &source.id).chain(self.state.marks.keys());
         ids.any(|id| !self.state.services.contains_key(id))
             || self.translation_deadlines().any(|deadline| deadline <= BootTime::now())
     }

@@ -129,11 +129,15 @@ impl State {
     /// Whether a service has a realserver at `endpoint` that is not draining. Also true if lvsd owns none of its IPVS services yet.
     #[must_use]
     pub fn has_realserver(&self, service: &VirtualService, endpoint: Endpoint) -> bool {
-        let mut found = service
-            .destinations(endpoint)
-            .filter_map(|(id, it)| Some(self.services.get(&id)?.has(it)))
-            .peekable();
-        found.peek().is_none() || found.any(|has| has)
+        let mut owns_any_service = false;
+        for (id, destination) in service.destinations(endpoint) {
+            let Some(owned) = self.services.get(&id) else { continue };
+            if owned.has(destination) {
+                return true;
+            }
+            owns_any_service = true;
+        }
+        !owns_any_service
     }
 
     /// Whether a configured or a draining service has source NAT, which `ftp` also uses.
@@ -159,7 +163,7 @@ impl State {
     ) -> impl Iterator<Item = &'a InterfaceAddress> {
         present
             .into_iter()
-            .filter(|address| self.cluster_addresses.iter().any(|known| known.is_same_address(address)))
+            .filter(|address| self.cluster_addresses.iter().any(|vip| vip.is_same_address(address)))
     }
 }
 

@@ -137,6 +137,7 @@ impl Reconciler {
         }
         let start = Instant::now();
         let texts: BTreeSet<_> = wanted.keys().map(ToString::to_string).collect();
+        // The state file gets the new entries before the kernel does.
         self.own_routes(&*self.state.vip_routes | &texts);
 
         let mut failures = Vec::new();
@@ -145,19 +146,22 @@ impl Reconciler {
             Ok(mut present) => {
                 self.remove_entries(&wanted, &mut present, &mut failures);
                 self.add_entries(&wanted, &mut present, &mut failures);
+
+                // lvsd keeps the ownership of the entries that it could not remove.
                 let remaining: BTreeSet<_> = present.iter().map(ToString::to_string).collect();
                 let is_remaining =
                     |text: &&String| remaining.contains(*text) || remaining.contains(&without_source(text));
-                self.own_routes(
-                    self.state.vip_routes.iter().filter(is_remaining).cloned().chain(texts).collect(),
-                );
+                let still_owned = self.state.vip_routes.iter().filter(is_remaining).cloned();
+                self.own_routes(still_owned.chain(texts).collect());
                 self.vip_routes.installed = present;
             }
             Err(error) => failures.push(("routes".into(), format!("cannot be listed: {error}"))),
         }
+
         self.report_route_failures(failures);
         self.vip_routes.wanted = wanted;
-        self.vip_routes.next_poll = Some(Instant::now() + POLL_INTERVAL.max(start.elapsed() * PAUSE_FACTOR));
+        let pause = POLL_INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
+        self.vip_routes.next_poll = Some(Instant::now() + pause);
     }
 
     fn own_routes(&mut self, entries: BTreeSet<String>) {
@@ -174,15 +178,13 @@ impl Reconciler {
     ) {
         let is_outdated = |entry: &RoutingEntry| !wanted.contains_key(entry) && self.state.owns_route(entry);
         let outdated: Vec<_> = present.iter().rev().filter(|entry| is_outdated(entry)).cloned().collect();
-        // The kernel lists an IPv6 route to which another program has added a next hop as a multipath route.
-        for entry in self
-            .vip_routes
-            .wanted
-            .keys()
-            .filter(|entry| !wanted.contains_key(entry) && !present.contains(entry))
-        {
-            if matches!(entry, RoutingEntry::Route(route) if route.to.addr().is_ipv6()) {
-                drop(self.kernel.lock().remove_routing_entry(entry));
+
+        // The kernel lists an IPv6 route to which another program has added a next hop as a multipath route. So a route that is no longer
+        // wanted can exist although `present` lacks it.
+        for entry in self.vip_routes.wanted.keys() {
+            let is_ipv6_route = matches!(entry, RoutingEntry::Route(route) if route.to.addr().is_ipv6());
+            if is_ipv6_route && !wanted.contains_key(entry) && !present.contains(entry) {
+                let _ = self.kernel.lock().remove_routing_entry(entry);
             }
         }
         for entry in &outdated {
@@ -190,7 +192,8 @@ impl Reconciler {
                 failures.push(("routes".into(), format!("cannot remove the {entry}: {error}")));
             }
         }
-        // The kernel deletes the first entry that matches, and an omitted value matches anything.
+
+        // List the entries again: the kernel deletes the first entry that matches, and an omitted value matches anything.
         if !outdated.is_empty()
             && let Ok(listed) = self.kernel.lock().routing_entries()
         {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipvs::{Destination, Endpoint, Op, ServiceId, Table, Weight};
 
-use super::get;
+use super::failure_of;
 use crate::kernel::{Clients, Destinations, KernelChange, is_path_check};
 use crate::reconcile::desired::{Desired, Failed};
 
@@ -59,6 +59,7 @@ impl Guard {
                 _ => allowed.push(op.clone()),
             }
         }
+
         // As in `ipvs::diff`, edits to weight 0 come last, so that a service never lacks a destination in between.
         let mut quiescing = Vec::new();
         for ((service, endpoint), outcome) in outcomes {
@@ -70,9 +71,12 @@ impl Guard {
             }
             let destination = outcome.unwrap_or(Destination { weight: Weight::QUIESCED, ..before });
             if destination != before {
-                let edits =
-                    if destination.weight == Weight::QUIESCED { &mut quiescing } else { &mut allowed };
-                edits.push(Op::EditDestination { service, endpoint, destination });
+                let edit = Op::EditDestination { service, endpoint, destination };
+                if destination.weight == Weight::QUIESCED {
+                    quiescing.push(edit);
+                } else {
+                    allowed.push(edit);
+                }
             }
         }
         allowed.append(&mut quiescing);
@@ -81,7 +85,7 @@ impl Guard {
 
     /// Whether the connections of a destination must end anyway, and the next expiry can still tell their clients.
     fn may_delete(&self, service: ServiceId, endpoint: Endpoint, desired: &Desired) -> bool {
-        get(&desired.failed, (service, endpoint)) == Some(Failed::Expired)
+        failure_of(&desired.failed, (service, endpoint)) == Some(Failed::Expired)
             && !self.ending.contains(&(service, endpoint))
             && (!Clients::can_use(service) || self.mirrored.contains(&service))
     }
@@ -93,12 +97,12 @@ impl Guard {
         if !is_ending(endpoint) {
             return true;
         }
-        desired.get(&service).is_some_and(|entry| {
-            entry.destinations.get(&endpoint).is_some_and(serves)
-                && entry
-                    .destinations
-                    .iter()
-                    .all(|(other, destination)| is_ending(*other) || !serves(destination))
-        })
+        let Some(entry) = desired.get(&service) else { return false };
+        if !entry.destinations.get(&endpoint).is_some_and(serves) {
+            return false;
+        }
+        let has_other_server =
+            entry.destinations.iter().any(|(other, destination)| !is_ending(*other) && serves(destination));
+        !has_other_server
     }
 }

@@ -12,7 +12,7 @@ use std::{mem, thread};
 use ipvs::{Endpoint, ServiceId};
 
 use super::guard::Guard;
-use super::{Expiry, get};
+use super::{Expiry, failure_of};
 use crate::kernel::{Clients, Destinations, KernelChange, KernelError, KernelState};
 use crate::reconcile::desired::Desired;
 use crate::reconcile::state::HashWeights;
@@ -124,10 +124,12 @@ impl Reconciler {
         while self.expiry.flush.is_some() || (self.expiry.is_running() && !remaining.is_zero()) {
             watchdog.report(Component::Director);
             self.renew_routes();
+
             let start = Instant::now();
             let latest = start + REPORT_INTERVAL;
             let timeout = self.expiry.next_step().unwrap_or(latest).min(latest);
             let _ = tokio::time::timeout_at(timeout.into(), self.expiry.progress()).await;
+            // The time of a flush does not count against `STOP_TIMEOUT`.
             if self.expiry.flush.is_none() {
                 remaining = remaining.saturating_sub(start.elapsed());
             }
@@ -152,11 +154,14 @@ impl Reconciler {
             self.start_resets(flush, Arc::clone(&observed));
             self.converge(observed, Cause::Check);
         }
-        let search = self.expiry.search.take_if(|search| search.clients.finished_at().is_some());
-        let has_read = search.is_some_and(|search| self.end_search(search));
-        let finished =
-            self.expiry.resets.extract_if(.., |resets| resets.are_all_told.finished_at().is_some());
-        let finished: Vec<_> = finished.collect();
+
+        let mut has_read = false;
+        if let Some(search) = self.expiry.search.take_if(|search| search.clients.finished_at().is_some()) {
+            has_read = self.end_search(search);
+        }
+
+        let is_finished = |resets: &mut Resets| resets.are_all_told.finished_at().is_some();
+        let finished: Vec<_> = self.expiry.resets.extract_if(.., is_finished).collect();
         for resets in finished {
             self.report_resets(resets);
         }
@@ -191,7 +196,8 @@ impl Reconciler {
         if self.expiry.pending.is_empty() {
             return false;
         }
-        let is_covered = !self.may_have_clients(&(&self.expiry.pending - &search.covered));
+        let deleted_meanwhile = &self.expiry.pending - &search.covered;
+        let is_covered = !self.may_have_clients(&deleted_meanwhile);
         let may_repeat = if self.expiry.is_urgent.load(Ordering::Relaxed) {
             search.number < URGENT_SEARCHES || search.first_start.elapsed() < URGENT_SEARCH_TIME
         } else {
@@ -201,16 +207,20 @@ impl Reconciler {
             self.start_search(search.number + 1, search.first_start);
             return false;
         }
+
         let mut observed = Arc::clone(&self.observed);
         let clients = search.clients.try_result().unwrap_or_default();
         let result = self.start_flush(clients, is_covered, &mut observed);
-        let had_failed = mem::replace(&mut self.expiry.has_failed, result.is_err());
+        let had_failed = self.expiry.has_failed;
+        self.expiry.has_failed = result.is_err();
         let end = self.expiry.flush.as_ref().map_or_else(Instant::now, |flush| flush.end);
-        self.expiry.earliest = Some(end + if result.is_ok() { PAUSE } else { RETRY });
+        let pause = if result.is_ok() { PAUSE } else { RETRY };
+        self.expiry.earliest = Some(end + pause);
         if !had_failed && let Err(error) = result {
             let what = format!("cannot end those of dead realservers: {error}");
             self.events.record(Kind::KernelError, Object::Connections, what, Cause::Check);
         }
+
         let remaining = end.saturating_duration_since(Instant::now());
         if remaining <= SHORT_FLUSH
             && let Some(flush) = self.expiry.flush.take()
@@ -235,6 +245,7 @@ impl Reconciler {
         let duration = self.kernel.lock().flush_time(deleted)?;
         let result = self.kernel.lock().expire_connections();
         let end = Instant::now() + duration;
+
         // The flush may run despite an error, so the other destinations need the guard in any case.
         let mut guard = Guard { mirrored: clients.mirrored_services(), ..Guard::default() };
         if result.is_ok() {
@@ -242,7 +253,7 @@ impl Reconciler {
             self.expiry.mirror.forget(guard.ending.clone());
         }
         let mut dead = guard.ending.clone();
-        dead.retain(|destination| get(&self.expiry.failed, *destination).is_some());
+        dead.retain(|destination| failure_of(&self.expiry.failed, *destination).is_some());
         self.expiry.flush = Some(Flush { end, guard, clients, is_covered, dead });
         result
     }
@@ -254,8 +265,12 @@ impl Reconciler {
         if !returned.is_empty() {
             self.expiry.mirror.doubt(returned);
         }
+
         let are_all_told = if self.may_have_clients(&guard.ending) {
-            Pending::start("expiry", Duration::MAX, move || clients.reset(&observed) && is_covered)
+            Pending::start("expiry", Duration::MAX, move || {
+                let are_found_told = clients.reset(&observed);
+                are_found_told && is_covered
+            })
         } else {
             Pending::ready(true)
         };
@@ -269,6 +284,7 @@ impl Reconciler {
         }
         untold.retain(|(service, _)| Clients::can_use(*service));
         self.report_deaths(dead.difference(&untold));
+
         let describe = |(service, endpoint): (ServiceId, Endpoint)| {
             let state = if dead.contains(&(service, endpoint)) { "dead" } else { "removed" };
             let what = format!(

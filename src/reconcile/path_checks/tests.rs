@@ -36,7 +36,8 @@ fn checks(config: &Config, addresses: &[&str]) -> Vec<String> {
 
 #[test]
 fn checks_depend_on_the_service_and_on_the_addresses_of_the_director() {
-    let (standby, owner) = (&["192.0.2.1/24"][..], &["192.0.2.10/24", "192.0.2.1/24"][..]);
+    let standby = &["192.0.2.1/24"][..];
+    let owner = &["192.0.2.10/24", "192.0.2.1/24"][..];
     let dual = &["192.0.2.1/24", "fe80::1/64", "fd00::1/64"][..];
     let web = |keys: &str| format!("vip = 'web'; port = 80; {keys}");
     let via = "monitor = { type = 'http', via = 'vip' }";

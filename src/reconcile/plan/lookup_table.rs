@@ -6,7 +6,6 @@
 //! It drops packets that arrive in between.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use ipvs::{Destination, Endpoint, Op, ServiceId, Table, Weight};
 
@@ -26,24 +25,27 @@ impl<'a> LookupTables<'a> {
     /// The diff then has an operation for each.
     pub(super) fn assumed_table(self, present: &'a Table, target: &Table) -> Cow<'a, Table> {
         let mut assumed = Cow::Borrowed(present);
-        for (&id, service) in
-            target.iter().filter(|(id, it)| it.service.uses_maglev() && uses_maglev(self.desired, **id))
-        {
-            let Some(present) = self.observed.table.get(&id) else { continue };
+        for (&id, entry) in target {
+            if !entry.service.uses_maglev() || !uses_maglev(self.desired, id) {
+                continue;
+            }
+            let Some(observed_entry) = self.observed.table.get(&id) else { continue };
             let mut by_age = self.observed.by_age(id);
-            for (endpoint, destination) in &service.destinations {
+            for (endpoint, destination) in &entry.destinations {
                 let weight = counted_weight(self.desired, id, *endpoint, destination);
                 // A destination that is out of order exhausts the iterator, so all following destinations are added again too.
-                let is_in_order = weight == Weight::QUIESCED || by_age.any(|present| present == endpoint);
+                let is_in_order = weight == Weight::QUIESCED || by_age.any(|next| next == endpoint);
                 let is_quiesced = destination.weight == Weight::QUIESCED;
                 let is_counted = !is_quiesced || self.present_weight(id, *endpoint) == Some(weight);
-                if is_in_order && is_counted || !present.destinations.contains_key(endpoint) {
+                if (is_in_order && is_counted) || !observed_entry.destinations.contains_key(endpoint) {
                     continue;
                 }
+
                 let Some(service) = assumed.to_mut().get_mut(&id) else { continue };
                 if !is_in_order {
                     service.destinations.remove(endpoint);
                 } else if let Some(destination) = service.destinations.get_mut(endpoint) {
+                    // The target is quiesced, so any other weight makes the diff edit the destination.
                     destination.weight = Weight::ONE;
                 }
             }
@@ -60,11 +62,13 @@ impl<'a> LookupTables<'a> {
         };
         let weight = counted_weight(self.desired, service, endpoint, &destination);
         let is_edit = matches!(op, Op::EditDestination { .. });
-        if !uses_maglev(self.desired, service)
-            || is_edit && self.present_weight(service, endpoint) == Some(weight)
-        {
+        if !uses_maglev(self.desired, service) {
             return vec![op];
         }
+        if is_edit && self.present_weight(service, endpoint) == Some(weight) {
+            return vec![op];
+        }
+
         let counted = Destination { weight, ..destination };
         let present = self.observed.table.get(&service);
         let is_present = present.is_some_and(|service| service.destinations.contains_key(&endpoint));
@@ -73,14 +77,15 @@ impl<'a> LookupTables<'a> {
             ops.push(Op::EditDestination { service, endpoint, destination: counted });
         } else {
             // The kernel's `last_weight` of a destination, which `mh` uses, becomes 0 only when the destination is added.
-            ops.extend(is_present.then_some(Op::DeleteDestination { service, endpoint }));
+            if is_present {
+                ops.push(Op::DeleteDestination { service, endpoint });
+            }
             ops.push(Op::AddDestination { service, endpoint, destination: counted });
         }
-        ops.extend((counted != destination).then_some(Op::EditDestination {
-            service,
-            endpoint,
-            destination,
-        }));
+        // A destination that is quiesced afterwards keeps its share of the lookup table.
+        if counted != destination {
+            ops.push(Op::EditDestination { service, endpoint, destination });
+        }
         ops
     }
 
@@ -111,15 +116,15 @@ fn counted_weight(desired: &Desired, id: ServiceId, endpoint: Endpoint, destinat
 
 /// The weights by which quiesced destinations count in the `mh` lookup table when the kernel is as desired.
 pub(in crate::reconcile) fn hash_weights(desired: &Desired, observed: &KernelState) -> HashWeights {
-    let services = desired.table.iter().filter(|(_, entry)| entry.service.uses_maglev());
-    let services = services.filter_map(|(id, _)| observed.table.get_key_value(id));
-    let weights = services.map(|(&id, service)| {
-        let quiesced =
-            service.destinations.iter().filter(|(_, destination)| destination.weight == Weight::QUIESCED);
-        let weight = |(&endpoint, destination): (&Endpoint, &Destination)| {
-            (endpoint, counted_weight(desired, id, endpoint, destination).get())
-        };
-        (id, quiesced.map(weight).collect::<BTreeMap<_, _>>())
-    });
-    weights.filter(|(_, weights)| !weights.is_empty()).collect()
+    let mut weights = HashWeights::new();
+    for (&id, _) in desired.table.iter().filter(|(_, entry)| entry.service.uses_maglev()) {
+        let Some(entry) = observed.table.get(&id) else { continue };
+        for (&endpoint, destination) in &entry.destinations {
+            if destination.weight == Weight::QUIESCED {
+                let weight = counted_weight(desired, id, endpoint, destination);
+                weights.entry(id).or_default().insert(endpoint, weight.get());
+            }
+        }
+    }
+    weights
 }

@@ -15,8 +15,8 @@ fn differs(sysctl: &Sysctl, one: &Values, other: &Values) -> bool {
 
 /// Whether a sysctl must be written: its value is wrong, or writing another sysctl will overwrite it.
 fn is_due(sysctl: &Sysctl, wanted: &Values, current: &Values) -> bool {
-    let is_overwritten = sysctl.overwritten_by().is_some_and(|it| differs(&it, wanted, current));
-    differs(sysctl, wanted, current) || is_overwritten && current.contains_key(sysctl)
+    let is_overwritten = sysctl.overwritten_by().is_some_and(|other| differs(&other, wanted, current));
+    differs(sysctl, wanted, current) || (is_overwritten && current.contains_key(sysctl))
 }
 
 /// The sysctl writes that lead from the current to the wanted values. A sysctl comes after the one that overwrites it.
@@ -38,8 +38,9 @@ pub(super) fn restoration(state: &State, desired: &Desired, observed: &KernelSta
 
 /// Records the original values of the sysctls that are about to be changed.
 pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState) {
-    let is_new =
-        |it: &Sysctl| !state.sysctls.contains_key(it) && differs(it, &desired.sysctls, &observed.sysctls);
+    let is_new = |sysctl: &Sysctl| {
+        !state.sysctls.contains_key(sysctl) && differs(sysctl, &desired.sysctls, &observed.sysctls)
+    };
     let mut former = observed.sysctls.clone();
     former.retain(|sysctl, _| is_new(sysctl.overwritten_by().as_ref().unwrap_or(sysctl)));
     state.sysctls.append(&mut former);

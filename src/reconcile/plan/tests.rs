@@ -252,7 +252,8 @@ fn a_vip_comes_after_the_addresses_of_this_machine() {
         let network = |text: &str| assignment(text).net.trunc();
         let is_secondary = |at: usize| order[..at].iter().any(|other| network(other) == network(order[at]));
         let secondary = (0..order.len()).filter(|at| is_secondary(*at)).map(|at| assignment(order[at]));
-        let (addresses, secondary) = (set(order), secondary.collect());
+        let addresses = set(order);
+        let secondary = secondary.collect();
         let vips = &set(&["192.0.2.10/24", "192.0.2.11/24", "192.0.2.10/25"]) & &addresses;
         let actual = with_eth0(KernelState { addresses, secondary, ..KernelState::default() });
         let state = State { addresses: vips.clone(), ..State::default() };
@@ -270,7 +271,8 @@ fn a_vip_comes_after_the_addresses_of_this_machine() {
 #[test]
 fn an_address_waits_for_its_interface() {
     let desired = Desired { addresses: [assignment("192.0.2.10/24")].into(), ..Desired::default() };
-    let (state, now) = (State::default(), BootTime::now());
+    let state = State::default();
+    let now = BootTime::now();
     assert_eq!(changes(&desired, &state, &KernelState::default(), now), []);
     let planned = changes(&desired, &state, &with_eth0(KernelState::default()), now);
     assert_eq!(planned, [KernelChange::AddAddress(assignment("192.0.2.10/24"))]);

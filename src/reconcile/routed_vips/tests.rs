@@ -42,7 +42,9 @@ fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
     ];
     for (name, inputs, after_withdrawn, after_advertised) in table {
         for (was_advertised, expected) in [(false, after_withdrawn), (true, after_advertised)] {
-            let (mut vips, now, config) = (RoutedVips::default(), Instant::now(), config(&["web"]));
+            let mut vips = RoutedVips::default();
+            let now = Instant::now();
+            let config = config(&["web"]);
             let present = if was_advertised { config.routed_vips[0].addresses.clone() } else { Vec::new() };
             vips.configure(&config, &present.into_iter().collect(), false, now);
             vips.update(now, |_| inputs);
@@ -54,7 +56,8 @@ fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
 
 #[test]
 fn a_short_difference_between_directors_has_no_effect() {
-    let (mut vips, start) = (RoutedVips::default(), Instant::now());
+    let mut vips = RoutedVips::default();
+    let start = Instant::now();
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
     vips.update(start, |_| here(2));
     let inferior = |_: &Name| RouteInputs { elsewhere: Some(2), ..here(1) };
@@ -69,7 +72,8 @@ fn a_short_difference_between_directors_has_no_effect() {
 
 #[test]
 fn a_new_director_waits_for_the_others_if_it_cannot_serve_everything() {
-    let (mut vips, start) = (RoutedVips::default(), Instant::now());
+    let mut vips = RoutedVips::default();
+    let start = Instant::now();
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
     assert_eq!(vips.update(start, |_| here(0)), []);
     assert_eq!(vips.next_timeout(), Some(start + DAMPEN));
@@ -79,7 +83,8 @@ fn a_new_director_waits_for_the_others_if_it_cannot_serve_everything() {
 
 #[test]
 fn a_director_accepts_packets_until_routers_know_of_the_withdrawal() {
-    let (mut vips, start) = (RoutedVips::default(), Instant::now());
+    let mut vips = RoutedVips::default();
+    let start = Instant::now();
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
     assert_eq!(vips.routes().accepted.len(), 1, "accepts packets before it is advertised");
     vips.update(start, |_| here(2));
@@ -99,7 +104,8 @@ fn a_director_accepts_packets_until_routers_know_of_the_withdrawal() {
 
 #[test]
 fn a_stop_withdraws_only_what_others_can_serve() {
-    let (mut vips, now) = (RoutedVips::default(), Instant::now());
+    let mut vips = RoutedVips::default();
+    let now = Instant::now();
     vips.configure(&config(&["alone", "broken", "shared"]), &BTreeSet::new(), false, now);
     vips.update(now, |_| here(2));
     let changes = vips.leave(now, false, |name| match name.as_str() {
@@ -115,7 +121,8 @@ fn a_stop_withdraws_only_what_others_can_serve() {
 
 #[test]
 fn a_reload_keeps_the_state_of_known_vips() {
-    let (mut vips, now) = (RoutedVips::default(), Instant::now());
+    let mut vips = RoutedVips::default();
+    let now = Instant::now();
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, now);
     vips.update(now, |_| here(2));
     vips.configure(&config(&["web", "mail"]), &BTreeSet::new(), false, now);
@@ -130,7 +137,8 @@ fn an_expired_route_waits_for_new_checks_only_while_another_director_serves() {
                 forward = 'dr'\nrealservers = ['10.0.0.1']\nmonitor = { type = 'tcp', interval = '5s', timeout = '2s', fall = 3 }";
     let config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
     for (elsewhere, wait) in [(Some(2), Duration::from_secs(21)), (Some(0), DAMPEN), (None, DAMPEN)] {
-        let (mut vips, start) = (RoutedVips::default(), Instant::now());
+        let mut vips = RoutedVips::default();
+        let start = Instant::now();
         let inputs = |_: &Name| RouteInputs { elsewhere, ..here(2) };
         vips.configure(&config, &BTreeSet::new(), false, start);
         vips.update(start, inputs);
@@ -147,7 +155,8 @@ fn a_director_that_was_cut_off_waits_until_its_checks_have_caught_up() {
     // The carrier is back, so the fallbacks count as serving before any peer is heard.
     let outdated = RouteInputs { has_failures: true, ..here(2) };
     for (later, inputs) in [(DAMPEN / 2, here(2)), (DAMPEN, outdated)] {
-        let (mut vips, start) = (RoutedVips::default(), Instant::now());
+        let mut vips = RoutedVips::default();
+        let start = Instant::now();
         vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
         vips.update(start, |_| RouteInputs { cut_off: true, ..outdated });
         assert_eq!(vips.update(start + DAMPEN / 4, |_| outdated), []);

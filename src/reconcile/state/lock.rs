@@ -20,14 +20,25 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// Takes two locks: on a file in the state directory, which all releases know, and on a file on tmpfs, which works even if the disk fails.
 pub(super) fn lock(directory: &Path) -> Result<Vec<Flock<File>>, StoreError> {
     let path = directory.join("lock");
-    let created = if directory.is_dir() { Ok(()) } else { fs::create_dir_all(directory) };
-    let opened = created.map_err(StoreError::io("create", directory));
-    let on_disk = match opened.and_then(|()| open(&path).map_err(StoreError::io("open", &path))) {
-        Err(StoreError::Io { cause, .. }) if is_disk_failure(&cause) => None,
-        file => Some((file?, path.clone())),
-    };
-    let in_memory = in_memory(&path).and_then(|path| Some((open(&path).ok()?, path)));
-    on_disk.into_iter().chain(in_memory).map(|(file, path)| acquire(file, &path)).collect()
+    let mut files = Vec::new();
+    match open_on_disk(directory, &path) {
+        Ok(file) => files.push((file, path.clone())),
+        Err(StoreError::Io { cause, .. }) if is_disk_failure(&cause) => {}
+        Err(error) => return Err(error),
+    }
+    if let Some(tmpfs_path) = in_memory(&path)
+        && let Ok(file) = open(&tmpfs_path)
+    {
+        files.push((file, tmpfs_path));
+    }
+    files.into_iter().map(|(file, path)| acquire(file, &path)).collect()
+}
+
+fn open_on_disk(directory: &Path, path: &Path) -> Result<File, StoreError> {
+    if !directory.is_dir() {
+        fs::create_dir_all(directory).map_err(StoreError::io("create", directory))?;
+    }
+    open(path).map_err(StoreError::io("open", path))
 }
 
 /// Whether the disk takes no writes, as opposed to a wrong path or wrong permissions.

@@ -123,7 +123,8 @@ impl Store {
 
     /// Saves the health of realservers for the next daemon.
     pub fn save_health(&self, health: &SavedHealth) {
-        let (boot, health) = (self.boot.clone(), Cow::Borrowed(health));
+        let boot = self.boot.clone();
+        let health = Cow::Borrowed(health);
         save(&self.health, &HealthDocument { boot, at: BootTime::now(), health });
     }
 
@@ -151,7 +152,8 @@ impl Store {
         self: &Arc<Self>,
         limit: Duration,
     ) -> impl Future<Output = Result<(), StoreError>> + use<> {
-        let (store, path) = (Arc::clone(self), path(&self.directory, STATE));
+        let store = Arc::clone(self);
+        let path = path(&self.directory, STATE);
         async move {
             let result =
                 Pending::start("flush", Duration::MAX, move || store.state.flush(limit)).result().await;
@@ -162,9 +164,12 @@ impl Store {
     /// Blocks until the latest content of every file is on disk or has failed to be written, or until `limit` is over.
     pub fn flush(&self, limit: Duration) -> Result<(), StoreError> {
         let deadline = Instant::now() + limit;
-        let flush =
-            |(_, file): (_, &StateFile)| file.flush(deadline.saturating_duration_since(Instant::now()));
-        self.files().map(flush).fold(Ok(()), Result::and)
+        let mut result = Ok(());
+        for (_, file) in self.files() {
+            let flushed = file.flush(deadline.saturating_duration_since(Instant::now()));
+            result = result.and(flushed);
+        }
+        result
     }
 
     /// The files whose writes fail or hang: each file's name, the start of the failure, and the error.
@@ -245,10 +250,9 @@ pub fn peek(directory: &Path) -> Result<Found, StoreError> {
     };
     match serde_json::from_slice::<Document>(&text) {
         Ok(document) if document.boot == boot_id()? => Ok(Found::State(document.state)),
-        Ok(Document {
-            state: State { overrides, override_bindings, standby, cluster_format_level, .. },
-            ..
-        }) => {
+        Ok(document) => {
+            // A reboot has emptied the kernel, so lvsd owns nothing there.
+            let State { overrides, override_bindings, standby, cluster_format_level, .. } = document.state;
             let state =
                 State { overrides, override_bindings, standby, cluster_format_level, ..State::default() };
             Ok(if state == State::default() { Found::Nothing } else { Found::State(state) })

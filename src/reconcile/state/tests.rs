@@ -9,7 +9,8 @@ use crate::realservers::overrides::{Action, Override};
 
 /// As an earlier release has set it.
 fn word(realserver: &str, action: Action) -> Override {
-    let (service, realserver) = (Some("web".to_owned()), realserver.to_owned());
+    let service = Some("web".to_owned());
+    let realserver = realserver.to_owned();
     Override {
         at: None,
         realserver,

@@ -172,7 +172,8 @@ fn a_quiesced_realserver_has_its_weight_in_the_lookup_table() {
     let now = BootTime::now();
     let desired = wanted_by_mh(&[(endpoint(ONE), (1, false)), (endpoint(TWO), (5, true))].into());
     let edit = |weight| format!("edit destination {TWO} of {WEB} (masquerade, weight {weight})");
-    let (raise, lower) = (edit(5), edit(0));
+    let raise = edit(5);
+    let lower = edit(0);
     let add = format!("add destination {TWO} to {WEB} (masquerade, weight 5)");
     // (weight in the kernel, known weight in the lookup table, changes)
     let cases: [(Option<u32>, Option<u32>, Vec<&str>); 6] = [
