@@ -49,7 +49,7 @@ use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
 use downtime_log::DowntimeLog;
-use event_filter::EventFilter;
+use event_filter::{EventFilter, NewEvent};
 use incident::{Incident, is_follow_up, is_selected};
 use message::{Message, OwnedOrigin};
 use open_incidents::{OpenIncidents, SavedIncident};
@@ -137,6 +137,7 @@ impl Alerts {
             };
             return;
         }
+
         if self.next_check.is_none() {
             self.next_check = Some(Instant::now() + CHECK_INTERVAL);
             self.event_filter.skip(&self.events);
@@ -145,6 +146,7 @@ impl Alerts {
             self.downtime_log =
                 config.downtime_log.clone().map(|path| DowntimeLog::start(path, self.events.clone()));
         }
+
         self.incidents.nodes = config
             .cluster
             .as_ref()
@@ -154,11 +156,13 @@ impl Alerts {
             cluster: config.cluster.as_ref().map(|cluster| cluster.name.to_string()),
         };
         self.set_alerts(&config.alerts);
+
         let services: HashSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.outages.retain(|(name, _), _| services.contains(name));
         for (_, states) in &mut self.configured {
             states.retain(|(name, _), _| services.contains(name));
         }
+
         if self.sender.is_none() && !self.configured.is_empty() {
             match Sender::start(&self.node, self.events.clone(), self.calls.clone()) {
                 Ok(sender) => self.sender = Some(sender),
@@ -174,15 +178,19 @@ impl Alerts {
     }
 
     fn set_alerts(&mut self, alerts: &[Alert]) {
-        let mut old = std::mem::take(&mut self.configured);
-        let with_state = |alert: &Alert| match old.iter().position(|(old, _)| **old == *alert) {
-            Some(index) => old.swap_remove(index),
-            None => (Arc::new(alert.clone()), HashMap::new()),
-        };
-        self.configured = alerts.iter().map(with_state).collect();
+        let mut former = std::mem::take(&mut self.configured);
+        for alert in alerts {
+            let with_state = match former.iter().position(|(former_alert, _)| **former_alert == *alert) {
+                Some(index) => former.swap_remove(index),
+                None => (Arc::new(alert.clone()), HashMap::new()),
+            };
+            self.configured.push(with_state);
+        }
         let recipients: Vec<_> =
             self.configured.iter().flat_map(|(alert, _)| Recipient::all(alert)).collect();
         self.incidents.retain(&recipients);
+
+        // The incidents of the previous daemon wait for a configuration with a recipient of incidents.
         if self.saved.is_empty() || !alerts.iter().any(|alert| alert.action.has_incidents()) {
             return;
         }
@@ -254,6 +262,7 @@ impl Alerts {
         // The samples of a director that has just started lack the checks of the other directors.
         let has_settled = directors.is_none() || self.shared.has_settled();
         self.incidents.update(&mut due, samples, has_settled, now);
+
         if let Some(directors) = directors {
             let is_shared = |Delivery { message, .. }: &mut Delivery| {
                 is_common(message.occasion) && message.former_origin.is_none()
@@ -261,6 +270,7 @@ impl Alerts {
             let common = due.extract_if(.., is_shared).collect();
             due.extend(self.shared.select(common, directors, now.instant));
         }
+
         self.incidents.mark_reported(&due);
         if let Some(store) = &self.store
             && let Some(incidents) = self.incidents.take_unsaved()
@@ -277,7 +287,8 @@ impl Alerts {
             for &extent in Extent::VARIANTS {
                 let key = (sample.service.clone(), extent);
                 let tracker = self.outages.entry(key).or_insert_with(|| OutageTracker::new(extent));
-                if let Some(outage) = tracker.update(now, sample)
+                let ended = tracker.update(now, sample);
+                if let Some(outage) = ended
                     && extent == Extent::Any
                 {
                     downtimes.push(Downtime::new(sample, outage, now));
@@ -289,28 +300,34 @@ impl Alerts {
 
     /// Returns the due notifications about the health of services.
     fn outage_deliveries(&mut self, now: &Moment, samples: &[ServiceSample]) -> Vec<Delivery> {
-        let is_start = !std::mem::replace(&mut self.is_started, true);
+        let is_start = !self.is_started;
+        self.is_started = true;
+
         let mut deliveries = Vec::new();
         for (alert, states) in &mut self.configured {
             let is_wanted =
                 |name: &Name| alert.services.as_ref().is_none_or(|services| services.contains(name));
-            let startup = is_start && alert.period.contains(now.wall.datetime());
-            let mut message = |sample: &ServiceSample, extent| {
-                let key = (sample.service.clone(), extent);
-                let outages = self.outages.get(&key)?;
-                let state = states.entry(key).or_default();
-                let due = state.update(alert, outages, sample.suppressed_by.as_deref(), now);
-                // An outage message takes precedence over the startup message.
-                let mut occasions =
-                    due.into_iter().chain((startup && extent == Extent::Any).then_some(Occasion::Startup));
-                let occasion = occasions.find(|occasion| is_selected(alert, *occasion))?;
-                Some(Message::outage(occasion, sample, outages, now))
-            };
+            let sends_startup = is_start
+                && alert.period.contains(now.wall.datetime())
+                && is_selected(alert, Occasion::Startup);
+            let extents: &[Extent] =
+                if alert.action.has_incidents() { &[Extent::Any, Extent::Total] } else { &[Extent::Any] };
+
             let mut messages = Vec::new();
             for sample in samples.iter().filter(|sample| is_wanted(&sample.service)) {
-                messages.extend(message(sample, Extent::Any));
-                if alert.action.has_incidents() {
-                    messages.extend(message(sample, Extent::Total));
+                for &extent in extents {
+                    let key = (sample.service.clone(), extent);
+                    let Some(tracker) = self.outages.get(&key) else { continue };
+                    let state = states.entry(key).or_default();
+                    let due = state.update(alert, tracker, sample.suppressed_by.as_deref(), now);
+                    // An outage message takes precedence over the startup message.
+                    if let Some(occasion) = due
+                        && is_selected(alert, occasion)
+                    {
+                        messages.push(Message::outage(occasion, sample, tracker, now));
+                    } else if sends_startup && extent == Extent::Any {
+                        messages.push(Message::outage(Occasion::Startup, sample, tracker, now));
+                    }
                 }
             }
             let messages = message::limit(alert, messages);
@@ -322,22 +339,30 @@ impl Alerts {
     /// Returns the notifications about new events.
     fn event_deliveries(&mut self, now: &Moment) -> Vec<Delivery> {
         let events = self.event_filter.select(&self.events, now.instant);
-        let deliveries = self.configured.iter().flat_map(|(alert, _)| {
+        let mut deliveries = Vec::new();
+        for (alert, _) in &self.configured {
             let is_in_period = alert.period.contains(now.wall.datetime());
-            let events = events.iter().filter(|(_, event)| is_selected(alert, Occasion::Event(event.kind)));
-            let messages = events.filter_map(|(is_news, event)| {
+            let mut messages = Vec::new();
+            for NewEvent { event, is_news } in &events {
+                if !is_selected(alert, Occasion::Event(event.kind)) {
+                    continue;
+                }
                 let message = Message::event(event);
                 // An incident receiver such as Alertmanager needs every start and end of a problem, or it shows the wrong state.
                 let is_needed =
-                    *is_news || alert.action.has_incidents() && Incident::of(&message).end().is_some();
-                (is_needed && (is_in_period || is_follow_up(alert, &message))).then_some(message)
-            });
-            let (common, own) = messages.partition(|it| is_common(it.occasion));
-            [common, own]
-                .into_iter()
-                .flat_map(|messages| Delivery::all(alert, message::limit(alert, messages)))
-        });
-        deliveries.collect()
+                    *is_news || (alert.action.has_incidents() && Incident::of(&message).end().is_some());
+                if is_needed && (is_in_period || is_follow_up(alert, &message)) {
+                    messages.push(message);
+                }
+            }
+
+            // A digest must not mix the two kinds, since another director may send the messages of the cluster.
+            let (cluster_messages, node_messages) =
+                messages.into_iter().partition(|message| is_common(message.occasion));
+            deliveries.extend(Delivery::all(alert, message::limit(alert, cluster_messages)));
+            deliveries.extend(Delivery::all(alert, message::limit(alert, node_messages)));
+        }
+        deliveries
     }
 
     /// Why outages cause no notification now, by service. Omits outages with a notification, sent or due.

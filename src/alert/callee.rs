@@ -35,18 +35,22 @@ pub(super) async fn serve(
 ) {
     let mut slots = Slots::default();
     while let Some(Call { caller, pseudonyms, request, reply }) = calls.recv().await {
-        let (configured, events) = (Arc::clone(&configured.borrow()), events.clone());
+        let configured = Arc::clone(&configured.borrow());
+        let events = events.clone();
         let admitted = Request::read(&request, &caller).and_then(|request| {
             let recipient = request.recipient(&configured, &pseudonyms)?;
-            Ok((slots.take(&caller, &recipient)?, recipient, request))
+            let slot = slots.take(&caller, &recipient)?;
+            Ok((slot, recipient, request))
         });
         match admitted {
-            Ok((slot, recipient, request)) => drop(tokio::spawn(async move {
-                let result = recipient.notify(configured.origin(&request.node), &request.message).await;
-                drop(slot);
-                record(&events, &recipient, &request, &result);
-                answer(reply, result.map_err(|failure| failure.retry));
-            })),
+            Ok((slot, recipient, request)) => {
+                tokio::spawn(async move {
+                    let result = recipient.notify(configured.origin(&request.node), &request.message).await;
+                    drop(slot);
+                    record(&events, &recipient, &request, &result);
+                    answer(reply, result.map_err(|failure| failure.retry));
+                });
+            }
             Err(refusal) => {
                 let text = format!("refused to deliver an alert for this node: {refusal}");
                 events.record(Kind::AlertFailed, Object::Node(caller), text, "alert");
@@ -58,12 +62,17 @@ pub(super) async fn serve(
 
 fn record(events: &Events, recipient: &Recipient, request: &Request, result: &Result<(), Undelivered>) {
     let Request { node, message, .. } = request;
-    let (service, occasion) = (&message.service, message.occasion.name());
+    // Recording each resend of an open incident would push all other events out of the event log.
+    if message.is_repetition {
+        return;
+    }
+    let service = &message.service;
+    let occasion = message.occasion.name();
     let text = match result {
-        // Recording each resend of an open incident would push all other events out of the event log.
-        _ if message.is_repetition => return,
         Ok(()) => format!("notified {recipient} ({service} {occasion}) for {node}"),
-        Err(it) => format!("cannot notify {recipient} ({service} {occasion}) for {node}: {}", it.why),
+        Err(failure) => {
+            format!("cannot notify {recipient} ({service} {occasion}) for {node}: {}", failure.why)
+        }
     };
     events.record(Kind::AlertRelayed, service, text, "alert");
 }
@@ -73,6 +82,6 @@ fn answer(reply: oneshot::Sender<Vec<u8>>, result: Result<(), Retry>) {
     let why = "another director has failed, too; its events have the reason".to_owned();
     if let Ok(answer) = serde_json::to_vec(&result.map_err(|retry| Undelivered { why, retry })) {
         // The requesting director may have stopped waiting for the answer.
-        drop(reply.send(answer));
+        let _ = reply.send(answer);
     }
 }

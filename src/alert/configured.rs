@@ -19,8 +19,16 @@ impl Configured {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             cluster: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
-            recipients: config.alerts.iter().flat_map(|it| Recipient::all(&Arc::new(it.clone()))).collect(),
-            groups: config.services.iter().map(|it| (it.name.clone(), it.group.clone())).collect(),
+            recipients: config
+                .alerts
+                .iter()
+                .flat_map(|alert| Recipient::all(&Arc::new(alert.clone())))
+                .collect(),
+            groups: config
+                .services
+                .iter()
+                .map(|service| (service.name.clone(), service.group.clone()))
+                .collect(),
         }
     }
 

@@ -49,35 +49,52 @@ impl CutOff {
     ) -> BTreeSet<NodeId> {
         self.directors.retain(|id, _| online.contains_key(id));
         let best = online.values().max().copied().unwrap_or_default();
+        let is_alone = is_isolated && online.len() == 1;
         for (id, reach) in online {
             let director = self.directors.entry(*id).or_default();
-            let is_behind = *reach < best || is_isolated && online.len() == 1;
-            director.behind_since = is_behind.then(|| director.behind_since.unwrap_or(now));
+            let is_worse = *reach < best;
+            if is_worse || is_alone {
+                director.behind_since.get_or_insert(now);
+            } else {
+                director.behind_since = None;
+                let has_improved = director.cut_off_with.is_some_and(|former_reach| *reach > former_reach);
+                if has_improved {
+                    director.cut_off_with = None;
+                }
+            }
+
             let grace = if *id == me { OWN_GRACE } else { GRACE };
             let is_long_behind = director.behind_since.is_some_and(|since| now >= since + grace);
-            if is_long_behind && *reach < best {
+            if is_long_behind && is_worse {
                 director.cut_off_with = Some(*reach);
             }
-            director.cut_off_with.take_if(|with| !is_behind && *reach > *with);
             if is_long_behind || director.cut_off_with.is_some() {
                 director.cut_off_until = Some(now + RECOVERY);
             }
         }
-        let is_cut_off = |it: &Director| it.cut_off_until.is_some_and(|until| now < until);
+
+        let mut cut_off = BTreeSet::new();
+        for (id, director) in &self.directors {
+            if director.cut_off_until.is_some_and(|until| now < until) {
+                cut_off.insert(*id);
+            }
+        }
         // If all directors are cut off, exclude only the ones whose connectivity is still worse, so that one remains to send alerts.
-        let are_all = self.directors.values().all(is_cut_off);
-        let cut_off =
-            self.directors.iter().filter(|(_, it)| is_cut_off(it) && (!are_all || it.behind_since.is_some()));
-        cut_off.map(|(id, _)| *id).collect()
+        if cut_off.len() == self.directors.len() {
+            cut_off.retain(|id| self.is_behind(*id));
+        }
+        cut_off
     }
 
     /// Whether a director has worse connectivity than another, or is isolated.
     pub(super) fn is_behind(&self, id: NodeId) -> bool {
-        self.directors.get(&id).is_some_and(|it| it.behind_since.is_some())
+        self.directors.get(&id).is_some_and(|director| director.behind_since.is_some())
     }
 
     /// Forgets the connectivity at which each director was cut off, since a director that has just come online cannot know it.
     pub(super) fn forget_history(&mut self) {
-        self.directors.values_mut().for_each(|it| it.cut_off_with = None);
+        for director in self.directors.values_mut() {
+            director.cut_off_with = None;
+        }
     }
 }

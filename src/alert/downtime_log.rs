@@ -32,7 +32,14 @@ impl DowntimeLog {
     }
 
     pub(super) fn append(&self, downtimes: Vec<Downtime>) {
-        if !downtimes.is_empty() && !self.lines.as_ref().is_some_and(|it| it.append(downtimes, 1)) {
+        if downtimes.is_empty() {
+            return;
+        }
+        let is_queued = match &self.lines {
+            Some(writer) => writer.append(downtimes, 1),
+            None => false,
+        };
+        if !is_queued {
             let text = format!("write {}: the disk does not answer", self.path.display());
             self.events.record(Kind::AlertFailed, "downtime", text, "check");
         }

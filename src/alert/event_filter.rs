@@ -32,25 +32,37 @@ pub(super) struct EventFilter {
     selected: HashMap<(Kind, Object, String), Instant>,
 }
 
+pub(super) struct NewEvent {
+    pub(super) event: Event,
+    /// Whether the event deserves a notification. Repeated events do not, nor does the end of a problem whose start was not seen.
+    pub(super) is_news: bool,
+}
+
 impl EventFilter {
     /// Skips all events recorded so far, so that they cause no notifications.
     pub(super) fn skip(&mut self, events: &Events) {
         self.last_id = events.last_id();
     }
 
-    /// Returns the new events, each with whether it deserves a notification. Repeated events do not, nor does the end of a problem whose
-    /// start was not seen.
-    pub(super) fn select(&mut self, events: &Events, now: Instant) -> Vec<(bool, Event)> {
+    /// Returns the events since the last call.
+    pub(super) fn select(&mut self, events: &Events, now: Instant) -> Vec<NewEvent> {
         self.selected.retain(|_, at| now.saturating_duration_since(*at) < REPETITION_INTERVAL);
-        let new = events.since(self.last_id);
-        self.last_id = new.last().map_or(self.last_id, |event| event.id);
-        new.into_iter().map(|event| (self.is_selected(&event, now), event)).collect()
+        let mut new_events = Vec::new();
+        for event in events.since(self.last_id) {
+            self.last_id = event.id;
+            let is_news = self.is_selected(&event, now);
+            new_events.push(NewEvent { event, is_news });
+        }
+        new_events
     }
 
     fn is_selected(&mut self, Event { kind, object, what, .. }: &Event, now: Instant) -> bool {
         if let Some(problem) = ended_problem(*kind) {
-            self.selected.retain(|(kind, other, _), _| (*kind, other) != (problem, object));
-            return self.problems.remove(&(problem, object.clone()));
+            // The next start of this problem is no repetition.
+            self.selected
+                .retain(|(other_kind, other_object, _), _| *other_kind != problem || other_object != object);
+            let was_start_seen = self.problems.remove(&(problem, object.clone()));
+            return was_start_seen;
         }
         if WITH_UPALERT.contains(kind) {
             self.problems.insert((*kind, object.clone()));

@@ -5,30 +5,41 @@ use crate::config::{Alert, Occasion};
 use crate::support::events::Kind;
 use crate::support::object::Object;
 
-/// The pairs of alert triggers that start and end a problem, and whether lvsd always notices the end.
-const PAIRS: [(Occasion, Occasion, bool); 13] = [
-    (Occasion::Down, Occasion::Up, true),
-    (Occasion::ServiceDown, Occasion::ServiceUp, true),
-    events(Kind::NodeDead, Kind::NodeUp, true),
-    events(Kind::NodeStandby, Kind::NodeOnline, false),
-    events(Kind::QuorumLost, Kind::QuorumGained, true),
-    events(Kind::LinkDown, Kind::LinkUp, true),
-    events(Kind::KernelError, Kind::KernelRecovered, true),
-    events(Kind::RulesError, Kind::RulesChanged, true),
-    events(Kind::RealserverDown, Kind::RealserverUp, true),
-    events(Kind::VipFault, Kind::VipFault, true),
-    events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, false),
-    events(Kind::PathBroken, Kind::PathRestored, false),
-    events(Kind::SyncFailed, Kind::SyncComplete, false),
+/// The alert triggers that start and end a problem.
+#[derive(PartialEq, Eq)]
+struct Pair {
+    start: Occasion,
+    end: Occasion,
+    /// Whether lvsd always notices the end.
+    always_ends: bool,
+}
+
+impl Pair {
+    /// A pair of events whose end lvsd always notices.
+    const fn events(start: Kind, end: Kind) -> Self {
+        Self { start: Occasion::Event(start), end: Occasion::Event(end), always_ends: true }
+    }
+}
+
+const PAIRS: [Pair; 13] = [
+    Pair { start: Occasion::Down, end: Occasion::Up, always_ends: true },
+    Pair { start: Occasion::ServiceDown, end: Occasion::ServiceUp, always_ends: true },
+    Pair::events(Kind::NodeDead, Kind::NodeUp),
+    Pair { always_ends: false, ..Pair::events(Kind::NodeStandby, Kind::NodeOnline) },
+    Pair::events(Kind::QuorumLost, Kind::QuorumGained),
+    Pair::events(Kind::LinkDown, Kind::LinkUp),
+    Pair::events(Kind::KernelError, Kind::KernelRecovered),
+    Pair::events(Kind::RulesError, Kind::RulesChanged),
+    Pair::events(Kind::RealserverDown, Kind::RealserverUp),
+    Pair::events(Kind::VipFault, Kind::VipFault),
+    Pair { always_ends: false, ..Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed) },
+    Pair { always_ends: false, ..Pair::events(Kind::PathBroken, Kind::PathRestored) },
+    Pair { always_ends: false, ..Pair::events(Kind::SyncFailed, Kind::SyncComplete) },
 ];
 
 /// The problems whose recovery is notified only if their start was seen, and reaches alert programs as a mon upalert. Existing alert
 /// programs rely on this list.
 pub(super) const WITH_UPALERT: [Kind; 3] = [Kind::NodeDead, Kind::QuorumLost, Kind::KernelError];
-
-const fn events(start: Kind, end: Kind, always_ends: bool) -> (Occasion, Occasion, bool) {
-    (Occasion::Event(start), Occasion::Event(end), always_ends)
-}
 
 /// Identifies an incident. The key has neither a time nor a counter, because each director must derive the same value from the opening and
 /// from the resolving notification.
@@ -48,23 +59,22 @@ impl Incident {
     /// The alert trigger that resolves the incident, if any.
     pub(super) fn end(&self) -> Option<Occasion> {
         // Failures to end connections or to announce an address have no recovery, and neither has a summary of many events.
-        let has_end = !matches!(
-            (self.problem, &self.object),
+        match (self.problem, &self.object) {
             (Occasion::Event(Kind::KernelError), Object::Connections | Object::Address(..))
-                | (_, Object::More(_))
-        );
-        PAIRS.iter().find(|(start, ..)| has_end && *start == self.problem).map(|(_, end, _)| *end)
+            | (_, Object::More(_)) => None,
+            _ => PAIRS.iter().find(|pair| pair.start == self.problem).map(|pair| pair.end),
+        }
     }
 
     /// Whether lvsd always notices the end of this incident. If not, the incident must not be repeated, or it might stay open for ever.
     pub(super) fn always_ends(&self) -> bool {
-        self.end().is_some_and(|end| PAIRS.contains(&(self.problem, end, true)))
+        self.end().is_some_and(|end| PAIRS.contains(&Pair { start: self.problem, end, always_ends: true }))
     }
 }
 
 /// Maps the alert trigger that ends a problem to the trigger that starts it. Any other trigger is returned unchanged.
 fn problem(occasion: Occasion) -> Occasion {
-    PAIRS.iter().find(|(_, end, _)| *end == occasion).map_or(occasion, |(start, ..)| *start)
+    PAIRS.iter().find(|pair| pair.end == occasion).map_or(occasion, |pair| pair.start)
 }
 
 pub(super) fn is_end(message: &Message) -> bool {
@@ -73,7 +83,7 @@ pub(super) fn is_end(message: &Message) -> bool {
 
 /// The problem that an event ends, if that problem is one of [`WITH_UPALERT`].
 pub(super) fn ended_problem(end: Kind) -> Option<Kind> {
-    WITH_UPALERT.into_iter().find(|start| PAIRS.contains(&events(*start, end, true)))
+    WITH_UPALERT.into_iter().find(|start| PAIRS.contains(&Pair::events(*start, end)))
 }
 
 /// Whether an alert's `on` setting selects this trigger. An alert that opens an incident also resolves it.

@@ -47,8 +47,11 @@ fn refused(error: smtp::Error) -> Undelivered {
 /// The user name and password for SMTP authentication.
 fn login(mail: &Mail) -> Option<(String, String)> {
     let url = mail.server.expose();
-    let password = mail.password.as_ref().map(|password| password.expose().clone());
-    Some((percent_decoded(url.username()), password.or_else(|| url.password().map(percent_decoded))?))
+    let password = match &mail.password {
+        Some(password) => password.expose().clone(),
+        None => percent_decoded(url.password()?),
+    };
+    Some((percent_decoded(url.username()), password))
 }
 
 /// The strings to redact from errors: the SMTP password, also as AUTH PLAIN and AUTH LOGIN encode it.
@@ -72,6 +75,7 @@ async fn transfer(
         None => default_sender(node, host.as_deref(), url, to)?.into(),
     };
     let envelope = Envelope::new(Some(from.email.clone()), vec![to.clone()])?;
+
     let subject = message.subject();
     // The Message-ID is the same for all attempts, so that recipients can recognise duplicates.
     let id = format!("<{}.{:x}@{node}>", message.at.as_nanosecond(), FxBuildHasher.hash_one(&subject));
@@ -84,6 +88,7 @@ async fn transfer(
         letter = letter.to(recipient.clone());
     }
     let letter = letter.body(body(node, message))?;
+
     let mut server = connect(mail, host, trusted).await?;
     server.send(&envelope, &letter.formatted()).await.map_err(refused)?;
     server.abort().await;
@@ -100,39 +105,44 @@ async fn connect(
     let url = mail.server.expose();
     let host = host(url);
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
-    let is_encrypted = url.scheme() == "smtps";
-    let port = match &starttls {
-        _ if is_encrypted => SUBMISSIONS_PORT,
-        Some(_) => SUBMISSION_PORT,
-        None => SMTP_PORT,
+    let has_implicit_tls = url.scheme() == "smtps";
+    let default_port = if has_implicit_tls {
+        SUBMISSIONS_PORT
+    } else if starttls.is_some() {
+        SUBMISSION_PORT
+    } else {
+        SMTP_PORT
     };
     let hello = match url.path().trim_matches('/') {
         "" => own_name.map(ClientId::Domain).unwrap_or_default(),
         name => ClientId::Domain(name.to_owned()),
     };
+
     // Turn off lettre's verification, since the mail server's certificate is verified below.
     let tls = TlsParameters::builder(host.to_owned())
         .certificate_store(CertificateStore::None)
         .dangerous_accept_invalid_certs(true)
         .dangerous_accept_invalid_hostnames(true)
         .build()?;
-    let address = (host, url.port().unwrap_or(port));
-    let first = is_encrypted.then(|| tls.clone());
+    let address = (host, url.port().unwrap_or(default_port));
+    let implicit_tls = has_implicit_tls.then(|| tls.clone());
     let mut connection =
-        AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &hello, first, None)
+        AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &hello, implicit_tls, None)
             .await
             .map_err(refused)?;
-    if !is_encrypted
-        && (starttls.as_deref() == Some("required") || starttls.is_some() && connection.can_starttls())
+    if !has_implicit_tls
+        && let Some(mode) = &starttls
+        && (mode == "required" || connection.can_starttls())
     {
         connection.starttls(tls, &hello).await.map_err(refused)?;
     }
+
     if connection.is_encrypted() {
         let chain = connection.certificate_chain()?.into_iter().map(CertificateDer::from).collect::<Vec<_>>();
-        let (certificate, chain) =
+        let (certificate, intermediates) =
             chain.split_first().ok_or_else(|| Undelivered::later("the server has no certificate"))?;
         let name = ServerName::try_from(host)?;
-        Verifier::new(trusted).verify_server_cert(certificate, chain, &name, &[], UnixTime::now())?;
+        Verifier::new(trusted).verify_server_cert(certificate, intermediates, &name, &[], UnixTime::now())?;
     }
     if let Some((user, password)) = login(mail) {
         let credentials = Credentials::new(user, password);
@@ -154,8 +164,8 @@ pub(super) fn default_sender(
     server: &Url,
     to: &Address,
 ) -> Result<Address, Undelivered> {
-    let is_local =
-        host(server) == "localhost" || host(server).parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    let is_local = host(server) == "localhost"
+        || host(server).parse().is_ok_and(|address: IpAddr| address.is_loopback());
     let domain = if is_local || node.contains('.') {
         node
     } else if let Ok(login) = percent_decoded(server.username()).parse() {

@@ -84,7 +84,7 @@ impl Message {
         tracker: &OutageTracker,
         now: &Moment,
     ) -> Self {
-        let outage = tracker.outage.as_ref().filter(|_| occasion != Occasion::Startup);
+        let outage = if occasion == Occasion::Startup { None } else { tracker.outage.as_ref() };
         let current = outage.filter(|outage| outage.end.is_none());
         let failing = |(name, Failure { code, detail }): (&Name, &Failure)| Failing {
             name: name.to_string(),
@@ -164,7 +164,7 @@ impl Message {
     /// Replaces the control characters in a notification's texts, except for the line breaks of the detail.
     pub(super) fn make_printable(&mut self) {
         self.text.detail = printable(&self.text.detail);
-        let failures = self.failing.iter_mut().flat_map(|it| [&mut it.code, &mut it.detail]);
+        let failures = self.failing.iter_mut().flat_map(|failure| [&mut failure.code, &mut failure.detail]);
         for line in failures.chain([&mut self.text.summary]) {
             *line = printable(line).replace('\n', " ");
         }
@@ -182,35 +182,45 @@ pub(super) fn limit(alert: &Alert, mut messages: Vec<Message>) -> Vec<Message> {
     messages
 }
 
+/// How many messages there are for each occasion: `3 down, 1 up`.
+fn count_occasions(messages: &[Message]) -> String {
+    let mut counts: BTreeMap<Occasion, usize> = BTreeMap::new();
+    for message in messages {
+        *counts.entry(message.occasion).or_default() += 1;
+    }
+    let parts: Vec<String> =
+        counts.iter().map(|(occasion, count)| format!("{count} {}", occasion.name())).collect();
+    parts.join(", ")
+}
+
 fn digest(messages: &[Message]) -> Option<Message> {
     let first = messages.first()?;
     let count = messages.len();
-    let mut occasions: BTreeMap<Occasion, usize> = BTreeMap::new();
-    for message in messages {
-        *occasions.entry(message.occasion).or_default() += 1;
-    }
-    let occasions: Vec<String> =
-        occasions.iter().map(|(occasion, count)| format!("{count} {}", occasion.name())).collect();
-    let occasions = occasions.join(", ");
+    let occasions = count_occasions(messages);
     let mut names: Vec<&str> =
         messages.iter().take(MAX_NAMED).map(|message| message.service.as_str()).collect();
     if count > MAX_NAMED {
         names.push("...");
     }
-    let line = |Message { occasion, group, service, text, .. }: &Message| {
-        format!("{} {group}/{service}: {}\n", occasion.name(), text.summary)
-    };
-    let (things, summary) = if matches!(first.occasion, Occasion::Event(_)) {
-        ("events", format!("{count} more events ({occasions}): {}", names.join(", ")))
+
+    let object;
+    let summary;
+    if matches!(first.occasion, Occasion::Event(_)) {
+        object = format!("{count} events");
+        summary = format!("{count} more events ({occasions}): {}", names.join(", "));
     } else {
         let failing: usize = messages.iter().map(|message| message.failing.len()).sum();
-        let summary = format!(
+        object = format!("{count} services");
+        summary = format!(
             "{count} more services ({occasions}) with {failing} failing realservers: {}",
             names.join(" ")
         );
-        ("services", summary)
+    }
+
+    let line = |Message { occasion, group, service, text, .. }: &Message| {
+        format!("{} {group}/{service}: {}\n", occasion.name(), text.summary)
     };
     let text = FailureText { summary, detail: messages.iter().map(line).collect() };
-    let message = Message::without_service(first.occasion, format!("{count} {things}"), text, first.at);
+    let message = Message::without_service(first.occasion, object, text, first.at);
     Some(Message { services: count, ..message })
 }

@@ -19,7 +19,9 @@ pub(super) fn arguments(alert: &Alert, message: &Message, configured: &[String])
         ["-s", &message.service, "-g", &message.group, "-h", truncate(&realservers), "-t", &at]
             .map(str::to_owned)
             .into();
-    if let Some(every) = alert.every.filter(|_| alert.append_every) {
+    if alert.append_every
+        && let Some(every) = alert.every
+    {
         arguments.extend(["-l".to_owned(), every.as_secs().to_string()]);
     }
     if is_upalert(message) {

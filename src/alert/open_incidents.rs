@@ -67,18 +67,26 @@ enum Problem {
     Unknown,
 }
 
+/// Whether the receiver needs a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sending {
+    Needed,
+    Needless,
+}
+
 impl OpenIncidents {
     /// After a reload, assigns each open incident to the alert that now has its recipient, and forgets incidents without such an alert.
     pub(super) fn retain(&mut self, recipients: &[Recipient]) {
         let count = self.open.len();
-        let kept = mem::take(&mut self.open).into_iter().filter_map(|((_, incident), mut entry)| {
-            let former = Recipient::all(&entry.delivery.alert).next()?;
-            let interested = recipients.iter().filter(|it| is_wanted(&it.alert, &incident));
-            let recipient = former.successor(interested).or_else(|| former.successor(recipients))?;
+        for ((_, incident), mut entry) in mem::take(&mut self.open) {
+            let Some(former) = Recipient::all(&entry.delivery.alert).next() else { continue };
+            let interested = recipients.iter().filter(|recipient| is_wanted(&recipient.alert, &incident));
+            // An alert that no longer wants the incident still takes it, in order to resolve it.
+            let successor = former.successor(interested).or_else(|| former.successor(recipients));
+            let Some(recipient) = successor else { continue };
             entry.delivery.alert = Arc::clone(&recipient.alert);
-            Some(((*recipient.id(), incident), entry))
-        });
-        self.open = kept.collect();
+            self.open.insert((*recipient.id(), incident), entry);
+        }
         self.has_unsaved_changes |= self.open.len() != count;
     }
 
@@ -94,7 +102,13 @@ impl OpenIncidents {
         let count = self.closing.len();
         self.closing.retain(|_, entry| now.instant < entry.updated_at + MAX_AGE);
         self.has_unsaved_changes |= self.closing.len() != count;
-        due.retain(|delivery| !delivery.alert.action.has_incidents() || self.note(delivery, now.instant));
+
+        due.retain(|delivery| {
+            if !delivery.alert.action.has_incidents() {
+                return true;
+            }
+            self.note(delivery, now.instant) == Sending::Needed
+        });
         for entry in mem::take(&mut self.renamed) {
             due.extend(entry.resolution(now));
             self.close(entry, now.instant);
@@ -102,7 +116,9 @@ impl OpenIncidents {
         if self.open.is_empty() {
             return;
         }
-        let services: HashMap<_, _> = samples.iter().map(|it| (it.service.as_str(), it)).collect();
+
+        let services: HashMap<_, _> =
+            samples.iter().map(|sample| (sample.service.as_str(), sample)).collect();
         for ((recipient, incident), mut entry) in mem::take(&mut self.open) {
             let problem = if entry.is_inherited && !has_settled {
                 Problem::Unknown
@@ -133,7 +149,9 @@ impl OpenIncidents {
             }
         }
         for ((_, incident), entry) in &mut self.open {
-            entry.is_inherited &= !found.contains(incident);
+            if found.contains(incident) {
+                entry.is_inherited = false;
+            }
         }
     }
 
@@ -147,9 +165,9 @@ impl OpenIncidents {
         }
     }
 
-    /// Records that a message opens or resolves an incident. Returns whether the message must be sent.
-    fn note(&mut self, delivery: &Delivery, now: Instant) -> bool {
-        let Some(key) = key(delivery) else { return true };
+    /// Records that a message opens or resolves an incident.
+    fn note(&mut self, delivery: &Delivery, now: Instant) -> Sending {
+        let Some(key) = key(delivery) else { return Sending::Needed };
         let former = self.open.remove(&key);
         if !is_end(&delivery.message) {
             self.has_unsaved_changes |= former.is_none();
@@ -159,18 +177,26 @@ impl OpenIncidents {
                 key,
                 Entry { delivery: delivery.clone(), updated_at: now, is_reported, is_inherited: false },
             );
-            return true;
+            return Sending::Needed;
         }
+
         let was_open = former.is_some();
         if let Some(entry) = former {
             self.close(entry, now);
         }
         // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
+        let (_, incident) = &key;
+        if is_common(delivery.message.occasion) || !incident.always_ends() {
+            return Sending::Needed;
+        }
         // If the receiver needs no periodic resends, unsaved incidents from before a restart never expire there, so resolve each once.
-        is_common(delivery.message.occasion)
-            || !key.1.always_ends()
-            || !delivery.alert.action.needs_repetition() && self.resolved.insert(key)
-            || was_open
+        if !delivery.alert.action.needs_repetition() {
+            let is_first_resolution = self.resolved.insert(key);
+            if is_first_resolution {
+                return Sending::Needed;
+            }
+        }
+        if was_open { Sending::Needed } else { Sending::Needless }
     }
 
     fn close(&mut self, entry: Entry, now: Instant) {
@@ -193,25 +219,27 @@ impl OpenIncidents {
         if !is_wanted(&entry.delivery.alert, incident) {
             return Problem::Ended;
         }
-        let of_service = |name: &str, fails: &dyn Fn(&ServiceSample) -> bool| match services.get(name) {
+        let judge_service = |name: &str, fails: &dyn Fn(&ServiceSample) -> bool| match services.get(name) {
             Some(sample) if fails(sample) => Problem::Continues,
             Some(sample) if !sample.is_known => Problem::Unknown,
             _ => Problem::Ended,
         };
+        // Links are numbered from 1, so a node that lacks link 1 has left the cluster.
         let is_removed = |name: &str, link: u8| {
             let has_link =
                 |(node, links): (&Name, &usize)| node.as_str() == name && usize::from(link) <= *links;
             self.nodes.as_ref().is_some_and(|nodes| !nodes.iter().any(has_link))
         };
+
         match (incident.problem, &incident.object) {
             (Occasion::Down, service) => {
-                of_service(&service.to_string(), &|sample| !sample.failing.is_empty())
+                judge_service(&service.to_string(), &|sample| !sample.failing.is_empty())
             }
             (Occasion::ServiceDown, service) => {
-                of_service(&service.to_string(), &|sample| sample.unserved_for.is_some())
+                judge_service(&service.to_string(), &|sample| sample.unserved_for.is_some())
             }
             (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
-                of_service(service, &|sample| sample.down.contains(realserver))
+                judge_service(service, &|sample| sample.down.contains(realserver))
             }
             (Occasion::Event(Kind::NodeDead), Object::Node(node)) if is_removed(node, 1) => Problem::Ended,
             (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) if is_removed(node, *link) => {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::iter;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -165,10 +166,12 @@ impl OutageTracker {
             // A new realserver ends a total outage only by passing a check.
             (Extent::Total, None) => return None,
         };
+
         let new_failures = failures.saturating_sub(self.failures).min(After::MOST);
         self.failures = failures;
-        self.failed_checks.extend((0..new_failures).map(|_| now.instant));
-        self.failed_checks.drain(..self.failed_checks.len().saturating_sub(After::MOST as usize));
+        self.failed_checks.extend(iter::repeat_n(now.instant, new_failures as usize));
+        let surplus = self.failed_checks.len().saturating_sub(After::MOST as usize);
+        self.failed_checks.drain(..surplus);
 
         if !is_outage {
             return self.on_success(now);
@@ -190,24 +193,24 @@ impl OutageTracker {
 
     fn on_failure(&mut self, now: &Moment, failing: &BTreeMap<Name, Failure>) {
         self.history.last_failure = Some(now.timestamp());
-        match &mut self.outage {
-            Some(outage) if outage.end.is_none() => {
-                if outage.failing != *failing {
-                    outage.failing.clone_from(failing);
-                    outage.text = FailureText::new(failing);
-                }
+        if let Some(outage) = &mut self.outage
+            && outage.end.is_none()
+        {
+            if outage.failing != *failing {
+                outage.failing.clone_from(failing);
+                outage.text = FailureText::new(failing);
             }
-            last => {
-                self.history.first_failure = Some(now.timestamp());
-                *last = Some(Outage {
-                    number: last.as_ref().map_or(0, |outage| outage.number + 1),
-                    start: now.clone(),
-                    end: None,
-                    failing: failing.clone(),
-                    text: FailureText::new(failing),
-                });
-            }
+            return;
         }
+
+        self.history.first_failure = Some(now.timestamp());
+        self.outage = Some(Outage {
+            number: self.outage.as_ref().map_or(0, |previous| previous.number + 1),
+            start: now.clone(),
+            end: None,
+            failing: failing.clone(),
+            text: FailureText::new(failing),
+        });
     }
 
     /// Whether the outage is long or frequent enough for a notification.
@@ -262,8 +265,10 @@ impl Downtime {
 impl fmt::Display for Downtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { end, group, service, start, duration, interval, summary } = self;
-        let (end, start) = (end.as_second(), start.as_second());
-        let (duration, interval) = (duration.as_secs(), interval.as_secs());
+        let end = end.as_second();
+        let start = start.as_second();
+        let duration = duration.as_secs();
+        let interval = interval.as_secs();
         write!(f, "{end} {group} {service} {start} {duration} {interval} {summary}")
     }
 }

@@ -57,7 +57,8 @@ impl AlertState {
         self.suppressed = None;
         let outage = tracker.outage.as_ref()?;
         if outage.end.is_some() {
-            return self.on_recovery(alert, outage, now).then_some(tracker.extent.end());
+            let is_due = self.on_recovery(alert, outage, now);
+            return is_due.then_some(tracker.extent.end());
         }
         if self.outage != Some(outage.number) {
             self.outage = Some(outage.number);
@@ -66,6 +67,7 @@ impl AlertState {
                 self.last_sent = None;
             }
         }
+
         self.suppressed = self.suppression(alert, tracker, outage, suppressed_by, now);
         if self.suppressed.is_some() {
             return None;
@@ -105,15 +107,20 @@ impl AlertState {
                 return Some(Suppressed::Sent(left));
             }
         }
-        (!tracker.has_reached(alert.after, outage, now)).then_some(Suppressed::TooEarly)
+        if !tracker.has_reached(alert.after, outage, now) {
+            return Some(Suppressed::TooEarly);
+        }
+        None
     }
 
     /// Whether a message about the end of an outage is due, which is possible only at the first sample after it.
     fn on_recovery(&mut self, alert: &Alert, outage: &Outage, now: &Moment) -> bool {
+        let is_first_sample = self.outage == Some(outage.number);
+        self.outage = None;
         let is_wanted = (self.sent > 0 || alert.always_up)
             && outage.duration(now) >= alert.up_after
             && alert.period.contains(now.wall.datetime());
         // Another director, or the daemon before a restart, may have opened an incident.
-        self.outage.take() == Some(outage.number) && (is_wanted || alert.action.has_incidents())
+        is_first_sample && (is_wanted || alert.action.has_incidents())
     }
 }

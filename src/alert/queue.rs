@@ -30,7 +30,8 @@ impl Delivery {
     }
 
     pub(super) fn envelopes(self) -> impl Iterator<Item = Envelope> {
-        let (message, since) = (Arc::new(self.message), Instant::now());
+        let message = Arc::new(self.message);
+        let since = Instant::now();
         Recipient::all(&self.alert).map(move |recipient| Envelope {
             recipient,
             message: Arc::clone(&message),
@@ -87,7 +88,12 @@ impl Queue {
         let Envelope { recipient, message, .. } = &envelope;
         let limit = if recipient.alert.action.has_incidents() { MAX_WAITING_INCIDENTS } else { MAX_WAITING };
         let lane = self.0.entry(*recipient.id()).or_default();
-        if !message.is_repetition || lane.repeated.insert(Incident::of(message)) {
+        if message.is_repetition {
+            let is_new = lane.repeated.insert(Incident::of(message));
+            if is_new {
+                lane.waiting.push_back(envelope);
+            }
+        } else {
             lane.waiting.push_back(envelope);
         }
         if lane.waiting.len() > limit { lane.remove(0) } else { None }
@@ -96,7 +102,8 @@ impl Queue {
     /// Dequeues the next notification that may be sent, and holds back later ones for the same recipient and service.
     pub(super) fn start_next(&mut self) -> Option<Envelope> {
         self.0.values_mut().filter(|lane| lane.active.len() < MAX_PER_RECIPIENT).find_map(|lane| {
-            let index = lane.waiting.iter().position(|it| !lane.active.contains(&it.message.service))?;
+            let index =
+                lane.waiting.iter().position(|envelope| !lane.active.contains(&envelope.message.service))?;
             let envelope = lane.remove(index)?;
             lane.active.insert(envelope.message.service.clone());
             Some(envelope)

@@ -40,16 +40,17 @@ impl Recipient {
             Action::Webhook(webhook) => vec![format!("{}{}", webhook.url.expose(), options(webhook))],
             Action::Mail(mail) => mail.to.iter().map(|mailbox| mailbox.email.to_string()).collect(),
         };
-        let means = match &alert.action {
+        let user_or_server = match &alert.action {
             Action::Program(program) => {
                 program.user.as_ref().map(|user| user.name.clone()).unwrap_or_default()
             }
             Action::Webhook(_) => String::new(),
             Action::Mail(mail) => mail.server.expose().to_string(),
         };
+
         let alert = Arc::clone(alert);
         let recipient = move |(mailbox, name)| Self {
-            identity: Sha256::digest(format!("{means}\0{name}")).into(),
+            identity: Sha256::digest(format!("{user_or_server}\0{name}")).into(),
             id: Sha256::digest(name).into(),
             alert: Arc::clone(&alert),
             mailbox,
@@ -76,11 +77,15 @@ impl Recipient {
 
     /// Finds this alert recipient again after a reload, which may have corrected its mail server or changed the token in a header.
     pub(super) fn successor<'a>(&self, recipients: impl IntoIterator<Item = &'a Self>) -> Option<&'a Self> {
-        let is_same = |it: &&Self| match (&self.alert.action, &it.alert.action) {
+        let is_same = |other: &&Self| match (&self.alert.action, &other.alert.action) {
             (Action::Webhook(former), Action::Webhook(webhook)) => receiver(former) == receiver(webhook),
-            _ => it.id == self.id && !it.differs_in_user(self),
+            _ => other.id == self.id && !other.differs_in_user(self),
         };
-        recipients.into_iter().filter(is_same).min_by_key(|it| (it.identity != self.identity, *it != self))
+        // Prefer an equal recipient, then one with the same identity: `false` sorts first.
+        recipients
+            .into_iter()
+            .filter(is_same)
+            .min_by_key(|other| (other.identity != self.identity, *other != self))
     }
 
     /// Finds a webhook again after a restart. It covers no password, which may change, and could be guessed from its hash.
@@ -99,17 +104,17 @@ impl Recipient {
         let sent = match &self.alert.action {
             Action::Program(program) => {
                 let arguments = arguments(&self.alert, message, &program.arguments);
-                let (environment, input) = (environment(message), input(message));
-                let own_arguments = &program.arguments;
-                let program = Program {
+                let environment = environment(message);
+                let input = input(message);
+                let invocation = Program {
                     path: &program.path,
                     arguments: &arguments,
                     environment: &environment,
                     input: input.as_bytes(),
                     user: program.user.as_ref(),
                 };
-                let run = child::run(program, ATTEMPT_TIMEOUT).await;
-                let result = run.into_result().map_err(|why| redact_arguments(&why, own_arguments));
+                let run = child::run(invocation, ATTEMPT_TIMEOUT).await;
+                let result = run.into_result().map_err(|why| redact_arguments(&why, &program.arguments));
                 // Never retry an alert program: it may have notified somebody before it failed.
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }

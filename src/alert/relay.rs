@@ -90,20 +90,26 @@ impl Request {
         configured: &Configured,
         pseudonyms: &Pseudonyms,
     ) -> Result<Recipient, Refusal> {
-        let is_exact = |it: &Recipient| {
-            self.identity.as_ref().is_some_and(|sent| pseudonyms.matches(it.identity(), sent))
+        let is_exact = |recipient: &Recipient| {
+            self.identity.as_ref().is_some_and(|sent| pseudonyms.matches(recipient.identity(), sent))
         };
         // Match mail recipients by address alone, since each director can have a mail server of its own.
-        let id_suffices =
-            |it: &Recipient| self.identity.is_none() || matches!(it.alert.action, Action::Mail(_));
-        let is_named = |it: &&Recipient| is_exact(it) || *it.id() == self.recipient && id_suffices(it);
-        let mut found: Vec<&Recipient> = configured.recipients.iter().filter(is_named).collect();
-        if found.is_empty() {
+        let id_suffices = |recipient: &Recipient| {
+            self.identity.is_none() || matches!(recipient.alert.action, Action::Mail(_))
+        };
+        let is_named = |recipient: &&Recipient| {
+            is_exact(recipient) || (*recipient.id() == self.recipient && id_suffices(recipient))
+        };
+
+        let mut candidates: Vec<&Recipient> = configured.recipients.iter().filter(is_named).collect();
+        if candidates.is_empty() {
             return Err(Refusal::Recipient);
         }
-        found.retain(|it| would_send(&it.alert, &self.message, configured));
-        let best = *found.iter().min_by_key(|it| !is_exact(it)).ok_or(Refusal::Unwanted)?;
-        if found.iter().any(|other| best.differs_in_user(other)) {
+        candidates.retain(|recipient| would_send(&recipient.alert, &self.message, configured));
+
+        let exact = candidates.iter().find(|recipient| is_exact(recipient));
+        let best = *exact.or_else(|| candidates.first()).ok_or(Refusal::Unwanted)?;
+        if candidates.iter().any(|other| best.differs_in_user(other)) {
             return Err(Refusal::Ambiguous);
         }
         Ok(best.clone())
@@ -123,38 +129,51 @@ pub(super) fn is_allowed(alert: &Alert, message: &Message) -> bool {
 /// Whether a local alert could have sent this relayed notification. Ignores the conditions that depend on the requesting director's health
 /// checks, such as `after`.
 fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool {
+    if !is_selected(alert, message.occasion) || !is_allowed(alert, message) {
+        return false;
+    }
+    if message.is_repetition && !alert.action.needs_repetition() {
+        return false;
+    }
     let is_in_period = |at: Timestamp| alert.period.contains(TimeZone::system().to_datetime(at));
     let is_follow_up = is_follow_up(alert, message);
-    let is_for_service = |service: Name| {
-        // An incident may be resolved after its service has left the configuration.
-        let exists = configured.groups.get(&service).is_some_and(|group| group.as_str() == message.group);
-        is_follow_up || exists && alert.services.as_ref().is_none_or(|services| services.contains(&service))
-    };
-    is_selected(alert, message.occasion)
-        && is_allowed(alert, message)
-        && (!message.is_repetition || alert.action.needs_repetition())
-        && (is_follow_up || is_in_period(message.at) || is_in_period(Timestamp::now()))
-        && (message.services != 1 || Name::new(&message.service).is_some_and(is_for_service))
+    let is_timely = is_follow_up || is_in_period(message.at) || is_in_period(Timestamp::now());
+    if !is_timely {
+        return false;
+    }
+
+    // Events and digests name no service.
+    if message.services != 1 {
+        return true;
+    }
+    let Some(service) = Name::new(&message.service) else { return false };
+    let exists = configured.groups.get(&service).is_some_and(|group| group.as_str() == message.group);
+    let is_covered = alert.services.as_ref().is_none_or(|services| services.contains(&service));
+    // An incident may be resolved after its service has left the configuration.
+    is_follow_up || (exists && is_covered)
 }
 
 /// Whether the fields of a relayed notification that become program arguments have the form that lvsd gives them.
 fn has_valid_names(message: &Message) -> bool {
     let Message { occasion, service, group, services, realservers, failing, .. } = message;
-    let is_name = |text: &str, further: &str| {
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || "._-:[]".contains(c) || further.contains(c);
+    let is_name = |text: &str, extra_characters: &str| {
+        let is_valid =
+            |c: char| c.is_ascii_alphanumeric() || "._-:[]".contains(c) || extra_characters.contains(c);
         (1..=MAX_NAME).contains(&text.len()) && text.chars().all(is_valid)
     };
     let is_event = matches!(occasion, Occasion::Event(_));
     if *services == 1 {
-        let names = realservers.iter().chain(failing.iter().map(|it| &it.name));
+        let names = realservers.iter().chain(failing.iter().map(|realserver| &realserver.name));
         return !is_event && names.chain([service, group]).all(|name| is_name(name, ""));
     }
-    let is_object = match (services, is_event) {
-        (0, false) => false,
-        (0, true) if is_common(*occasion) => is_name(service, " /()"),
-        (0, true) => service.len() <= MAX_NAME && !service.contains(char::is_control),
-        (count, true) => *service == format!("{count} events"),
-        (count, false) => *service == format!("{count} services"),
+
+    // `service` is the object of a single event, or the size of a digest.
+    let is_valid_object = match services {
+        0 if !is_event => false,
+        0 if is_common(*occasion) => is_name(service, " /()"),
+        0 => service.len() <= MAX_NAME && !service.contains(char::is_control),
+        count if is_event => *service == format!("{count} events"),
+        count => *service == format!("{count} services"),
     };
-    is_object && group == GROUP && realservers.is_empty() && failing.is_empty()
+    is_valid_object && group == GROUP && realservers.is_empty() && failing.is_empty()
 }

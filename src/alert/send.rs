@@ -80,21 +80,34 @@ impl Transport {
         loop {
             while let Some(envelope) = queue.start_next() {
                 let transport = Arc::clone(&self);
-                active.spawn(async move { (transport.deliver(envelope.clone()).await, envelope) });
+                active.spawn(async move {
+                    let result = transport.deliver(envelope.clone()).await;
+                    (result, envelope)
+                });
             }
             tokio::select! {
                 delivery = inbox.recv() => {
                     let Some(delivery) = delivery else { return };
-                    for oldest in delivery.envelopes().filter_map(|envelope| queue.push(envelope)) {
-                        self.report(&oldest, "too many messages were waiting");
+                    for envelope in delivery.envelopes() {
+                        let displaced = queue.push(envelope);
+                        if let Some(oldest) = displaced {
+                            self.report(&oldest, "too many messages were waiting");
+                        }
                     }
                 }
                 Some(Ok((result, envelope))) = active.join_next() => {
                     queue.finish(&envelope.key());
                     let id = *envelope.recipient.id();
                     match result {
-                        Ok(()) => drop(failing.remove(&id)),
-                        Err(_) if envelope.message.is_repetition && !failing.insert(id) => {}
+                        Ok(()) => {
+                            failing.remove(&id);
+                        }
+                        Err(why) if envelope.message.is_repetition => {
+                            let is_first_failure = failing.insert(id);
+                            if is_first_failure {
+                                self.report(&envelope, &why);
+                            }
+                        }
                         Err(why) => self.report(&envelope, &why),
                     }
                 }
@@ -113,6 +126,7 @@ impl Transport {
             let Err(Undelivered { why, retry }) = self.attempt(&envelope, &configured).await else {
                 return Ok(());
             };
+
             attempts += 1;
             // Do not retry the periodic resend of an open incident, since the next resend replaces it.
             let retry = if envelope.message.is_repetition { Retry::Never } else { retry };
@@ -130,9 +144,11 @@ impl Transport {
         let Err(mut failure) = recipient.notify(configured.origin(&self.node), message).await else {
             return Ok(());
         };
+        // A pause that the recipient has asked for applies to all directors.
         if !relay::is_allowed(&recipient.alert, message) || matches!(failure.retry, Retry::After(_)) {
             return Err(failure);
         }
+
         let Some(pseudonyms) = self.calls.pseudonyms() else { return Err(failure) };
         let request = Request::new(&self.node, recipient, message, configured, &pseudonyms);
         let Ok(request) = serde_json::to_vec(&request) else { return Err(failure) };
@@ -160,7 +176,8 @@ impl Transport {
 
     /// Records an event saying that this director has not delivered a notification.
     fn report(&self, Envelope { recipient, message, .. }: &Envelope, error: &str) {
-        let (service, occasion) = (&message.service, message.occasion.name());
+        let service = &message.service;
+        let occasion = message.occasion.name();
         let text = format!("cannot notify {recipient} ({service} {occasion}): {error}");
         self.events.record(Kind::AlertFailed, service, text, "alert");
     }

@@ -43,10 +43,23 @@ pub struct DirectorState {
     pub has_settled: bool,
 }
 
+/// One run of a director's daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Incarnation {
+    id: NodeId,
+    restarts: u32,
+}
+
+impl DirectorState {
+    const fn incarnation(&self) -> Incarnation {
+        Incarnation { id: self.id, restarts: self.restarts }
+    }
+}
+
 impl Directors {
     fn online(&self) -> impl Iterator<Item = &DirectorState> {
-        let is_online = |it: &&DirectorState| {
-            matches!(it.state, NodeState::Online | NodeState::Standby | NodeState::Suspect)
+        let is_online = |director: &&DirectorState| {
+            matches!(director.state, NodeState::Online | NodeState::Standby | NodeState::Suspect)
         };
         self.states.iter().filter(is_online)
     }
@@ -55,8 +68,8 @@ impl Directors {
 /// Cluster-wide notifications, held until it is known which director sends them, and whether that director survives.
 #[derive(Debug, Default)]
 pub(super) struct SharedMessages {
-    /// When each director came online, keyed by its ID and restart count.
-    online_since: BTreeMap<(NodeId, u32), Instant>,
+    /// When each director came online.
+    online_since: BTreeMap<Incarnation, Instant>,
     cut_off: CutOff,
     /// The same without regard to realservers, for [`Directors::sampled_by_owners`].
     cut_off_from_clients: CutOff,
@@ -70,18 +83,42 @@ pub(super) struct SharedMessages {
     waiting: Vec<Waiting>,
     /// Whether this director has been online for [`SETTLE_TIME`].
     has_settled: bool,
-    /// The directors that had settled well before this one, with their restart counts.
-    seniors: BTreeSet<(NodeId, u32)>,
+    /// The directors that had settled well before this one.
+    seniors: BTreeSet<Incarnation>,
 }
 
 #[derive(Debug)]
 struct Waiting {
     delivery: Delivery,
-    /// The director chosen to send the notification, and when it was chosen.
-    sender: Option<(NodeId, Instant)>,
+    sender: Option<ChosenSender>,
     /// Whether the message resolves or repeats an incident that this director reported. The other directors may never have seen the
     /// incident.
     follows_own_report: bool,
+}
+
+/// The director that is to send a notification.
+#[derive(Clone, Copy, Debug)]
+struct ChosenSender {
+    id: NodeId,
+    chosen_at: Instant,
+}
+
+/// What the choice of a sender depends on.
+struct Candidates {
+    /// The directors that have been online for [`SETTLE_TIME`], in the order of preference.
+    settled: Vec<NodeId>,
+    cut_off: BTreeSet<NodeId>,
+    cut_off_from_clients: BTreeSet<NodeId>,
+}
+
+/// What this director does with a waiting notification.
+enum Step {
+    Send,
+    /// This director is cut off, see [`SharedMessages::postpone`].
+    Postpone,
+    Wait(Option<ChosenSender>),
+    /// Another director has had the time to send the notification, and has survived.
+    Forget,
 }
 
 impl SharedMessages {
@@ -101,98 +138,139 @@ impl SharedMessages {
         directors: &Directors,
         now: Instant,
     ) -> Vec<Delivery> {
-        let online: BTreeSet<(NodeId, u32)> = directors.online().map(|it| (it.id, it.restarts)).collect();
-        self.online_since.retain(|director, _| online.contains(director));
-        for director in &online {
-            if let Entry::Vacant(new) = self.online_since.entry(*director) {
-                new.insert(now);
-                self.cut_off.forget_history();
-                self.cut_off_from_clients.forget_history();
-            }
-        }
-        let mut reaches = directors.online().map(|it| (it.id, it.reach)).collect();
-        let cut_off = self.cut_off.update(&reaches, directors.me, directors.is_isolated, now);
-        for reach in reaches.values_mut() {
-            reach.connectivity.realservers = 0;
-        }
-        let from_clients =
-            self.cut_off_from_clients.update(&reaches, directors.me, directors.is_isolated, now);
-        let has_settled = |since: &Instant| now.saturating_duration_since(*since) >= SETTLE_TIME;
-        let settled = self.online_since.iter().filter(|(_, since)| has_settled(since));
-        let settled: Vec<NodeId> = settled.map(|((id, _), _)| *id).collect();
-
-        self.has_settled = settled.contains(&directors.me);
+        let candidates = self.update_directors(directors, now);
+        self.has_settled = candidates.settled.contains(&directors.me);
         self.update_seniors(directors, now);
 
-        let is_relevant = |delivery: &Delivery| {
-            self.has_settled || !matches!(delivery.message.occasion, Occasion::Event(_))
-        };
-        let (new, mut due): (Vec<_>, Vec<_>) = new.into_iter().partition(is_relevant);
-        // After a restart of all directors, nobody else resolves the incidents of the cluster.
-        due.retain(|it| is_follow_up(&it.alert, &it.message));
-        let new = self.admit(new.into_iter());
-        self.waiting.extend(new);
-        if !self.has_settled && self.seniors.iter().any(|(id, _)| !cut_off.contains(id)) {
+        let mut due = Vec::new();
+        let mut relevant = Vec::new();
+        for delivery in new {
+            let may_be_old_event =
+                !self.has_settled && matches!(delivery.message.occasion, Occasion::Event(_));
+            if !may_be_old_event {
+                relevant.push(delivery);
+            } else if is_follow_up(&delivery.alert, &delivery.message) {
+                // After a restart of all directors, nobody else resolves the incidents of the cluster.
+                due.push(delivery);
+            }
+        }
+        let admitted = self.admit(relevant.into_iter());
+        self.waiting.extend(admitted);
+        if !self.has_settled && self.seniors.iter().any(|senior| !candidates.cut_off.contains(&senior.id)) {
             self.drop_ended_outages();
         }
-        for Waiting { delivery, sender: earlier, follows_own_report } in mem::take(&mut self.waiting) {
-            if is_end(&delivery.message) {
-                self.postponed.remove(&Incident::of(&delivery.message));
+
+        for waiting in mem::take(&mut self.waiting) {
+            if is_end(&waiting.delivery.message) {
+                self.postponed.remove(&Incident::of(&waiting.delivery.message));
             }
-            let is_of_checks = is_of_checks(delivery.message.occasion);
-            let is_of_owner = is_of_outage(delivery.message.occasion)
-                && directors.sampled_by_owners.contains(&delivery.message.service);
-            if is_of_owner && !directors.is_isolated && self.reopens(&delivery) {
-                due.push(delivery);
-                continue;
-            }
-            let (cut_off, history) = if is_of_owner {
-                (&from_clients, &self.cut_off_from_clients)
-            } else {
-                (&cut_off, &self.cut_off)
-            };
-            let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
-            if is_excluded(&directors.me) {
-                if follows_own_report {
-                    due.push(delivery);
-                } else {
-                    self.postpone(delivery);
-                }
-                continue;
-            }
-            // Choose no sender while the preferred director has worse connectivity: it may only have noticed a failure first.
-            let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && history.is_behind(*id));
-            let sender =
-                settled.iter().find(|id| !is_excluded(id)).filter(|id| can_send(id)).map(|id| (*id, now));
-            // A chosen sender that has gone offline or lost connectivity may not have sent the notification.
-            let earlier =
-                earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
-            // A restarted director detects an ongoing outage again, but does not learn of past cluster events.
-            let may_be_unknown = follows_own_report || delivery.message.is_repetition && !is_of_checks;
-            // A total outage cannot be relayed, and a sender with an earlier release does not report it.
-            let is_sent_by_all = is_of_total_outage(delivery.message.occasion);
-            match earlier.or(sender) {
-                // The message waits until the other directors find the same failures, or this one counts as cut off.
-                sender if is_sent_by_all && !can_send(&directors.me) => {
-                    self.waiting.push(Waiting { delivery, sender, follows_own_report });
-                }
-                Some((node, _)) if node == directors.me => due.push(delivery),
-                // A duplicate is harmless: the incident receiver merges this notification with the other director's.
-                Some(_) if (may_be_unknown || is_sent_by_all) && delivery.alert.action.has_incidents() => {
-                    due.push(delivery)
-                }
-                Some((_, since))
-                    if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}
-                sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),
+            match self.next_step(&waiting, directors, &candidates, now) {
+                Step::Send => due.push(waiting.delivery),
+                Step::Postpone => self.postpone(waiting.delivery),
+                Step::Wait(sender) => self.waiting.push(Waiting { sender, ..waiting }),
+                Step::Forget => {}
             }
         }
-        if !directors.is_isolated && !cut_off.contains(&directors.me) && !self.cut_off.is_behind(directors.me)
-        {
+
+        let is_connected = !directors.is_isolated
+            && !candidates.cut_off.contains(&directors.me)
+            && !self.cut_off.is_behind(directors.me);
+        if is_connected {
             due.extend(mem::take(&mut self.postponed).into_values().flatten());
         }
         self.note_sent(&due, now);
         self.postponed.retain(|incident, _| self.resolved.contains_key(incident));
         due
+    }
+
+    /// Records which directors are online, and which of them are cut off.
+    fn update_directors(&mut self, directors: &Directors, now: Instant) -> Candidates {
+        let online: BTreeSet<_> = directors.online().map(DirectorState::incarnation).collect();
+        self.online_since.retain(|director, _| online.contains(director));
+        for director in online {
+            if let Entry::Vacant(entry) = self.online_since.entry(director) {
+                entry.insert(now);
+                self.cut_off.forget_history();
+                self.cut_off_from_clients.forget_history();
+            }
+        }
+
+        let mut reaches = directors.online().map(|director| (director.id, director.reach)).collect();
+        let cut_off = self.cut_off.update(&reaches, directors.me, directors.is_isolated, now);
+        // The second comparison disregards the realservers.
+        for reach in reaches.values_mut() {
+            reach.connectivity.realservers = 0;
+        }
+        let cut_off_from_clients =
+            self.cut_off_from_clients.update(&reaches, directors.me, directors.is_isolated, now);
+
+        let settled = self
+            .online_since
+            .iter()
+            .filter(|(_, since)| now.saturating_duration_since(**since) >= SETTLE_TIME)
+            .map(|(director, _)| director.id)
+            .collect();
+        Candidates { settled, cut_off, cut_off_from_clients }
+    }
+
+    fn next_step(
+        &self,
+        waiting: &Waiting,
+        directors: &Directors,
+        candidates: &Candidates,
+        now: Instant,
+    ) -> Step {
+        let Delivery { alert, message } = &waiting.delivery;
+        let is_of_checks = is_of_checks(message.occasion);
+        let is_of_owner =
+            is_of_outage(message.occasion) && directors.sampled_by_owners.contains(&message.service);
+        if is_of_owner && !directors.is_isolated && self.reopens(&waiting.delivery) {
+            return Step::Send;
+        }
+
+        // Connectivity matters only for the messages that result from checks.
+        let cut_off = if is_of_owner { &candidates.cut_off_from_clients } else { &candidates.cut_off };
+        let history = if is_of_owner { &self.cut_off_from_clients } else { &self.cut_off };
+        let is_excluded = |id: NodeId| is_of_checks && cut_off.contains(&id);
+        let is_behind = |id: NodeId| is_of_checks && history.is_behind(id);
+        if is_excluded(directors.me) {
+            return if waiting.follows_own_report { Step::Send } else { Step::Postpone };
+        }
+
+        // A chosen sender that has gone offline or lost connectivity may not have sent the notification.
+        let can_send = |id: NodeId| !is_excluded(id) && !is_behind(id);
+        let is_online = |id: NodeId| directors.online().any(|director| director.id == id);
+        let sender = if let Some(earlier) = waiting.sender
+            && can_send(earlier.id)
+            && is_online(earlier.id)
+        {
+            earlier
+        } else {
+            let preferred = candidates.settled.iter().copied().find(|id| !is_excluded(*id));
+            // Choose no sender while the preferred director has worse connectivity: it may only have noticed a failure first.
+            match preferred {
+                Some(id) if can_send(id) => ChosenSender { id, chosen_at: now },
+                _ => return Step::Wait(None),
+            }
+        };
+
+        // A total outage cannot be relayed, and a sender with an earlier release does not report it.
+        let is_sent_by_all = is_of_total_outage(message.occasion);
+        if is_sent_by_all && !can_send(directors.me) {
+            // The message waits until the other directors find the same failures, or this one counts as cut off.
+            return Step::Wait(Some(sender));
+        }
+        // A restarted director detects an ongoing outage again, but does not learn of past cluster events.
+        let may_be_unknown = waiting.follows_own_report || (message.is_repetition && !is_of_checks);
+        // A duplicate is harmless: the incident receiver merges this notification with the other director's.
+        let sends_duplicate = (may_be_unknown || is_sent_by_all) && alert.action.has_incidents();
+        if sender.id == directors.me || sends_duplicate {
+            Step::Send
+        } else if now.saturating_duration_since(sender.chosen_at) > 2 * directors.deadtime + CHECK_INTERVAL {
+            Step::Forget
+        } else {
+            Step::Wait(Some(sender))
+        }
     }
 
     /// Keeps the last message of each alert that opens the incident of an outage. Drops other messages.
@@ -219,7 +297,7 @@ impl SharedMessages {
                 self.reported.remove(&incident);
                 self.resolved.insert(incident, now);
             } else if message.occasion == Occasion::Down
-                || alert.action.has_incidents() && incident.end().is_some()
+                || (alert.action.has_incidents() && incident.end().is_some())
             {
                 self.reported.insert(incident);
             }
@@ -228,17 +306,21 @@ impl SharedMessages {
 
     fn update_seniors(&mut self, directors: &Directors, now: Instant) {
         // A director that has started at nearly the same time may leave its notifications to this one.
-        let is_new = self.online_since.iter().any(|((id, _), since)| {
-            *id == directors.me && now.saturating_duration_since(*since) < SETTLE_TIME / 2
+        let is_new = self.online_since.iter().any(|(director, since)| {
+            director.id == directors.me && now.saturating_duration_since(*since) < SETTLE_TIME / 2
         });
-        let settled = directors.online().filter(|it| is_new && it.has_settled && it.id != directors.me);
-        self.seniors.extend(settled.map(|it| (it.id, it.restarts)));
+        if is_new {
+            let settled =
+                directors.online().filter(|director| director.has_settled && director.id != directors.me);
+            self.seniors.extend(settled.map(DirectorState::incarnation));
+        }
         self.seniors.retain(|director| self.online_since.contains_key(director));
     }
 
     /// Forgets the outages that have ended. A senior director has reported them, and a late `down` would look like a new outage.
     fn drop_ended_outages(&mut self) {
         let mut ended = BTreeSet::new();
+        // Go backwards, so that the end of an outage is known when its start is reached.
         self.waiting.reverse();
         self.waiting.retain(|Waiting { delivery, follows_own_report, .. }| match delivery.message.occasion {
             Occasion::Up | Occasion::ServiceUp if !follows_own_report => {
@@ -259,7 +341,9 @@ impl SharedMessages {
             Waiting { delivery, sender: None, follows_own_report }
         };
         let new: Vec<_> = new.map(admit).collect();
-        for ended in new.iter().filter(|it| it.follows_own_report && !it.delivery.message.is_repetition) {
+        for ended in
+            new.iter().filter(|waiting| waiting.follows_own_report && !waiting.delivery.message.is_repetition)
+        {
             self.reported.remove(&Incident::of(&ended.delivery.message));
         }
         new

@@ -15,12 +15,19 @@ static SLOTS: Semaphore = Semaphore::const_new(16);
 
 /// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.
 pub(super) async fn run(node: String, configured: Arc<Configured>) -> Result<String, String> {
-    let (mut seen, mut attempts) = (HashSet::new(), JoinSet::new());
+    let mut seen = HashSet::new();
+    let mut attempts = JoinSet::new();
     let now = Timestamp::now();
     let alerts = configured.recipients.chunk_by(|a, b| Arc::ptr_eq(&a.alert, &b.alert));
     for (number, recipients) in (1_usize..).zip(alerts) {
-        for recipient in recipients.iter().filter(|it| seen.insert(*it.identity())) {
-            let (recipient, node, configured) = (recipient.clone(), node.clone(), Arc::clone(&configured));
+        for recipient in recipients {
+            let is_new = seen.insert(*recipient.identity());
+            if !is_new {
+                continue;
+            }
+            let recipient = recipient.clone();
+            let node = node.clone();
+            let configured = Arc::clone(&configured);
             attempts.spawn(async move {
                 let _slot = SLOTS.acquire().await;
                 let result = recipient.notify(configured.origin(&node), &Message::test(now)).await;
@@ -28,6 +35,7 @@ pub(super) async fn run(node: String, configured: Arc<Configured>) -> Result<Str
             });
         }
     }
+
     let mut results = attempts.join_all().await;
     results.sort();
     let lines = results.iter().map(|(number, recipient, failure)| match failure {

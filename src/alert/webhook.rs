@@ -53,12 +53,14 @@ async fn beginning(mut response: Response) -> String {
 fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
     let url = url.expose();
     let mut secrets = vec![url.path().to_owned()];
-    let parameters = url.query().unwrap_or_default().split('&');
-    // Strip trailing `=` first: a parameter may be a bare Base64 token with padding rather than `name=value`.
-    secrets.extend(
-        parameters
-            .map(|it| it.trim_end_matches('=').split_once('=').map_or(it, |(_, value)| value).to_owned()),
-    );
+    for parameter in url.query().unwrap_or_default().split('&') {
+        // Strip trailing `=` first: a parameter may be a bare Base64 token with padding rather than `name=value`.
+        let secret = match parameter.trim_end_matches('=').split_once('=') {
+            Some((_name, value)) => value,
+            None => parameter,
+        };
+        secrets.push(secret.to_owned());
+    }
     if !url.username().is_empty() || url.password().is_some() {
         let login = percent_decoded(&format!("{}:{}", url.username(), url.password().unwrap_or_default()));
         secrets.extend([BASE64_STANDARD.encode(&login), login]);
@@ -92,17 +94,24 @@ async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Res
     })
 }
 
-/// Chooses the retry policy for an HTTP error. `Retry-After` has seconds or a date: RFC 9110, section 10.2.3.
+/// Chooses the retry policy for an HTTP error.
 pub(super) fn retry(status: StatusCode, retry_after: Option<&str>, now: Timestamp) -> Retry {
-    let pause = retry_after.and_then(|text| {
-        let until = || DateTimeParser::new().parse_timestamp(text).ok();
-        let seconds = text.trim().parse().ok().map(Duration::from_secs);
-        seconds.or_else(|| Some(now.duration_until(until()?).try_into().unwrap_or_default()))
-    });
-    match (status, pause) {
-        (_, Some(pause)) => Retry::After(pause),
-        (StatusCode::TOO_MANY_REQUESTS, _) => Retry::After(Duration::ZERO),
-        _ if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => Retry::Later,
-        _ => Retry::Briefly,
+    if let Some(pause) = retry_after.and_then(|text| parse_retry_after(text, now)) {
+        Retry::After(pause)
+    } else if status == StatusCode::TOO_MANY_REQUESTS {
+        Retry::After(Duration::ZERO)
+    } else if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT {
+        Retry::Later
+    } else {
+        Retry::Briefly
     }
+}
+
+/// `Retry-After` has seconds or a date: RFC 9110, section 10.2.3. A date in the past means no pause.
+fn parse_retry_after(text: &str, now: Timestamp) -> Option<Duration> {
+    if let Ok(seconds) = text.trim().parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let until = DateTimeParser::new().parse_timestamp(text).ok()?;
+    Some(now.duration_until(until).try_into().unwrap_or_default())
 }

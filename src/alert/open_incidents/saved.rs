@@ -1,6 +1,5 @@
 //! The incidents in the state directory. With them, the next daemon resolves the problems that have ended while no daemon ran.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -42,9 +41,11 @@ impl SavedIncident {
 impl OpenIncidents {
     /// All incidents, if they have changed since the last call.
     pub(in crate::alert) fn take_unsaved(&mut self) -> Option<Vec<SavedIncident>> {
-        if !mem::take(&mut self.has_unsaved_changes) {
+        if !self.has_unsaved_changes {
             return None;
         }
+        self.has_unsaved_changes = false;
+
         let save = |entry: &Entry| {
             let Delivery { alert, message } = &entry.delivery;
             Some(SavedIncident {
@@ -65,24 +66,28 @@ impl OpenIncidents {
         recipients: &[Recipient],
         now: Instant,
     ) {
-        let recipients: Vec<_> = recipients
+        let alerts_by_id: Vec<_> = recipients
             .iter()
             .filter_map(|recipient| Some((recipient.saved_id()?, &recipient.alert)))
             .collect();
         for saved in incidents {
             self.has_unsaved_changes = true;
             let incident = Incident::of(&saved.message);
-            let alerts = recipients.iter().filter(|(id, _)| *id == saved.recipient).map(|(_, alert)| *alert);
+            let alerts =
+                alerts_by_id.iter().filter(|(id, _)| *id == saved.recipient).map(|(_, alert)| *alert);
             let is_wanted_by_any = alerts.clone().any(|alert| is_wanted(alert, &incident));
             let is_renamed = saved.is_renamed(&self.origin);
             let message = Message { former_origin: is_renamed.then_some(saved.origin), ..saved.message };
-            // An alert that does not want the incident resolves it.
+
+            // If no alert wants the incident any more, all alerts of its receiver get it, and resolve it.
             for alert in alerts.filter(|alert| !is_wanted_by_any || is_wanted(alert, &incident)) {
                 let delivery = Delivery { alert: Arc::clone(alert), message: message.clone() };
                 let entry =
                     Entry { delivery, updated_at: now, is_reported: saved.is_reported, is_inherited: true };
                 if !is_renamed {
-                    self.open.extend(key(&entry.delivery).map(|key| (key, entry)));
+                    if let Some(key) = key(&entry.delivery) {
+                        self.open.insert(key, entry);
+                    }
                 } else if saved.is_reported {
                     self.renamed.push(entry);
                 }

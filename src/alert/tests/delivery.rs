@@ -336,7 +336,8 @@ fn a_slow_recipient_does_not_block_others() {
 async fn receive_mail(listener: TcpListener) -> (Vec<String>, String) {
     let (stream, _) = listener.accept().await.unwrap();
     let mut stream = BufReader::new(stream);
-    let (mut envelope, mut content) = (Vec::new(), None);
+    let mut envelope = Vec::new();
+    let mut content = None;
     stream.write_all(b"220 mail.example.com\r\n").await.unwrap();
     loop {
         let mut line = String::new();

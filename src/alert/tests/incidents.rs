@@ -125,7 +125,8 @@ fn directors_share_an_incident_unless_it_is_about_one_of_them() {
         let message = Message { occasion, ..message("http") };
         body(&WebhookFormat::Alertmanager, Origin { node, cluster }, &message)[0]["labels"].clone()
     };
-    let (one, event) = (Some("one"), Occasion::Event);
+    let one = Some("one");
+    let event = Occasion::Event;
     assert_eq!(labels(one, "a", Occasion::Down), labels(one, "b", Occasion::Up));
     assert_eq!(labels(one, "a", event(Kind::NodeDead)), labels(one, "b", event(Kind::NodeUp)));
     assert_eq!(labels(one, "a", event(Kind::KernelError)), labels(one, "a", event(Kind::KernelRecovered)));

@@ -134,7 +134,8 @@ async fn the_reason_of_a_webhook_is_short_text_without_secrets() {
 #[tokio::test]
 async fn a_mail_server_gets_the_password_of_a_file_and_cannot_publish_it() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, file) = (listener.local_addr().unwrap(), secret_file("p@ss%41"));
+    let address = listener.local_addr().unwrap();
+    let file = secret_file("p@ss%41");
     let alerts = started(&format!(
         "[[alert]]\nmail = 'ops@example.com'\nsmtp = 'smtp://me@example.com@{address}'\npassword_file = '{}'",
         file.path().display()

@@ -85,7 +85,8 @@ fn a_request_must_meet_the_conditions_of_the_alert() {
     let on = |kind| Alert { on: [Occasion::Event(kind)].into(), ..alert() };
     let digest = message::limit(&alert(), vec![message("http"); 12]).pop().unwrap();
     let incidents = "[[alert]]\nwebhook = 'https://example.com'\nformat = 'alertmanager'\non = ['down']";
-    let (expired, unwanted) = (Kind::ConnectionsExpired, Err(Refusal::Unwanted));
+    let expired = Kind::ConnectionsExpired;
+    let unwanted = Err(Refusal::Unwanted);
     let table = [
         ("occasion", on(Kind::VipMoved), message("http"), unwanted),
         ("services", Alert { services: Some([name("other")].into()), ..alert() }, message("http"), unwanted),

@@ -60,7 +60,10 @@ fn slack(origin: Origin<'_>, message: &Message) -> Value {
 
 /// The body for Microsoft Teams, an Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
 fn teams(origin: Origin<'_>, message: &Message) -> Value {
-    let paragraph = |text: String, weight| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text, "weight": weight }] });
+    let paragraph = |text: String, weight| {
+        let run = json!({ "type": "TextRun", "text": text, "weight": weight });
+        json!({ "type": "RichTextBlock", "inlines": [run] })
+    };
     let mut paragraphs = vec![paragraph(message.subject(), "bolder")];
     paragraphs.extend(details(message).into_iter().map(|line| paragraph(line, "default")));
     paragraphs.push(paragraph(signature(origin, message), "lighter"));
@@ -82,7 +85,8 @@ fn teams(origin: Origin<'_>, message: &Message) -> Value {
 /// The request body for `PagerDuty`'s Events API v2.
 fn pagerduty(routing_key: &str, origin: Origin<'_>, message: &Message) -> Value {
     // `dedup_key` is limited to 255 characters. It must not change between releases, or incidents opened before an upgrade would stay open.
-    let key = format!("lvsd-{}", hex(&Sha256::digest(json!(identity(origin, message)).to_string())));
+    let labels = json!(identity(origin, message)).to_string();
+    let key = format!("lvsd-{}", hex(&Sha256::digest(labels)));
     if is_end(message) {
         return json!({ "routing_key": routing_key, "dedup_key": key, "event_action": "resolve" });
     }
@@ -126,15 +130,22 @@ fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, Str
     let Incident { problem, object } = Incident::of(message);
     let origin = message.former_origin.as_ref().map_or(origin, OwnedOrigin::borrowed);
     let is_of_node = origin.cluster.is_none() || !is_common(problem);
-    let labels = [
-        ("alertname", Some(format!("lvsd_{}", problem.name()))),
-        ("cluster", origin.cluster.map(str::to_owned)),
-        ("node", is_of_node.then(|| origin.node.to_owned())),
-        (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object.to_string())),
-        // The timestamp makes each test alert a new incident, so that it notifies even while the previous test is open.
-        ("at", (problem == Occasion::Test).then(|| message.at.to_string())),
-    ];
-    labels.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    let object_label = if matches!(problem, Occasion::Event(_)) { "object" } else { "service" };
+
+    let mut labels = BTreeMap::new();
+    labels.insert("alertname", format!("lvsd_{}", problem.name()));
+    labels.insert(object_label, object.to_string());
+    if let Some(cluster) = origin.cluster {
+        labels.insert("cluster", cluster.to_owned());
+    }
+    if is_of_node {
+        labels.insert("node", origin.node.to_owned());
+    }
+    // The timestamp makes each test alert a new incident, so that it notifies even while the previous test is open.
+    if problem == Occasion::Test {
+        labels.insert("at", message.at.to_string());
+    }
+    labels
 }
 
 fn severity(message: &Message) -> &'static str {
@@ -148,9 +159,12 @@ fn severity(message: &Message) -> &'static str {
 
 fn details(message: &Message) -> Vec<String> {
     let mut lines = message.text.detail.lines().filter(|line| !line.is_empty());
-    let mut shown: Vec<_> = lines.by_ref().take(MAX_LINES).map(|it| truncated(it, MAX_LINE_LENGTH)).collect();
+    let mut shown: Vec<_> =
+        lines.by_ref().take(MAX_LINES).map(|line| truncated(line, MAX_LINE_LENGTH)).collect();
     let omitted = lines.count();
-    shown.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    if omitted > 0 {
+        shown.push(format!("and {omitted} more"));
+    }
     shown
 }
 
