@@ -122,10 +122,10 @@ pub(super) fn recovery_change(member: Option<&ClusterMember>) -> impl Future<Out
 
 /// Waits for a change of the cluster state that routed VIPs and VIP programs depend on.
 pub(super) fn routes_change(member: Option<&ClusterMember>) -> impl Future<Output = ()> + use<> {
-    let known = member.map(|member| (member.handle.report.clone(), member.me, member.routes.clone()));
+    let watched = member.map(|member| (member.handle.report.clone(), member.me, member.routes.clone()));
     async move {
-        if let Some((mut report, me, known)) = known
-            && report.wait_for(|report| ClusterRoutes::new(report, me) != known).await.is_ok()
+        if let Some((mut report, me, last_routes)) = watched
+            && report.wait_for(|report| ClusterRoutes::new(report, me) != last_routes).await.is_ok()
         {
             return;
         }
@@ -178,7 +178,7 @@ impl ClusterMember {
 
     /// Records the nodes that have left or joined.
     fn record_members(&mut self, before: &[Node]) {
-        let lacks = |nodes: &[Node], node: &Node| nodes.iter().all(|it| it.id != node.id);
+        let lacks = |nodes: &[Node], node: &Node| nodes.iter().all(|member| member.id != node.id);
         let object = |node: &Node| Object::Node(node.name.to_string());
         for node in before.iter().filter(|node| lacks(&self.members, node)) {
             self.restarts.remove(&node.id.slot());
@@ -200,9 +200,16 @@ impl ClusterMember {
 
     /// Reports the results of the monitors of VIPs if they have changed, and records their expiries.
     pub(super) fn report_monitors(&mut self, results: MonitorResults) {
-        let monitors: Vec<_> = results.expiries(now()).collect();
-        let expired: BTreeSet<_> =
-            monitors.iter().filter(|(_, has_expired)| *has_expired).map(|(it, _)| (*it).clone()).collect();
+        let mut expired = BTreeSet::new();
+        let mut unexpired = Vec::new();
+        for (monitor, has_expired) in results.expiries(now()) {
+            if has_expired {
+                expired.insert(monitor.clone());
+            } else {
+                unexpired.push(monitor);
+            }
+        }
+
         for monitor in expired.difference(&self.expired_monitors) {
             self.events.record(
                 Kind::VipMonitorFailed,
@@ -211,11 +218,14 @@ impl ClusterMember {
                 Cause::Check,
             );
         }
-        for monitor in self.expired_monitors.difference(&expired).filter(|it| monitors.contains(&(it, false)))
-        {
-            self.events.record(Kind::VipMonitorPassed, monitor.clone(), "passes again", Cause::Check);
+        for monitor in self.expired_monitors.difference(&expired) {
+            // A monitor that has failed or was removed is in neither collection.
+            if unexpired.contains(&monitor) {
+                self.events.record(Kind::VipMonitorPassed, monitor.clone(), "passes again", Cause::Check);
+            }
         }
         self.expired_monitors = expired;
+
         if self.reported_monitors != results {
             self.reported_monitors = results.clone();
             self.handle.send(Command::SetMonitors(results));
@@ -243,7 +253,9 @@ impl ClusterMember {
         let report = self.handle.report.borrow();
         self.routes = ClusterRoutes::new(&report, self.me);
         let is_applied = self.routes.is_latest && self.overrides.digest == Some(self.routes.document);
-        self.awaits_document.take_if(|end| is_applied || *end <= Instant::now());
+        if self.awaits_document.is_some_and(|deadline| is_applied || deadline <= Instant::now()) {
+            self.awaits_document = None;
+        }
         if let Some(me) = self.me {
             self.history.compare_selections(&report.view, me, Timestamp::now());
         }
@@ -257,32 +269,26 @@ impl ClusterMember {
     /// The directors that can send alerts: neither witnesses nor directors that hang.
     pub(super) fn directors(&self, config: &Config, peers: &PeerHealth) -> Option<Directors> {
         let report = self.handle.report.borrow();
-        let nodes = report.view.nodes().filter(|(id, node)| {
-            node.role != Role::Witness
-                && (Some(*id) == self.me || node.status.not_ready != Some(NotReady::Hung))
-        });
-        let state = |(id, node): (NodeId, &NodeView)| {
-            let restarts = self.restarts.get(&id).copied().unwrap_or_default();
-            let mut faults = node.status.faults.iter();
-            let lacks_link =
-                faults.any(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
-            let mut vips = config.vips.iter().map(|vip| VipId::of(vip.name.as_str()));
-            let is_cut_off = vips.any(|vip| {
-                node.status.reachability.of(vip).network.is_isolated(report.is_network_reached(vip))
+        let mut states = Vec::new();
+        for (id, node) in report.view.nodes() {
+            let is_hung_peer = Some(id) != self.me && node.status.not_ready == Some(NotReady::Hung);
+            if node.role == Role::Witness || is_hung_peer {
+                continue;
+            }
+            states.push(DirectorState {
+                id,
+                state: node.state,
+                restarts: self.restarts.get(&id).copied().unwrap_or_default(),
+                reach: reach(node, config, &report),
+                has_settled: self.peer_reports.borrow().get(&id).is_some_and(|peer| peer.sends_alerts),
             });
-            let reach =
-                Reach { has_interfaces: !lacks_link && !is_cut_off, connectivity: node.status.connectivity };
-            // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
-            let reach = if report.view.format_level < CUT_OFF_LEVEL { Reach::default() } else { reach };
-            let has_settled = self.peer_reports.borrow().get(&id).is_some_and(|it| it.sends_alerts);
-            DirectorState { id, state: node.state, restarts, reach, has_settled }
-        };
-        let states = nodes.map(state).collect();
+        }
+
         // Routed VIPs need no cluster quorum.
         let needs_majority = !config.vips.is_empty() && config.routed_vips.is_empty();
         let is_isolated = needs_majority && !report.view.quorate && report.announced.is_empty();
-        let owned = config.services.iter().filter(|it| peers.has_one_owner(config, it));
-        let sampled_by_owners = owned.map(|it| it.name.to_string()).collect();
+        let owned_services = config.services.iter().filter(|service| peers.has_one_owner(config, service));
+        let sampled_by_owners = owned_services.map(|service| service.name.to_string()).collect();
         Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated, sampled_by_owners })
     }
 
@@ -301,25 +307,30 @@ impl ClusterMember {
     /// Hands the VIPs over, and waits until other nodes have them or the time is up. With `hear_others`, waits at least until this
     /// node knows which others leave at the same time.
     pub(super) async fn leave(&mut self, shutdown: Shutdown, hear_others: bool, watchdog: &Watchdog) {
-        let begin = Instant::now();
-        // The limit is for silence: the inventory of a large table takes seconds.
-        let progress = |handle: &Handle| {
-            handle.sync.report.borrow().last_inventory().map_or(begin, |at| begin.max(at.into()))
-        };
-        let patience = self.deadtime + HANDOVER;
-        let earliest = if hear_others { begin + self.deadtime } else { begin };
+        let start = Instant::now();
+        let earliest_end = if hear_others { start + self.deadtime } else { start };
         self.handle.send(Command::Leave(shutdown));
-        let has_left =
-            |handle: &Handle| handle.report.borrow().left && !handle.sync.report.borrow().is_handing_over();
-        while Instant::now() < earliest
-            || (!has_left(&self.handle) && progress(&self.handle).elapsed() < patience)
-        {
+        while Instant::now() < earliest_end || self.awaits_handover(start) {
             watchdog.report(Component::Director);
             tokio::time::sleep(HANDOVER_CHECK).await;
         }
+
         while let Ok(event) = self.handle.events.try_recv() {
             self.record_event(event);
         }
+    }
+
+    /// Whether the handover that began at `start` is neither complete nor timed out.
+    fn awaits_handover(&self, start: Instant) -> bool {
+        let has_left =
+            self.handle.report.borrow().left && !self.handle.sync.report.borrow().is_handing_over();
+        if has_left {
+            return false;
+        }
+        // The timeout counts from the last progress, because the inventory of a large connection table takes seconds.
+        let last_inventory = self.handle.sync.report.borrow().last_inventory();
+        let last_progress = last_inventory.map_or(start, |at| start.max(at.into()));
+        last_progress.elapsed() < self.deadtime + HANDOVER
     }
 
     /// The VIPs that stay on this director when its daemon ends.
@@ -343,16 +354,20 @@ impl ClusterMember {
             ClusterEvent::AddressRestored(_) => Some(Subkind::AddressRestored),
             _ => None,
         };
+
         if let ClusterEvent::Notice(Notice::Placed { vip, from: Some(from), to: Some(to), .. }) = event
             && let Some(warning) = commands::loss(&self.handle.report.borrow().view, names, vip, from, to)
         {
             self.events.record(Kind::Warned, Object::Vip(names.vip(vip)), warning, CLUSTER);
         }
+
         let (kind, object, text) = match event {
             ClusterEvent::Notice(notice @ Notice::VipFault(vip, fault)) => {
                 let (kind, object, text) = notice_event(names, &self.node, &notice);
                 let object = self.fault_objects.remove(&vip).unwrap_or(object);
-                self.fault_objects.extend(fault.map(|_| (vip, object.clone())));
+                if fault.is_some() {
+                    self.fault_objects.insert(vip, object.clone());
+                }
                 (kind, object, text)
             }
             ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
@@ -397,9 +412,9 @@ impl ClusterMember {
                 vip,
                 format!("{address} is new and in use by {}; added as soon as it is free", mac_text(mac)),
             ),
-            ClusterEvent::AddressConflict(it) if !it.is_reported => return,
-            ClusterEvent::AddressConflict(it) => {
-                (Kind::VipConflict, it.address.to_string().into(), it.describe())
+            ClusterEvent::AddressConflict(conflict) if !conflict.is_reported => return,
+            ClusterEvent::AddressConflict(conflict) => {
+                (Kind::VipConflict, conflict.address.to_string().into(), conflict.describe())
             }
             ClusterEvent::ConnectionsLate(vip) => (
                 Kind::SyncFailed,
@@ -427,6 +442,22 @@ impl ClusterMember {
 }
 
 const CLUSTER: &str = "cluster";
+
+/// How well a director is connected to the networks of the VIPs and the realservers.
+fn reach(node: &NodeView, config: &Config, report: &Report) -> Reach {
+    // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
+    if report.view.format_level < CUT_OFF_LEVEL {
+        return Reach::default();
+    }
+    let status = &node.status;
+    let lacks_link =
+        status.faults.iter().any(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
+    let is_cut_off = config.vips.iter().any(|vip| {
+        let id = VipId::of(vip.name.as_str());
+        status.reachability.of(id).network.is_isolated(report.is_network_reached(id))
+    });
+    Reach { has_interfaces: !lacks_link && !is_cut_off, connectivity: status.connectivity }
+}
 
 /// The kind, object and text of the logged event for a notice of the failover core.
 fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, String) {

@@ -48,16 +48,17 @@ impl ClusterMember {
     pub(in crate::director) fn cluster_state(&self) -> ClusterState {
         ClusterState { report: self.report(), checks: self.connectivity_checks.clone(), without: None }
     }
-}
 
-impl ClusterMember {
     /// The latest cluster report, with the DC's flap damping state in place of the local state. The DC decides which nodes are distrusted,
     /// and this node may have restarted since their failures.
     pub(in crate::director) fn report(&self) -> Arc<Report> {
         let mut report = Arc::clone(&self.handle.report.borrow());
-        let dc = report.view.leader.filter(|dc| Some(*dc) != self.me);
-        if let Some(summary) = dc.and_then(|dc| self.summary(dc)) {
-            let (now, wall_clock) = (now(), Timestamp::now());
+        if let Some(dc) = report.view.leader
+            && Some(dc) != self.me
+            && let Some(summary) = self.summary(dc)
+        {
+            let now = now();
+            let wall_clock = Timestamp::now();
             for node in &mut Arc::make_mut(&mut report).view.nodes {
                 node.distrusted_until = summary.distrust_left(&node.name, wall_clock).map(|left| now + left);
             }
@@ -83,7 +84,7 @@ impl CibSession {
     /// Waits for the conflicting CIB version, and reports how it differs from the version that this session read.
     async fn conflict(&mut self, version: Version) -> ReplaceError {
         let newer = self.report.wait_for(|report| report.view.document.version() >= version);
-        drop(tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await);
+        let _ = tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await;
         let committed = Arc::clone(self.report.borrow().view.document.cib());
         let changes = diff(self.state.committed(), &committed).join("\n");
         ReplaceError::Conflict { version, changes }

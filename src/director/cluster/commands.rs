@@ -40,6 +40,12 @@ enum ExpectedEffect {
     CleanUp { vip: String },
 }
 
+/// A VIP that an operator's command can take from its present owner.
+struct MovingVip {
+    vip: VipId,
+    from: NodeId,
+}
+
 pub(in crate::director) struct PendingCommand {
     change: Change,
     proposer: Proposer,
@@ -65,7 +71,8 @@ impl ClusterMember {
         command: C,
     ) -> Result<impl Future<Output = F::Output> + use<F, C>, RequestError> {
         let vip = self.vip_name(vip)?;
-        let (events, object) = (self.events.clone(), Object::Vip(vip.clone()));
+        let events = self.events.clone();
+        let object = Object::Vip(vip.clone());
         let result = command(Maintenance {
             vip,
             proposer: self.handle.proposer(),
@@ -74,7 +81,9 @@ impl ClusterMember {
             deadtime: self.deadtime,
         });
         Ok(async move {
-            result.await.inspect(|_| events.record(Kind::OperatorCommand, object, text, Cause::Operator))
+            let message = result.await?;
+            events.record(Kind::OperatorCommand, object, text, Cause::Operator);
+            Ok(message)
         })
     }
 
@@ -102,7 +111,8 @@ impl ClusterMember {
         target: &MoveTarget,
     ) -> Result<PendingCommand, RequestError> {
         let vip = self.vip_name(vip)?;
-        let (state, names) = (self.cluster_state(), &self.handle.names);
+        let state = self.cluster_state();
+        let names = &self.handle.names;
         let nowhere = |node: String, why| RequestError::Nowhere { vip: vip.clone(), node, why };
         let leader = state.committed().declaration.leader_of(&vip);
         if leader != vip && !matches!(target, MoveTarget::Anywhere) {
@@ -111,6 +121,7 @@ impl ClusterMember {
                 format!("it stays with {leader}; `lvsd vip move {}` moves both", operand(&leader)),
             ));
         }
+
         let to = match target {
             MoveTarget::Anywhere => None,
             MoveTarget::Node(node) => {
@@ -125,11 +136,15 @@ impl ClusterMember {
                 Some(best.map_err(|why| nowhere("another node".to_owned(), why))?)
             }
         };
+
         let node = to.map(|node| names.node(node));
         let effect = ExpectedEffect::Move { vip: vip.clone(), to };
         let change = move |cib: &mut Cib| {
-            cib.moves.remove(&vip);
-            cib.moves.extend(node.iter().map(|node| (vip.clone(), node.clone())));
+            if let Some(node) = &node {
+                cib.moves.insert(vip.clone(), node.clone());
+            } else {
+                cib.moves.remove(&vip);
+            }
         };
         Ok(self.prepare(Box::new(change), effect))
     }
@@ -141,14 +156,16 @@ impl ClusterMember {
         node: Option<&str>,
     ) -> Result<PendingCommand, RequestError> {
         let vip = self.vip_name(vip)?;
-        let node = node.map(|node| self.node_id(node)).transpose()?;
-        let node = node.map(|node| self.handle.names.node(node));
+        let node_id = node.map(|name| self.node_id(name)).transpose()?;
+        let only_node = node_id.map(|id| self.handle.names.node(id));
         let effect = ExpectedEffect::CleanUp { vip: vip.clone() };
         // A fail count of 0 also resets the node's flap damping. The DC then removes the entry.
         let change = move |cib: &mut Cib| {
-            let nodes = cib.declaration.nodes.iter().map(|(known, _)| known);
-            let nodes = nodes.filter(|known| node.as_ref().is_none_or(|node| node == *known));
-            cib.failures.extend(nodes.map(|node| ((vip.clone(), node.clone()), 0)));
+            for (name, _) in &cib.declaration.nodes {
+                if only_node.as_ref().is_none_or(|only_node| only_node == name) {
+                    cib.failures.insert((vip.clone(), name.clone()), 0);
+                }
+            }
         };
         Ok(self.prepare(Box::new(change), effect))
     }
@@ -182,11 +199,11 @@ impl ClusterMember {
 
     /// Checks that `name` is a configured failover VIP, not a routed VIP, and returns the name.
     fn vip_name(&self, name: &str) -> Result<String, RequestError> {
-        if self.handle.names.routed_vips().any(|known| known == name) {
+        if self.handle.names.routed_vips().any(|routed| routed == name) {
             return Err(RequestError::Routed { vip: name.to_owned() });
         }
         let names: Vec<_> = self.handle.names.vips().map(str::to_owned).collect();
-        if names.iter().any(|known| known == name) {
+        if names.iter().any(|vip| vip == name) {
             return Ok(name.to_owned());
         }
         Err(RequestError::Unknown { what: "vip", name: name.to_owned(), present: names })
@@ -205,10 +222,12 @@ impl ClusterMember {
 impl PendingCommand {
     /// Predicts the placement with the edited document, as `lvsd cib replace --dry-run` does.
     pub(in crate::director) fn predict(&self, state: &ClusterState) -> Result<Prediction, RequestError> {
-        let (Self { effect, names, .. }, view) = (self, state.view());
+        let Self { effect, names, .. } = self;
+        let view = state.view();
         if !view.quorate {
             return Err(RequestError::Unchanged(ProposalError::NoQuorum.into()));
         }
+
         let mut cib = Cib::clone(state.committed());
         // `run` first undoes a move that it repeats.
         if let ExpectedEffect::Move { vip, .. } = effect {
@@ -216,24 +235,38 @@ impl PendingCommand {
         }
         let before = cib.clone();
         (self.change)(&mut cib);
-        let placement = state.predict_change(&before, &cib);
-        let (mut effects, mut warnings) = state.consequences(&placement);
+        let placements = state.predict_change(&before, &cib);
+
+        let (mut effects, mut warnings) = state.consequences(&placements);
         effects.insert(0, format!("{}: {}", effect.object(names), effect.intent(names)));
-        let moving = placement.iter().filter(|it| it.now != it.then);
-        warnings.extend(moving.filter_map(|it| loss(view, names, VipId::of(&it.vip), it.now?, it.then?)));
-        warnings.extend(self.unfinished_copies());
-        if let ExpectedEffect::Standby { node, standby: true } = *effect {
-            let others = view.nodes().filter(|(id, it)| *id != node && it.state.is_heard());
-            let elsewhere: Vec<_> = others.flat_map(|(id, _)| advertised(view, id)).collect();
-            for vip in names.routed_vips().filter(|vip| advertised(view, node).any(|it| it == VipId::of(vip)))
+        for placement in &placements {
+            if let Some(from) = placement.now
+                && let Some(to) = placement.then
+                && from != to
             {
+                warnings.extend(loss(view, names, VipId::of(&placement.vip), from, to));
+            }
+        }
+        warnings.extend(self.unfinished_copies());
+
+        if let ExpectedEffect::Standby { node, standby: true } = *effect {
+            let peers = view.nodes().filter(|(id, peer)| *id != node && peer.state.is_heard());
+            let advertised_elsewhere: Vec<_> = peers.flat_map(|(id, _)| advertised(view, id)).collect();
+            for vip in names.routed_vips() {
+                let vip_id = VipId::of(vip);
+                if !advertised(view, node).any(|id| id == vip_id) {
+                    continue;
+                }
                 effects.push(format!("{} would withdraw {vip}", names.node(node)));
-                if !elsewhere.contains(&VipId::of(vip)) {
+                if !advertised_elsewhere.contains(&vip_id) {
                     warnings.push(format!("no other director advertises {vip}"));
                 }
             }
-            warnings.extend(is_sole_voter(view, node).then(|| SOLE_VOTER.to_owned()));
+            if is_sole_voter(view, node) {
+                warnings.push(SOLE_VOTER.to_owned());
+            }
         }
+
         let destination = match effect {
             ExpectedEffect::Move { to, .. } => to.map(|node| names.node(node)),
             _ => None,
@@ -245,56 +278,71 @@ impl PendingCommand {
     /// in time.
     async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
-        let moving = self.effect.moving(&self.report.borrow().view);
+        let moving_vips = self.effect.moving_vips(&self.report.borrow().view);
         let warnings = self.await_next_owners().await;
-        let total = self.connections_of(moving.iter().map(|(_, owner)| *owner));
-        if let ExpectedEffect::Move { to: Some(node), ref vip } = self.effect
-            && !moving.is_empty()
-        {
-            // After a failover, the document still has the earlier move, and the VIP waits like any that returns.
-            let is_repeated = self
-                .report
-                .borrow()
-                .view
-                .vip(VipId::of(vip))
-                .is_some_and(|it| it.moved_to == Some(node) && it.owner != Some(node));
-            if is_repeated {
-                let vip = vip.clone();
-                let undo: Change = Box::new(move |cib| drop(cib.moves.remove(&vip)));
-                self.proposer.edit(&undo).await?;
-            }
+        let connection_count = self.connections_of(moving_vips.iter().map(|moving| moving.from));
+
+        if !moving_vips.is_empty() {
+            self.undo_repeated_move().await?;
         }
         self.proposer.edit(&self.change).await?;
-        let Self { effect, names, me, timeout: limit, .. } = &self;
-        let mut reports = self.report.clone();
-        let reached = async {
-            let report = reports.wait_for(|report| effect.is_reached(&report.view, *me)).await;
-            report.map(|report| Arc::clone(&report))
+
+        let Self { effect, names, .. } = &self;
+        let Some(report) = self.await_effect().await else {
+            let why = effect.obstacle(names, &self.state(), self.me);
+            return Err(RequestError::Pending { object: effect.object(names), why });
         };
-        if let Ok(Ok(report)) = timeout(*limit, reached).await {
-            let mut result = effect.result(names, &report.view);
-            let seconds = start.elapsed().as_secs_f64();
-            let owner = |id| report.view.vip(id)?.owner;
-            let deadline = Instant::now() + connections::counting_time(total);
-            for (vip, before) in moving {
-                if owner(vip) != Some(before)
-                    && let Some(connections) = self.survivors(vip, total, start..deadline).await
-                {
-                    let vip = match effect {
-                        ExpectedEffect::Move { vip: name, .. } if VipId::of(name) == vip => String::new(),
-                        _ => format!("{}: ", names.vip(vip)),
-                    };
-                    result = format!("{result}; {vip}{connections}");
-                }
-                if let Some(loss) = owner(vip).and_then(|to| loss(&report.view, names, vip, before, to)) {
-                    result = format!("{result}; warning: {loss}");
-                }
+
+        let mut clauses = vec![effect.result(names, &report.view)];
+        let seconds = start.elapsed().as_secs_f64();
+        let deadline = Instant::now() + connections::counting_time(connection_count);
+        for MovingVip { vip, from } in moving_vips {
+            let new_owner = report.view.vip(vip).and_then(|vip| vip.owner);
+            if new_owner != Some(from)
+                && let Some(survivors) = self.survivors(vip, connection_count, start..deadline).await
+            {
+                let clause = match effect {
+                    // The message already begins with the name of this VIP.
+                    ExpectedEffect::Move { vip: name, .. } if VipId::of(name) == vip => survivors,
+                    _ => format!("{}: {survivors}", names.vip(vip)),
+                };
+                clauses.push(clause);
             }
-            let result = [vec![result], warnings, self.postponed_returns()].concat().join("; ");
-            return Ok(format!("{}: {result}; it took {seconds:.2} s", effect.object(names)));
+            if let Some(to) = new_owner
+                && let Some(loss) = loss(&report.view, names, vip, from, to)
+            {
+                clauses.push(format!("warning: {loss}"));
+            }
         }
-        let state = self.state();
-        Err(RequestError::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
+        clauses.extend(warnings);
+        clauses.extend(self.postponed_returns());
+        Ok(format!("{}: {}; it took {seconds:.2} s", effect.object(names), clauses.join("; ")))
+    }
+
+    /// Removes an earlier move to the same node from the CIB. Such a move outlasts a failover, and the VIP would then wait as for any
+    /// failback.
+    async fn undo_repeated_move(&mut self) -> Result<(), RequestError> {
+        let ExpectedEffect::Move { ref vip, to: Some(node) } = self.effect else { return Ok(()) };
+        let awaits_failback = |vip: &VipView| vip.moved_to == Some(node) && vip.owner != Some(node);
+        let is_repeated = self.report.borrow().view.vip(VipId::of(vip)).is_some_and(awaits_failback);
+        if is_repeated {
+            let vip = vip.clone();
+            let undo: Change = Box::new(move |cib| {
+                cib.moves.remove(&vip);
+            });
+            self.proposer.edit(&undo).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for a cluster report that shows the expected effect. Returns `None` if none arrives in time.
+    async fn await_effect(&self) -> Option<Arc<Report>> {
+        let mut reports = self.report.clone();
+        let reached = reports.wait_for(|report| self.effect.is_reached(&report.view, self.me));
+        match timeout(self.timeout, reached).await {
+            Ok(Ok(report)) => Some(Arc::clone(&report)),
+            _ => None,
+        }
     }
 
     fn state(&self) -> ClusterState {
@@ -304,29 +352,41 @@ impl PendingCommand {
 
 /// Describes what clients lose when a VIP leaves a director that is still heard.
 pub(super) fn loss(view: &View, names: &Names, vip: VipId, from: NodeId, to: NodeId) -> Option<String> {
-    view.node(from).filter(|node| node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung))?;
+    let former_owner = view.node(from)?;
+    if !former_owner.state.is_heard() || former_owner.status.not_ready == Some(NotReady::Hung) {
+        return None;
+    }
     let (what, verb) = match view.node(to)?.status.coverage_of(vip).deficit(from) {
         Deficit::None => return None,
         Deficit::Realserver => ("reach a realserver", "reaches"),
         Deficit::Service | Deficit::ConfirmedService => ("serve a service", "serves"),
     };
-    let (vip, from, to) = (names.vip(vip), names.node(from), names.node(to));
+    let vip = names.vip(vip);
+    let from = names.node(from);
+    let to = names.node(to);
     Some(format!("{to} does not {what} of {vip} that {from} {verb} (see `lvsd status` on {to})"))
 }
 
 impl ExpectedEffect {
     /// The VIPs that the operator's command moves, each with its current owner.
-    fn moving(&self, view: &View) -> Vec<(VipId, NodeId)> {
+    fn moving_vips(&self, view: &View) -> Vec<MovingVip> {
+        let declaration = &view.document.cib().declaration;
         let leaves = |vip: VipId, owner: NodeId| match self {
             Self::Move { vip: name, to } => {
-                *to != Some(owner)
-                    && view.document.cib().declaration.group_of(name).any(|it| VipId::of(it) == vip)
+                *to != Some(owner) && declaration.group_of(name).any(|member| VipId::of(member) == vip)
             }
             Self::Standby { node, standby } => *standby && *node == owner,
             Self::CleanUp { .. } => false,
         };
-        let owned = view.vips.iter().filter_map(|vip| Some((vip.id, vip.owner?)));
-        owned.filter(|(vip, owner)| leaves(*vip, *owner)).collect()
+        let mut moving_vips = Vec::new();
+        for vip in &view.vips {
+            if let Some(owner) = vip.owner
+                && leaves(vip.id, owner)
+            {
+                moving_vips.push(MovingVip { vip: vip.id, from: owner });
+            }
+        }
+        moving_vips
     }
 
     /// The node or VIP that the operator's command applies to, for events and messages.
@@ -354,26 +414,28 @@ impl ExpectedEffect {
             Self::CleanUp { .. } => true,
             Self::Standby { node, standby: false } => state(view, *node) == Some(NodeState::Online),
             Self::Standby { node, standby: true } => {
-                let free = |vip: &VipView| {
-                    vip.owner != Some(*node) && (Some(*node) != me || vip.lease == LeaseState::None)
+                let is_released = |vip: &VipView| {
+                    // The view has only this node's own leases.
+                    let has_lease = Some(*node) == me && vip.lease != LeaseState::None;
+                    vip.owner != Some(*node) && !has_lease
                 };
                 let is_silent = is_silent(view, *node, me);
                 let stands_by = state(view, *node) == Some(NodeState::Standby) || is_silent;
                 let is_withdrawn = is_silent || advertised(view, *node).next().is_none();
-                stands_by && is_withdrawn && view.vips.iter().all(free)
+                stands_by && is_withdrawn && view.vips.iter().all(is_released)
             }
-            Self::Move { vip, to } => {
-                let id = VipId::of(vip);
+            Self::Move { vip: name, to } => {
+                let Some(vip) = view.vip(VipId::of(name)) else { return false };
+                let lease_matches_owner = match vip.lease {
+                    LeaseState::Held { .. } => vip.owner == me,
+                    LeaseState::None => vip.owner != me,
+                    LeaseState::Requested | LeaseState::Releasing => false,
+                };
                 // The DC deletes the move of a VIP with required monitors at once.
-                let is_deleted = view.document.cib().declaration.has_required_monitor(vip);
-                view.vip(id).is_some_and(|vip| {
-                    let settled = match vip.lease {
-                        LeaseState::Held { .. } => vip.owner == me,
-                        LeaseState::None => vip.owner != me,
-                        LeaseState::Requested | LeaseState::Releasing => false,
-                    };
-                    settled && (vip.moved_to == *to || is_deleted) && (to.is_none() || vip.owner == *to)
-                })
+                let is_move_deleted = view.document.cib().declaration.has_required_monitor(name);
+                let is_move_applied = vip.moved_to == *to || is_move_deleted;
+                let has_arrived = to.is_none() || vip.owner == *to;
+                lease_matches_owner && is_move_applied && has_arrived
             }
         }
     }
@@ -382,24 +444,7 @@ impl ExpectedEffect {
         match self {
             Self::CleanUp { .. } => RESET.to_owned(),
             Self::Standby { standby: false, .. } => "is online again".to_owned(),
-            Self::Standby { standby: true, node } => {
-                let unowned = view.vips.iter().filter(|vip| vip.owner.is_none());
-                let unowned: Vec<_> = unowned.map(|vip| names.vip(vip.id)).collect();
-                let heard = view.nodes().filter(|(_, it)| it.state.is_heard());
-                let advertised: Vec<_> = heard.flat_map(|(node, _)| advertised(view, node)).collect();
-                let withdrawn = names.routed_vips().filter(|vip| !advertised.contains(&VipId::of(vip)));
-                let withdrawn: Vec<_> = withdrawn.map(str::to_owned).collect();
-                let lists = [("without an owner", unowned), ("advertised by no director", withdrawn)];
-                let lists = lists.into_iter().filter(|(_, vips)| !vips.is_empty());
-                let lists: Vec<_> =
-                    lists.map(|(what, vips)| format!("; {what}: {}", vips.join(", "))).collect();
-                let is_needed = is_sole_voter(view, *node) && view.vips.iter().any(|vip| vip.owner.is_some());
-                let warning = if is_needed { format!("; warning: {SOLE_VOTER}") } else { String::new() };
-                match lists.concat() {
-                    none if none.is_empty() => format!("is in standby and has no vip{warning}"),
-                    lists => format!("is in standby{lists}{warning}"),
-                }
-            }
+            Self::Standby { standby: true, node } => standby_result(view, names, *node),
             Self::Move { vip, to: Some(node) }
                 if view.document.cib().declaration.has_required_monitor(vip) =>
             {
@@ -410,13 +455,13 @@ impl ExpectedEffect {
             }
             Self::Move { vip, to: None } => {
                 let id = VipId::of(vip);
-                let known = view.vip(id);
-                let place = match known.and_then(|vip| vip.owner) {
+                let vip_view = view.vip(id);
+                let place = match vip_view.and_then(|vip| vip.owner) {
                     Some(node) => format!("on {}", names.node(node)),
                     None => "without an owner".to_owned(),
                 };
                 let reason =
-                    known.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason, Tense::Past));
+                    vip_view.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason, Tense::Past));
                 format!("released; it is {place} ({})", reason.as_deref().unwrap_or("not placed yet"))
             }
         }
@@ -425,35 +470,60 @@ impl ExpectedEffect {
     /// Explains why the operator's node or VIP command has not taken effect.
     fn obstacle(&self, names: &Names, state: &ClusterState, me: Option<NodeId>) -> String {
         let view = state.view();
-        let quorum = || (!view.quorate).then(|| "no majority of nodes with a DC is heard".to_owned());
-        let obstacle = match self {
-            Self::Standby { node, standby: false } if is_retiring(view, *node) => {
-                Some("it is being removed from the cluster".to_owned())
-            }
+        match self {
             Self::Standby { node, standby: false } => {
-                is_silent(view, *node, me).then(|| "it is not heard".to_owned())
+                if is_retiring(view, *node) {
+                    return "it is being removed from the cluster".to_owned();
+                }
+                if is_silent(view, *node, me) {
+                    return "it is not heard".to_owned();
+                }
             }
-            Self::CleanUp { .. } | Self::Standby { standby: true, .. } | Self::Move { to: None, .. } => {
-                quorum()
-            }
+            _ if !view.quorate => return "no majority of nodes with a DC is heard".to_owned(),
             Self::Move { vip, to: Some(node) } => {
-                let error = || state.move_error(vip, *node);
-                quorum().or_else(|| error().map(|error| format!("{}: {error}", names.node(*node))))
+                if let Some(error) = state.move_error(vip, *node) {
+                    return format!("{}: {error}", names.node(*node));
+                }
             }
-        };
-        obstacle.unwrap_or_else(|| "the cluster has not completed it in time".to_owned())
+            Self::CleanUp { .. } | Self::Standby { standby: true, .. } | Self::Move { to: None, .. } => {}
+        }
+        "the cluster has not completed it in time".to_owned()
     }
+}
+
+/// Describes a node that has gone into standby, and names the VIPs that no director serves now.
+fn standby_result(view: &View, names: &Names, node: NodeId) -> String {
+    let unowned_vips: Vec<_> =
+        view.vips.iter().filter(|vip| vip.owner.is_none()).map(|vip| names.vip(vip.id)).collect();
+    let heard_nodes = view.nodes().filter(|(_, node)| node.state.is_heard());
+    let advertised_vips: Vec<_> = heard_nodes.flat_map(|(id, _)| advertised(view, id)).collect();
+    let withdrawn_vips: Vec<_> =
+        names.routed_vips().filter(|vip| !advertised_vips.contains(&VipId::of(vip))).collect();
+
+    let are_all_served = unowned_vips.is_empty() && withdrawn_vips.is_empty();
+    let headline = if are_all_served { "is in standby and has no vip" } else { "is in standby" };
+    let mut clauses = vec![headline.to_owned()];
+    if !unowned_vips.is_empty() {
+        clauses.push(format!("without an owner: {}", unowned_vips.join(", ")));
+    }
+    if !withdrawn_vips.is_empty() {
+        clauses.push(format!("advertised by no director: {}", withdrawn_vips.join(", ")));
+    }
+    if is_sole_voter(view, node) && view.vips.iter().any(|vip| vip.owner.is_some()) {
+        clauses.push(format!("warning: {SOLE_VOTER}"));
+    }
+    clauses.join("; ")
 }
 
 /// Whether `node` is a peer from which this node receives no heartbeats.
 fn is_silent(view: &View, node: NodeId, me: Option<NodeId>) -> bool {
-    let heard =
-        !matches!(state(view, node), Some(NodeState::Dead | NodeState::Left | NodeState::Unknown) | None);
-    !heard && Some(node) != me
+    let is_unheard =
+        matches!(state(view, node), Some(NodeState::Dead | NodeState::Left | NodeState::Unknown) | None);
+    is_unheard && Some(node) != me
 }
 
 fn is_sole_voter(view: &View, node: NodeId) -> bool {
-    view.voters == 1 && view.node(node).is_some_and(|it| it.is_voter)
+    view.voters == 1 && view.node(node).is_some_and(|node| node.is_voter)
 }
 
 fn is_retiring(view: &View, node: NodeId) -> bool {
@@ -468,5 +538,5 @@ fn advertised(view: &View, node: NodeId) -> impl Iterator<Item = VipId> {
 }
 
 fn state(view: &View, node: NodeId) -> Option<NodeState> {
-    view.node(node).map(|known| known.state)
+    view.node(node).map(|node| node.state)
 }

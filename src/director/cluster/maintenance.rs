@@ -40,31 +40,33 @@ pub(in crate::director) struct Maintenance {
 impl Maintenance {
     pub(in crate::director) async fn unmanage(mut self) -> Result<String, RequestError> {
         self.wait_for_cluster().await;
-        let (owner, before) = (self.owner(), self.reservations());
-        let owner = owner.ok_or_else(|| self.refuse("it has no owner"))?;
+        let owner = self.owner().ok_or_else(|| self.refuse("it has no owner"))?;
+        let reservations = self.reservations();
         if self.is_unenforced() {
             return Err(self.refuse("the kernel here does not enforce its lease; `lvsd status` says why"));
         }
+
         let node = self.names.node(owner);
         let reserved = Reservation { node: node.clone(), unmanaged: false };
         let unmanaged = Reservation { unmanaged: true, ..reserved.clone() };
-        if let Some(other) = before.iter().flatten().find(|it| it.node != node) {
+        if let Some(other) = reservations.iter().flatten().find(|reservation| reservation.node != node) {
             return Err(self.refuse(&format!(
                 "a vip of its group is reserved for {}; run `lvsd vip manage {}` first",
                 other.node,
                 operand(&self.vip)
             )));
         }
-        if before.iter().any(|it| it.as_ref() != Some(&unmanaged)) {
+        if reservations.iter().any(|reservation| reservation.as_ref() != Some(&unmanaged)) {
             self.replace(None, Some(reserved.clone())).await?;
             // Wait for the longest lease to expire, plus a tenth for clock drift.
             sleep(self.deadtime + self.deadtime / 10).await;
             let version = self.replace(Some(reserved), Some(unmanaged)).await?;
             self.wait_for(owner, version).await?;
         }
+
         let vip = &self.vip;
-        let is_required = self.proposer.committed().cib().declaration.has_required_monitor(vip);
-        let monitor = if is_required { " or a required monitor fails" } else { "" };
+        let has_required_monitor = self.proposer.committed().cib().declaration.has_required_monitor(vip);
+        let monitor = if has_required_monitor { " or a required monitor fails" } else { "" };
         Ok(format!(
             "vip {vip}: stays on {node}, even while lvsd is stopped{monitor} there, until `lvsd vip manage {}`",
             operand(&vip)
@@ -77,44 +79,41 @@ impl Maintenance {
         if self.reservations().iter().all(Option::is_none) {
             return Ok(format!("vip {}: the cluster places it", self.vip));
         }
-        // The VIPs of a group can have different reservations from the time before `with`.
-        while let Some(mut before) = self.reservations().into_iter().flatten().next() {
-            if let Some(owner) = self.names.node_named(&before.node).filter(|_| !force) {
+
+        // The VIPs of a group can have different reservations, if these were made before `with` grouped the VIPs.
+        while let Some(mut reservation) = self.reservations().into_iter().flatten().next() {
+            if !force && let Some(owner) = self.names.node_named(&reservation.node) {
                 if !self.hears(owner).await {
                     let why = format!(
                         "{} is not heard, and its kernel may still answer for the vip; start lvsd there, or if that host is off, use \
                      --force",
-                        before.node
+                        reservation.node
                     );
                     return Err(self.refuse(&why));
                 }
-                let reserved = Reservation { unmanaged: false, ..before.clone() };
-                let version = self.replace(Some(before), Some(reserved.clone())).await?;
+                let reserved = Reservation { unmanaged: false, ..reservation.clone() };
+                let version = self.replace(Some(reservation), Some(reserved.clone())).await?;
                 self.wait_for(owner, version).await?;
-                before = reserved;
+                reservation = reserved;
             }
-            self.replace(Some(before), None).await?;
+            self.replace(Some(reservation), None).await?;
         }
         Ok(format!("vip {}: the cluster places it again", self.vip))
     }
 
     /// Waits for the first heartbeats of all nodes, for `deadtime` at most. A daemon that has just started knows no owner yet.
     async fn wait_for_cluster(&mut self) {
-        let is_known = |it: &Arc<Report>| {
-            it.view.quorate && it.view.nodes().all(|(_, node)| node.state != NodeState::Unknown)
+        let is_known = |report: &Arc<Report>| {
+            report.view.quorate && report.view.nodes().all(|(_, node)| node.state != NodeState::Unknown)
         };
-        drop(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_known)).await);
+        let _ = timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_known)).await;
     }
 
     /// The reservation of each VIP of the group.
     fn reservations(&self) -> Vec<Option<Reservation>> {
         let document = self.proposer.committed();
-        document
-            .cib()
-            .declaration
-            .group_of(&self.vip)
-            .map(|vip| document.cib().reservations.get(vip).cloned())
-            .collect()
+        let cib = document.cib();
+        cib.declaration.group_of(&self.vip).map(|vip| cib.reservations.get(vip).cloned()).collect()
     }
 
     /// Replaces the CIB entries that reserve a VIP and its group for one node, unless another command has changed them.
@@ -123,16 +122,22 @@ impl Maintenance {
         before: Option<Reservation>,
         after: Option<Reservation>,
     ) -> Result<Version, RequestError> {
-        let (vip, new) = (self.vip.clone(), after.clone());
+        let vip = self.vip.clone();
+        let replacement = after.clone();
         let change = move |cib: &mut Cib| {
-            for vip in cib.declaration.group_of(&vip) {
-                if cib.reservations.get(vip) == before.as_ref() {
-                    cib.reservations.remove(vip);
-                    cib.reservations.extend(new.iter().map(|it| (vip.to_owned(), it.clone())));
+            for member in cib.declaration.group_of(&vip) {
+                if cib.reservations.get(member) != before.as_ref() {
+                    continue;
+                }
+                if let Some(reservation) = &replacement {
+                    cib.reservations.insert(member.to_owned(), reservation.clone());
+                } else {
+                    cib.reservations.remove(member);
                 }
             }
         };
         let version = self.proposer.edit(change).await?;
+
         // The designated coordinator can know that the CIB edit is committed before this node does.
         let is_known = |report: &Arc<Report>| report.view.document.version() >= version;
         if !matches!(timeout(TIMEOUT, self.report.wait_for(is_known)).await, Ok(Ok(_))) {
@@ -147,11 +152,11 @@ impl Maintenance {
 
     /// Waits until a node has committed this version of the CIB, or a later one.
     async fn wait_for(&mut self, node: NodeId, version: Version) -> Result<(), RequestError> {
-        let has_it = |view: &View| {
+        let has_version = |view: &View| {
             let document = view.node(node).and_then(|node| node.document);
-            document.is_some_and(|it| it.committed && it.id.version >= version)
+            document.is_some_and(|document| document.committed && document.id.version >= version)
         };
-        let reached = self.report.wait_for(|report| has_it(&report.view));
+        let reached = self.report.wait_for(|report| has_version(&report.view));
         if let Ok(Ok(_)) = timeout(TIMEOUT, reached).await {
             return Ok(());
         }
@@ -167,7 +172,7 @@ impl Maintenance {
         let id = VipId::of(&self.vip);
         let report = self.report.borrow();
         let vip = report.view.vip(id)?;
-        vip.owner.filter(|_| report.view.quorate)
+        if report.view.quorate { vip.owner } else { None }
     }
 
     /// Whether this node owns a VIP of the group and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
@@ -180,7 +185,8 @@ impl Maintenance {
 
     /// Whether a node is heard now or soon. Its daemon may just have started.
     async fn hears(&mut self, node: NodeId) -> bool {
-        let is_heard = |it: &Arc<Report>| it.view.node(node).is_some_and(|node| node.state.is_heard());
+        let is_heard =
+            |report: &Arc<Report>| report.view.node(node).is_some_and(|node| node.state.is_heard());
         matches!(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_heard)).await, Ok(Ok(_)))
     }
 

@@ -58,7 +58,8 @@ pub(in crate::director) enum Unshared {
 }
 
 impl Unshared {
-    /// The error if the override must not apply to this director alone. With a minimum, it could pass a command on another director.
+    /// The error if the override must not fall back to this director alone. A minimum forbids that, because a concurrent command on
+    /// another director would not see the override.
     pub(in crate::director) fn refusal(&self, has_minimum: bool) -> Option<RequestError> {
         let obstacle = match self {
             Self::Full => return Some(RequestError::TooManyOverrides),
@@ -105,23 +106,25 @@ pub(in crate::director) struct Confirmation {
 
 impl Confirmation {
     fn new(view: &View, peers: &BTreeMap<NodeId, PeerReport>, me: Option<NodeId>, version: Version) -> Self {
-        let file = |node: &NodeView| node.config_digest().map(file_digest);
-        let own_file = me.and_then(|me| file(view.node(me)?));
+        let file_of = |node: &NodeView| node.config_digest().map(file_digest);
+        let own_file = me.and_then(|me| view.node(me)).and_then(file_of);
         let mut confirmation = Self::default();
         for (id, node) in directors(view) {
-            let in_memory = if Some(id) == me {
+            let applied_version = if Some(id) == me {
                 Some(view.latest_document().version())
             } else {
                 peers.get(&id).and_then(|report| report.overrides_version.as_ref()?.parse().ok())
             };
-            let list = match (in_memory >= Some(version) || has_stored(node, version), node.state.is_heard())
-            {
-                (false, true) => &mut confirmation.late,
-                (false, false) => &mut confirmation.absent,
-                (true, _) if file(node) != own_file => &mut confirmation.other_file,
-                (true, _) => continue,
-            };
-            list.push(node.name.clone());
+            let has_version = applied_version >= Some(version) || has_stored(node, version);
+            if has_version {
+                if file_of(node) != own_file {
+                    confirmation.other_file.push(node.name.clone());
+                }
+            } else if node.state.is_heard() {
+                confirmation.late.push(node.name.clone());
+            } else {
+                confirmation.absent.push(node.name.clone());
+            }
         }
         confirmation
     }
@@ -134,8 +137,10 @@ pub(in crate::director) struct SharedOverrides {
     pub(super) version: Version,
     /// The earliest time for the next attempt to add carried overrides to the CIB.
     next_share: Instant,
-    /// When this director next looks for obsolete realserver overrides, and the digest of the CIB at the last look.
-    next_tidy: (Instant, Option<Digest>),
+    /// When this director next looks for obsolete realserver overrides.
+    next_tidy: Instant,
+    /// The digest of the CIB when this director last looked for obsolete overrides.
+    tidied_digest: Option<Digest>,
     pub(super) commands: JoinSet<SharedCommand>,
 }
 
@@ -146,7 +151,8 @@ impl Default for SharedOverrides {
             digest: None,
             version: Version::default(),
             next_share: Instant::now(),
-            next_tidy: (Instant::now(), None),
+            next_tidy: Instant::now(),
+            tidied_digest: None,
             commands: JoinSet::new(),
         }
     }
@@ -156,9 +162,10 @@ impl ClusterMember {
     /// Reads the committed CIB. Returns whether its realserver overrides have changed.
     pub(in crate::director) fn read_overrides(&mut self) -> bool {
         let committed = self.handle.report.borrow().view.latest_document().clone();
-        if self.overrides.digest.replace(committed.digest()) == Some(committed.digest()) {
+        if self.overrides.digest == Some(committed.digest()) {
             return false;
         }
+        self.overrides.digest = Some(committed.digest());
         self.overrides.version = committed.version();
         let before = std::mem::replace(&mut self.overrides.committed, document::read(committed.cib()));
         before != self.overrides.committed
@@ -178,10 +185,11 @@ impl ClusterMember {
             Some(Unshared::NoQuorum)
         } else if view.format_level < FORMAT_LEVEL {
             Some(Unshared::EarlierRelease)
-        } else {
+        } else if known_level < FORMAT_LEVEL && self.overrides.committed.is_empty() {
             // A node from which no heartbeat has arrived could run an lvsd release that refuses a CIB with realserver overrides.
-            let is_unknown = known_level < FORMAT_LEVEL && self.overrides.committed.is_empty();
-            unheard(view, self.me).filter(|_| is_unknown).map(|node| Unshared::Unheard(node.name.clone()))
+            unheard(view, self.me).map(|node| Unshared::Unheard(node.name.clone()))
+        } else {
+            None
         }
     }
 
@@ -191,10 +199,13 @@ impl ClusterMember {
         let needed = committed.needed(config);
         let dispensable = committed
             .iter()
-            .filter(|it| it.action == Action::Enable && !needed.contains(it))
+            .filter(|entry| entry.action == Action::Enable && !needed.contains(entry))
             .cloned()
             .collect();
-        let (mut proposer, mut report, me) = (self.handle.proposer(), self.handle.report.clone(), self.me);
+
+        let mut proposer = self.handle.proposer();
+        let mut report = self.handle.report.clone();
+        let me = self.me;
         let mut peers = self.peer_reports.clone();
         self.overrides.commands.spawn(async move {
             let version =
@@ -202,6 +213,7 @@ impl ClusterMember {
                     Ok(version) => version,
                     Err(why) => return SharedCommand { accepted, result: Err(why) },
                 };
+
             let deadline = Instant::now() + CONFIRMATION;
             loop {
                 let latest = Arc::clone(&report.borrow());
@@ -220,7 +232,7 @@ impl ClusterMember {
 
     /// Adds the overrides to the CIB that this director has carried over for the cluster. They stay in `state` until the CIB has them.
     pub(in crate::director) fn share_carried(&mut self, state: &State) {
-        let carried: Overrides = state.overrides.iter().filter(|it| !it.is_local).cloned().collect();
+        let carried: Overrides = state.overrides.iter().filter(|entry| !entry.is_local).cloned().collect();
         if carried.is_empty()
             || Instant::now() < self.overrides.next_share
             || self.sharing_obstacle(state.cluster_format_level).is_some()
@@ -228,11 +240,12 @@ impl ClusterMember {
             return;
         }
         self.overrides.next_share = Instant::now() + CONFIRMATION;
-        let add = move |all: &mut Overrides| {
-            let current = carried.iter().filter(|it| !all.cancels(it)).cloned().collect();
-            let both = all.with(&current, Timestamp::now());
-            if document::size(&both) <= document::MAX_BYTES - RESERVE {
-                *all = both;
+
+        let add = move |overrides: &mut Overrides| {
+            let current = carried.iter().filter(|entry| !overrides.cancels(entry)).cloned().collect();
+            let merged = overrides.with(&current, Timestamp::now());
+            if document::size(&merged) <= document::MAX_BYTES - RESERVE {
+                *overrides = merged;
             }
         };
         let mut proposer = self.handle.proposer();
@@ -241,38 +254,58 @@ impl ClusterMember {
 
     /// Removes obsolete realserver overrides from the CIB. Only the first live director does this.
     pub(in crate::director) fn tidy_overrides(&mut self, config: &Config) {
-        let SharedOverrides { committed, digest, next_tidy, .. } = &mut self.overrides;
-        if committed.is_empty() || Instant::now() < next_tidy.0 {
+        let SharedOverrides { committed, digest, next_tidy, tidied_digest, .. } = &mut self.overrides;
+        if committed.is_empty() || Instant::now() < *next_tidy {
             return;
         }
-        let (_, last_digest) = std::mem::replace(next_tidy, (Instant::now() + TIDY_INTERVAL, *digest));
+        let is_cib_unchanged = tidied_digest == digest;
+        *tidied_digest = *digest;
+        *next_tidy = Instant::now() + TIDY_INTERVAL;
+
         let report = Arc::clone(&self.handle.report.borrow());
         let view = &report.view;
-        let first = directors(view).find(|(_, node)| node.state.is_heard());
-        let Some((_, own)) = first.filter(|(id, _)| Some(*id) == self.me && view.quorate) else { return };
-        // All directors have had time to apply this version of the CIB, and have the same realservers.
-        let is_settled = last_digest == *digest
-            && directors(view).all(|(_, node)| has_stored(node, view.latest_document().version()))
-            && directors(view)
-                .all(|(_, node)| node.state.is_heard() && node.config_digest() == own.config_digest());
-        let now = Timestamp::now();
-        let active = committed.with(&Overrides::default(), now);
-        let needed = active.needed(config);
-        let is_old = |it: &Override| {
-            it.action == Action::Enable && it.at.is_none_or(|at| now.duration_since(at) > MAX_ENABLE_AGE)
+        let first_live_director = directors(view).find(|(_, node)| node.state.is_heard());
+        let Some((first_id, first_node)) = first_live_director else { return };
+        if Some(first_id) != self.me || !view.quorate {
+            return;
+        }
+
+        let is_up_to_date = |node: &NodeView| {
+            has_stored(node, view.latest_document().version())
+                && node.state.is_heard()
+                && node.config_digest() == first_node.config_digest()
         };
-        let surplus = committed
-            .iter()
-            .filter(|it| it.has_ended(now) || !needed.contains(it) && (is_settled || is_old(it)));
-        let surplus: BTreeSet<_> = surplus.cloned().collect();
-        if !surplus.is_empty() {
+        // All directors have had time to apply this version of the CIB, and have the same realservers.
+        let is_settled = is_cib_unchanged && directors(view).all(|(_, node)| is_up_to_date(node));
+        let obsolete = obsolete_overrides(committed, config, is_settled);
+
+        if !obsolete.is_empty() {
             let mut proposer = self.handle.proposer();
             // If removing the obsolete overrides from the CIB fails, the next periodic clean-up tries again.
             tokio::spawn(async move {
-                proposer.edit(|cib| edit(cib, |all| all.retain(|it| !surplus.contains(it)))).await
+                let remove = |overrides: &mut Overrides| overrides.retain(|entry| !obsolete.contains(entry));
+                proposer.edit(|cib| edit(cib, remove)).await
             });
         }
     }
+}
+
+/// The overrides that have ended or are no longer needed. Until the cluster `is_settled`, another director may still need the latter.
+fn obsolete_overrides(committed: &Overrides, config: &Config, is_settled: bool) -> BTreeSet<Override> {
+    let now = Timestamp::now();
+    let active = committed.with(&Overrides::default(), now);
+    let needed = active.needed(config);
+
+    let mut obsolete = BTreeSet::new();
+    for entry in committed.iter() {
+        let is_old_enable = entry.action == Action::Enable
+            && entry.at.is_none_or(|at| now.duration_since(at) > MAX_ENABLE_AGE);
+        let is_dispensable = !needed.contains(entry) && (is_settled || is_old_enable);
+        if entry.has_ended(now) || is_dispensable {
+            obsolete.insert(entry.clone());
+        }
+    }
+    obsolete
 }
 
 /// Commits a realserver override to the CIB. Removes the `dispensable` overrides if there is no room otherwise.
@@ -284,24 +317,36 @@ async fn store(
     minimum: Option<&Minimum>,
     dispensable: &BTreeSet<Override>,
 ) -> Result<Version, Unshared> {
-    let limit = document::MAX_BYTES - if new.action == Action::Enable { 0 } else { RESERVE };
+    let limit =
+        if new.action == Action::Enable { document::MAX_BYTES } else { document::MAX_BYTES - RESERVE };
+    // An edit has no return value, and runs again after a conflict. Its last run leaves its refusal here.
     let refusal = Mutex::new(None);
-    let add = |all: &mut Overrides| {
-        let mut changed = all.clone();
-        changed.set(Override { at: new.at.map(|at| all.next_time(at)), ..new.clone() });
+    let add = |overrides: &mut Overrides| {
+        let mut changed = overrides.clone();
+        changed.set(Override { at: new.at.map(|at| overrides.next_time(at)), ..new.clone() });
         if document::size(&changed) > limit {
-            changed.retain(|it| !dispensable.contains(it));
+            changed.retain(|entry| !dispensable.contains(entry));
         }
-        let fits = document::size(&changed) <= limit;
-        let too_few = minimum.and_then(|it| it.check(all).err()).map(Unshared::TooFew);
-        let obstacle = too_few.or_else(|| (!fits).then_some(Unshared::Full));
+        let obstacle = if let Some(minimum) = minimum
+            && let Err(too_few) = minimum.check(overrides)
+        {
+            Some(Unshared::TooFew(too_few))
+        } else if document::size(&changed) > limit {
+            Some(Unshared::Full)
+        } else {
+            None
+        };
         if obstacle.is_none() {
-            *all = changed;
+            *overrides = changed;
         }
         *lock(&refusal) = obstacle;
     };
+
     let version = proposer.edit(|cib| edit(cib, add)).await?;
-    lock(&refusal).take().map_or(Ok(version), Err)
+    match lock(&refusal).take() {
+        Some(obstacle) => Err(obstacle),
+        None => Ok(version),
+    }
 }
 
 fn edit(cib: &mut Cib, change: impl FnOnce(&mut Overrides)) {
@@ -316,7 +361,7 @@ fn directors(view: &View) -> impl Iterator<Item = (NodeId, &NodeView)> {
 
 /// Whether a node has this version of the CIB or a later one on disk, and knows that it is committed.
 fn has_stored(node: &NodeView, version: Version) -> bool {
-    node.document.is_some_and(|it| it.committed && it.id.version >= version)
+    node.document.is_some_and(|document| document.committed && document.id.version >= version)
 }
 
 fn unheard(view: &View, me: Option<NodeId>) -> Option<&NodeView> {

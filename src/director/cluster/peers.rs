@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use failover::core::{NodeView, VipView};
+use failover::core::{NodeView, View};
 use failover::{NodeId, NotReady, Role, Score, VipId};
 
 use super::ClusterMember;
+use crate::cluster::Report;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
 use crate::config::{Config, RoutedVip, Vip};
@@ -21,55 +22,47 @@ const FORMAT_LEVEL: u8 = 4;
 impl ClusterMember {
     /// The directors with which this director compares its checks. `None` if a node has an earlier release.
     pub(in crate::director) fn peers(&self, config: &Config) -> Option<DirectorSet> {
-        let (report, reports) = (Arc::clone(&self.handle.report.borrow()), self.peer_reports.borrow());
-        let (view, me) = (Some(&report.view).filter(|it| it.format_level >= FORMAT_LEVEL)?, self.me?);
-        let peer = |(id, node): (NodeId, &NodeView)| {
-            let is_alive = node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung);
+        let report = Arc::clone(&self.handle.report.borrow());
+        let peer_reports = self.peer_reports.borrow();
+        let view = &report.view;
+        if view.format_level < FORMAT_LEVEL {
+            return None;
+        }
+        let me = self.me?;
 
-            let report = reports.get(&id).filter(|_| is_alive).and_then(|it| it.health.clone());
-            let has_same_config = node.config_digest() == view.node(me).and_then(NodeView::config_digest);
-            let heartbeats = node
-                .links
-                .iter()
-                .map(|link| Heartbeats { received: link.received, lost: link.lost })
-                .collect();
-            (id, Peer { is_alive, report, has_same_config, heartbeats })
-        };
-        // A director that is cut off still has the placements from before, but no longer the addresses.
-        let owner = |vip: &Vip| {
-            let id = VipId::of(vip.name.as_str());
-            if report.announced.iter().any(|(vip, _)| *vip == id) {
-                Some(me)
-            } else {
-                view.vip(id)?.owner.filter(|it| *it != me)
+        let own_digest = view.node(me).and_then(NodeView::config_digest);
+        let peer = |id: NodeId, node: &NodeView| {
+            let is_alive = node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung);
+            let health =
+                if is_alive { peer_reports.get(&id).and_then(|report| report.health.clone()) } else { None };
+            let heartbeats =
+                node.links.iter().map(|link| Heartbeats { received: link.received, lost: link.lost });
+            Peer {
+                is_alive,
+                report: health,
+                has_same_config: node.config_digest() == own_digest,
+                heartbeats: heartbeats.collect(),
             }
         };
-        let is_pinned =
-            |vip: &VipView| vip.owner.is_some() && [vip.moved_to, vip.reserved_for].contains(&vip.owner);
-        let advertiser = |vip: &RoutedVip| {
-            let id = VipId::of(vip.name.as_str());
-            let is_here = view.node(me)?.status.routed_vips.iter().any(|it| it.vip == id && it.advertised);
-            self.routes.elsewhere.get(&id).filter(|_| !is_here)?.keys().next().copied()
-        };
-        let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
-        let groups = config.vips.iter().filter_map(|it| Some((it.name.as_str(), it.with.as_ref()?.as_str())));
-        let colocated = colocations.map(|(_, it)| (it.vip.as_str(), it.with.as_str())).chain(groups);
+        let other_directors = view.nodes().filter(|(id, node)| *id != me && node.role == Role::Director);
         Some(DirectorSet {
             me,
-            peers: view
-                .nodes()
-                .filter(|(id, node)| *id != me && node.role == Role::Director)
-                .map(peer)
-                .collect(),
-            owners: config.vips.iter().map(owner).collect(),
-            pinned: config
-                .vips
-                .iter()
-                .map(|vip| view.vip(VipId::of(vip.name.as_str())).is_some_and(is_pinned))
-                .collect(),
-            advertisers: config.routed_vips.iter().map(advertiser).collect(),
-            colocated: colocated.map(|(vip, with)| (VipId::of(vip), VipId::of(with))).collect(),
+            peers: other_directors.map(|(id, node)| (id, peer(id, node))).collect(),
+            owners: config.vips.iter().map(|vip| owner(&report, me, vip)).collect(),
+            pinned: config.vips.iter().map(|vip| is_pinned(view, vip)).collect(),
+            advertisers: config.routed_vips.iter().map(|vip| self.other_advertiser(view, me, vip)).collect(),
+            colocated: colocated_vips(view, config).collect(),
         })
+    }
+
+    /// The first other director that advertises a routed VIP. `None` if this director advertises the VIP itself.
+    fn other_advertiser(&self, view: &View, me: NodeId, vip: &RoutedVip) -> Option<NodeId> {
+        let id = VipId::of(vip.name.as_str());
+        let own_routes = &view.node(me)?.status.routed_vips;
+        if own_routes.iter().any(|route| route.vip == id && route.advertised) {
+            return None;
+        }
+        self.routes.elsewhere.get(&id)?.keys().next().copied()
     }
 
     /// Tells the peers what only this director can observe, and updates the inputs of the synchronisation.
@@ -82,13 +75,13 @@ impl ClusterMember {
         sends_alerts: bool,
     ) {
         // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
-        let is_authoritative = |address: IpAddr| match config
-            .vips
-            .iter()
-            .find(|vip| vip.addresses.iter().any(|net| net.addr() == address))
-        {
-            Some(vip) => self.routes.owned.contains(&VipId::of(vip.name.as_str())),
-            None => config.vip_addresses().all(|routed| routed != address),
+        let is_authoritative = |address: IpAddr| {
+            let failover_vip =
+                config.vips.iter().find(|vip| vip.addresses.iter().any(|net| net.addr() == address));
+            match failover_vip {
+                Some(vip) => self.routes.owned.contains(&VipId::of(vip.name.as_str())),
+                None => config.vip_addresses().all(|routed| routed != address),
+            }
         };
         let broken_paths =
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
@@ -101,6 +94,7 @@ impl ClusterMember {
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
         });
+
         let format_level = self.handle.report.borrow().view.format_level;
         sync.inputs.send_replace(Inputs {
             kernel: Arc::clone(reconciler.observed()),
@@ -113,6 +107,32 @@ impl ClusterMember {
             tracked_services: tracked_services(config, reconciler),
         });
     }
+}
+
+fn owner(report: &Report, me: NodeId, vip: &Vip) -> Option<NodeId> {
+    let id = VipId::of(vip.name.as_str());
+    if report.announced.iter().any(|(announced, _)| *announced == id) {
+        return Some(me);
+    }
+    // A director that is cut off still has the placements from before, but no longer the addresses.
+    report.view.vip(id)?.owner.filter(|owner| *owner != me)
+}
+
+/// Whether an operator has moved a VIP to its owner, or has reserved it for its owner.
+fn is_pinned(view: &View, vip: &Vip) -> bool {
+    let Some(vip) = view.vip(VipId::of(vip.name.as_str())) else { return false };
+    vip.owner.is_some() && (vip.moved_to == vip.owner || vip.reserved_for == vip.owner)
+}
+
+/// The pairs of VIPs that must have the same owner, by a colocation in the CIB or by `with` in the configuration.
+fn colocated_vips(view: &View, config: &Config) -> impl Iterator<Item = (VipId, VipId)> {
+    let mandatory_rules = view.document.cib().colocations().filter(|(_, rule)| rule.score == Score::INFINITY);
+    let from_cib = mandatory_rules.map(|(_, rule)| (VipId::of(&rule.vip), VipId::of(&rule.with)));
+    let from_config = config.vips.iter().filter_map(|vip| {
+        let leader = vip.with.as_ref()?;
+        Some((VipId::of(vip.name.as_str()), VipId::of(leader.as_str())))
+    });
+    from_cib.chain(from_config)
 }
 
 fn tracked_services(config: &Config, reconciler: &Reconciler) -> Arc<Vec<ServiceSource>> {

@@ -30,13 +30,20 @@ impl Copies {
     }
 }
 
+/// A running repetition of all health checks.
+struct Renewal {
+    /// When this director rejoined the cluster.
+    returned: BootTime,
+    /// Finishes once all health checks have been repeated since then.
+    task: JoinHandle<Option<()>>,
+}
+
 #[derive(Default)]
 pub(in crate::director) struct RecoveryTracker {
     pub(super) copies: Copies,
     /// The last rejoin after which all health checks were repeated; see [`Recovery::checked`](failover::core::Recovery::checked).
     pub(super) checked: BootTime,
-    /// When this director rejoined, and a task that finishes once all health checks have been repeated since then.
-    renewal: Option<(BootTime, JoinHandle<Option<()>>)>,
+    renewal: Option<Renewal>,
     /// When this director rejoined the cluster, according to the last report that [`update`](Self::update) has seen.
     pub(super) returned: Option<BootTime>,
 }
@@ -47,16 +54,19 @@ impl RecoveryTracker {
         let report = handle.report.borrow();
         self.copies = Copies::new(&report, &handle.sync.report.borrow());
         self.returned = report.view.returned;
-        let known = self.renewal.as_ref().map_or(self.checked, |(returned, _)| *returned);
-        if let Some(returned) = self.returned.filter(|returned| *returned > known) {
-            self.renewal = Some((returned, tokio::spawn(checks.checker.renew())));
+        let last_handled = self.renewal.as_ref().map_or(self.checked, |renewal| renewal.returned);
+        if let Some(returned) = self.returned
+            && returned > last_handled
+        {
+            let task = tokio::spawn(checks.checker.renew());
+            self.renewal = Some(Renewal { returned, task });
         }
     }
 
     /// Waits until all health checks have been repeated. Never completes if no repetition is in progress.
     pub(super) async fn renewed(&mut self) {
-        if let Some((_, renewed)) = &mut self.renewal {
-            if let Ok(Some(())) = renewed.await {
+        if let Some(Renewal { task, .. }) = &mut self.renewal {
+            if let Ok(Some(())) = task.await {
                 return;
             }
             // The health check thread has ended, so this director ends, too.
@@ -67,8 +77,8 @@ impl RecoveryTracker {
 
     /// Marks the health checks as repeated. Call this after their results have been processed.
     pub(super) fn finish_renewal(&mut self) {
-        if let Some((returned, _)) = self.renewal.take() {
-            self.checked = returned;
+        if let Some(renewal) = self.renewal.take() {
+            self.checked = renewal.returned;
         }
     }
 }
@@ -77,10 +87,11 @@ impl RecoveryTracker {
 pub(super) async fn change(
     mut report: watch::Receiver<Arc<Report>>,
     mut sync: watch::Receiver<Arc<sync::Report>>,
-    known: Copies,
-    returned: Option<BootTime>,
+    last_copies: Copies,
+    last_returned: Option<BootTime>,
 ) {
-    while Copies::new(&report.borrow(), &sync.borrow()) == known && report.borrow().view.returned == returned
+    while Copies::new(&report.borrow(), &sync.borrow()) == last_copies
+        && report.borrow().view.returned == last_returned
     {
         let changed = tokio::select! {
             changed = report.changed() => changed,
@@ -94,11 +105,17 @@ pub(super) async fn change(
 
 /// The directors whose connections are fully synchronised to this node, each with the time since which heartbeats pass both ways.
 fn synced(report: &Report, sync: &sync::Report) -> Synced {
-    let nodes = report.view.nodes();
-    let synced = nodes.filter_map(|(id, node)| {
-        let since = node.connected_since?;
-        let peer = sync.peers.get(&id)?;
-        peer.receiving.is_complete_within(now().since(since)).then_some((id, since))
-    });
-    (!sync.peers.is_empty()).then(|| synced.collect())
+    if sync.peers.is_empty() {
+        return None;
+    }
+    let mut synced = BTreeMap::new();
+    for (id, node) in report.view.nodes() {
+        if let Some(connected_at) = node.connected_since
+            && let Some(peer) = sync.peers.get(&id)
+            && peer.receiving.is_complete_within(now().since(connected_at))
+        {
+            synced.insert(id, connected_at);
+        }
+    }
+    Some(synced)
 }

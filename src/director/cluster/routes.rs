@@ -36,23 +36,33 @@ impl ClusterRoutes {
     pub(in crate::director) fn new(report: &Report, me: Option<NodeId>) -> Self {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
         let document = report.view.latest_document();
-        let heard = || report.view.nodes.iter().filter(|node| node.state.is_heard());
-        let is_latest = heard().filter(|node| node.is_voter).count() >= report.view.needed
-            && heard().filter_map(|node| node.document).all(|it| it.id.version <= document.version());
+        let heard_nodes = || report.view.nodes.iter().filter(|node| node.state.is_heard());
+        let hears_majority = heard_nodes().filter(|node| node.is_voter).count() >= report.view.needed;
+        let has_highest_version = heard_nodes()
+            .filter_map(|node| node.document)
+            .all(|other| other.id.version <= document.version());
+
         let leased = report.view.vips.iter().filter(|vip| matches!(vip.lease, LeaseState::Held { .. }));
         let own_name = me.and_then(|me| report.view.node(me)).map(|node| &node.name);
-        let failures = document.cib().failures.iter();
-        let cleaned = failures.filter(|((_, node), count)| Some(node) == own_name && **count == 0);
+        let mut cleaned = Vec::new();
+        for ((vip, node), fail_count) in &document.cib().failures {
+            // `lvsd vip cleanup` writes a fail count of 0.
+            if Some(node) == own_name && *fail_count == 0 {
+                cleaned.push(VipId::of(vip));
+            }
+        }
+
         let mut routes = Self {
             owned,
             leased: leased.map(|vip| vip.id).collect(),
-            cleaned: cleaned.map(|((vip, _), _)| VipId::of(vip)).collect(),
+            cleaned,
             isolated: !report.view.quorate,
             has_silent_link: has_silent_link(report, me),
             document: document.digest(),
-            is_latest,
+            is_latest: hears_majority && has_highest_version,
             ..Self::default()
         };
+
         for (node, view) in report.view.nodes() {
             match view.state {
                 state if Some(node) == me => routes.standby = state == NodeState::Standby,

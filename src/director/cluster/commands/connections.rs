@@ -45,8 +45,9 @@ impl PendingCommand {
         let mut transfers = self.transfers();
         let is_ready =
             |report: &Arc<Report>| !transfers.iter().any(|transfer| transfer.is_early(&report.view));
-        drop(timeout(self.timeout, self.report.wait_for(is_ready)).await);
+        let _ = timeout(self.timeout, self.report.wait_for(is_ready)).await;
         transfers.retain(|transfer| transfer.is_early(&self.report.borrow().view));
+
         let warning = |transfer: Transfer| {
             let progress = self.progress(transfer);
             format!(
@@ -79,9 +80,10 @@ impl PendingCommand {
                 ExpectedEffect::Standby { node, .. } => *node == transfer.to,
                 ExpectedEffect::Move { vip, .. } | ExpectedEffect::CleanUp { vip } => *vip == placement.vip,
             };
-            is_allowed.then(|| {
-                format!("{} moves to {} when that is ready ({progress})", placement.vip, awaited.name)
-            })
+            if !is_allowed {
+                return None;
+            }
+            Some(format!("{} moves to {} when that is ready ({progress})", placement.vip, awaited.name))
         };
         self.placements().iter().filter_map(describe).collect()
     }
@@ -110,18 +112,21 @@ impl PendingCommand {
         if sync.borrow().peers.is_empty() {
             return None;
         }
-        drop(timeout_at(period.end, sync.wait_for(|report| find(report).is_some())).await);
-        let counted = find(&sync.borrow());
-        let unknown = "the surviving connections are not counted yet (see `lvsd events`)";
-        counted.or_else(|| (total > 0).then(|| unknown.to_owned()))
+        let _ = timeout_at(period.end, sync.wait_for(|report| find(report).is_some())).await;
+
+        let survivors = find(&sync.borrow());
+        if survivors.is_none() && total > 0 {
+            return Some("the surviving connections are not counted yet (see `lvsd events`)".to_owned());
+        }
+        survivors
     }
 
     /// The changes of owner that the DC carries out even if the next owner is not ready.
     fn transfers(&self) -> BTreeSet<Transfer> {
         match self.effect {
             ExpectedEffect::Move { to: Some(to), .. } => {
-                let moving = self.effect.moving(&self.report.borrow().view);
-                moving.into_iter().map(|(_, from)| Transfer { from, to }).collect()
+                let moving_vips = self.effect.moving_vips(&self.report.borrow().view);
+                moving_vips.into_iter().map(|moving| Transfer { from: moving.from, to }).collect()
             }
             ExpectedEffect::Standby { node: from, standby: true } => {
                 let transfer = |placement: &PredictedPlacement| {

@@ -17,14 +17,16 @@ async fn a_commit_that_is_reported_late_is_no_conflict() {
     let (reports, report) = watch::channel(state.report);
     let reports = Arc::new(reports);
     let (proposer, _commands) = proposer(report.clone(), move |_, document| {
-        let (reports, committed) = (Arc::clone(&reports), document.clone());
+        let reports = Arc::clone(&reports);
+        let committed = document.clone();
         thread::spawn(move || {
             thread::sleep(Duration::from_millis(50));
             reports.send_modify(|report| Arc::make_mut(report).view.document = committed);
         });
         Ok(document.version())
     });
-    let (names, deadtime) = (Names::default(), Duration::ZERO);
+    let names = Names::default();
+    let deadtime = Duration::ZERO;
     let maintenance = Maintenance { vip: "web".into(), proposer, report, names, deadtime };
     assert_eq!(maintenance.manage(true).await.unwrap(), "vip web: the cluster places it again");
 }
@@ -32,12 +34,14 @@ async fn a_commit_that_is_reported_late_is_no_conflict() {
 #[tokio::test]
 async fn a_vip_cannot_be_unmanaged_without_enforced_leases() {
     let state = cluster_state(TEXT, |view| {
-        let (since, until) = (BootTime::default(), BootTime::MAX);
+        let since = BootTime::default();
+        let until = BootTime::MAX;
         view.vips[0].lease = LeaseState::Held { since, until };
     });
     let (_reports, report) = watch::channel(state.report);
     let (proposer, _commands) = proposer(report.clone(), |_, _| panic!("there must be no proposal"));
-    let (names, deadtime) = (Names::default(), Duration::ZERO);
+    let names = Names::default();
+    let deadtime = Duration::ZERO;
     let maintenance = Maintenance { vip: "web".into(), proposer, report, names, deadtime };
     let error = maintenance.unmanage().await.unwrap_err().to_string();
     assert!(error.contains("the kernel here does not enforce its lease"), "{error}");
