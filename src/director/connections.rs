@@ -48,26 +48,38 @@ impl Director {
             return Err(RequestError::Witness);
         }
         let state = self.reconciler.state();
-        let (mut destinations, mut seen, mut roles) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        let mut destinations = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut roles = BTreeMap::new();
         let mut add = |service: &str, realserver: &str, id: ServiceId, endpoint: Endpoint| {
-            destinations.extend(seen.insert((id, endpoint)).then(|| NamedDestination {
+            let is_new = seen.insert((id, endpoint));
+            if !is_new {
+                return;
+            }
+            let role = *roles.entry(id).or_insert_with(|| self.forwarding_role(id));
+            destinations.push(NamedDestination {
                 service: service.to_owned(),
                 realserver: realserver.to_owned(),
                 ipvs_service: id,
                 ports: PortGroup::of(id, &state.marks),
                 address: endpoint.into(),
-                role: *roles.entry(id).or_insert_with(|| self.forwarding_role(id)),
-            }));
+                role,
+            });
         };
+
         for service in &self.config.services {
-            let realservers = service.realservers.iter().map(|it| (it.name.as_str(), it.endpoint));
-            for (name, server) in realservers.chain(service.fallback.map(|it| ("fallback", it.endpoint))) {
-                service.destinations(server).for_each(|(id, it)| add(service.name.as_str(), name, id, it));
+            let realservers =
+                service.realservers.iter().map(|server| (server.name.as_str(), server.endpoint));
+            let fallback = service.fallback.map(|fallback| ("fallback", fallback.endpoint));
+            for (name, server) in realservers.chain(fallback) {
+                for (id, endpoint) in service.destinations(server) {
+                    add(service.name.as_str(), name, id, endpoint);
+                }
             }
         }
-        for (id, endpoint) in
-            self.reconciler.retiring().chain(self.reconciler.draining().map(|(id, it, _)| (id, it)))
-        {
+
+        let draining = self.reconciler.draining().map(|(id, endpoint, _)| (id, endpoint));
+        for (id, endpoint) in self.reconciler.retiring().chain(draining) {
             let Some(service) = state.services.get(&id) else { continue };
             add(&service.name, &Deleted::new(id, endpoint).name(), id, endpoint);
         }

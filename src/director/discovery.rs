@@ -28,10 +28,12 @@ pub(super) struct Lookups {
 
 /// Refuses a lookup result that leaves fewer than half as many IPv4 or IPv6 realservers as before.
 fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
-    let count =
-        |servers: &[Server], is_ipv4| servers.iter().filter(|it| it.address.is_ipv4() == is_ipv4).count();
+    let count = |servers: &[Server], is_ipv4| {
+        servers.iter().filter(|server| server.address.is_ipv4() == is_ipv4).count()
+    };
     for (is_ipv4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let (left, all) = (count(found, is_ipv4), count(current, is_ipv4));
+        let left = count(found, is_ipv4);
+        let all = count(current, is_ipv4);
         if 2 * left < all {
             return Err(format!(
                 "only {left} of {all} {family} realservers are left; `lvsd reload` accepts this"
@@ -51,7 +53,7 @@ impl Lookups {
         self.discovery.follow(active);
         self.warnings.retain(|source, _| active.contains_key(source));
         self.rejected.retain(|source, lookup| {
-            active.get(source).is_some_and(|it| lookup.servers.as_ref() != Some(it))
+            active.get(source).is_some_and(|servers| lookup.servers.as_ref() != Some(servers))
         });
     }
 
@@ -65,7 +67,9 @@ impl Lookups {
         active: &Discovered,
         (source, result): Lookup,
     ) -> Option<(Source, Vec<Server>)> {
-        self.set_warning(active, &source, result.as_ref().ok().and_then(|found| found.warning.clone()));
+        let warning = result.as_ref().ok().and_then(|found| found.warning.clone());
+        self.set_warning(active, &source, warning);
+
         // A reload may have removed the DNS name or file that was looked up.
         let current = active.get(&source)?;
         let rejection = match result.map(|found| found.servers) {
@@ -82,7 +86,10 @@ impl Lookups {
 
     fn set_warning(&mut self, active: &Discovered, source: &Source, warning: Option<String>) {
         let (since, before) = self.warnings.remove(source).unzip();
-        let Some(warning) = warning.filter(|_| active.contains_key(source)) else { return };
+        let Some(warning) = warning else { return };
+        if !active.contains_key(source) {
+            return;
+        }
         if before.as_ref() != Some(&warning) {
             self.events.record(Kind::LookupFailed, source.to_string(), warning.clone(), Cause::Discovery);
         }
@@ -91,12 +98,18 @@ impl Lookups {
 
     /// The rejected lookups and the warnings of all DNS names and realserver files, for the status.
     pub(super) fn problems(&self) -> Vec<(&Source, Timestamp, String)> {
-        let rejections = self
-            .rejected
-            .iter()
-            .map(|(source, it)| (source, it.since, format!("{}; its realservers stay as they are", it.why)));
-        let warnings = self.warnings.iter().map(|(source, (since, what))| (source, *since, what.clone()));
-        rejections.chain(warnings).collect()
+        let mut problems = Vec::new();
+        for (source, lookup) in &self.rejected {
+            problems.push((
+                source,
+                lookup.since,
+                format!("{}; its realservers stay as they are", lookup.why),
+            ));
+        }
+        for (source, (since, warning)) in &self.warnings {
+            problems.push((source, *since, warning.clone()));
+        }
+        problems
     }
 
     /// Notes why the latest lookup of a DNS name or realserver file is not used, with the realservers if a reload accepts them.
@@ -115,9 +128,12 @@ impl Lookups {
 
     /// The discovered realservers that a reload uses: the active ones, or those of a rejected lookup that a reload accepts.
     pub(super) fn accepted(&self, active: &Discovered) -> Discovered {
-        let rejected = self.rejected.iter();
-        let accepted =
-            rejected.filter_map(|(source, lookup)| Some((source.clone(), lookup.servers.clone()?)));
-        active.clone().into_iter().chain(accepted).collect()
+        let mut accepted = active.clone();
+        for (source, lookup) in &self.rejected {
+            if let Some(servers) = &lookup.servers {
+                accepted.insert(source.clone(), servers.clone());
+            }
+        }
+        accepted
     }
 }

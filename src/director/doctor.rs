@@ -36,23 +36,26 @@ pub(super) async fn end(running: &mut Option<Running>) -> Option<Diagnosis> {
 impl Director {
     /// Starts an `lvsd doctor` examination of one service, or of all services if `service` is `None`.
     pub(super) async fn examine(&mut self, service: Option<String>, reply: Reply) {
-        let all = self.config.services.iter().map(|it| &it.name);
+        let all_names = self.config.services.iter().map(|service| &service.name);
         let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
-        let services: BTreeSet<Name> = all.clone().filter(is_wanted).cloned().collect();
-        // The examination itself needs further sysctls for a moment.
+        let services: BTreeSet<Name> = all_names.clone().filter(is_wanted).cloned().collect();
+        // Read the side effects first, because the examination itself sets further sysctls for a moment.
         let side_effects = self.reconciler.side_effects();
-        let prepared = match service {
-            _ if self.examination.is_some() => Err(RequestError::Examination("another one is running")),
-            Some(name) if services.is_empty() => Err(RequestError::Unknown {
-                what: "service",
-                name,
-                present: all.map(ToString::to_string).collect(),
-            }),
-            _ => self.set_examined(services.clone()).await,
+        let prepared = if self.examination.is_some() {
+            Err(RequestError::Examination("another one is running"))
+        } else if services.is_empty()
+            && let Some(name) = service
+        {
+            let present = all_names.map(ToString::to_string).collect();
+            Err(RequestError::Unknown { what: "service", name, present })
+        } else {
+            self.set_examined(services.clone()).await
         };
         if let Err(refusal) = prepared {
-            return drop(reply.send(Err(refusal)));
+            let _ = reply.send(Err(refusal));
+            return;
         }
+
         self.publish_status().await;
         let examination = DoctorRun {
             side_effects,
@@ -65,25 +68,29 @@ impl Director {
             examined: services.clone(),
             config: self.config.clone(),
         };
+
         let (sender, result) = oneshot::channel();
         // If the `doctor` thread cannot start, its result channel closes, which ends the examination.
-        let run = move || examination.run().map(|diagnosis| sender.send(diagnosis));
-        drop(threads::spawn("doctor", run));
-        self.examination =
-            Some(Running { result, reply, services, vips: local_vips(&self.config, &self.reconciler) });
+        let _ = threads::spawn("doctor", move || {
+            if let Some(diagnosis) = examination.run() {
+                let _ = sender.send(diagnosis);
+            }
+        });
+        let vips = local_vips(&self.config, &self.reconciler);
+        self.examination = Some(Running { result, reply, services, vips });
     }
 
     pub(super) async fn finish_examination(&mut self, diagnosis: Option<Diagnosis>) {
         let Some(Running { reply, services, vips, .. }) = self.examination.take() else { return };
-        let result = if *self.reconciler.examined() == services
-            && local_vips(&self.config, &self.reconciler) == vips
-        {
+        let is_still_valid =
+            *self.reconciler.examined() == services && local_vips(&self.config, &self.reconciler) == vips;
+        let result = if is_still_valid {
             diagnosis.ok_or(RequestError::Examination("its thread has failed"))
         } else {
             Err(RequestError::Examination("the services have changed meanwhile, or a vip has moved"))
         };
         self.clean_up_examination().await;
-        drop(reply.send(result));
+        let _ = reply.send(result);
     }
 
     /// Removes from the kernel what only `lvsd doctor` has needed. After a failure, the next call tries again.

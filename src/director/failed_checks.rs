@@ -18,11 +18,12 @@ pub struct FailedCheck {
 impl Director {
     /// The realservers whose last check has failed, directly or else through the VIP.
     pub(super) async fn failed_checks(&self) -> Vec<FailedCheck> {
-        let targets =
-            self.realservers.checks().checker.overview().await.map(|it| it.targets).unwrap_or_default();
+        let overview = self.realservers.checks().checker.overview().await;
+        let targets = overview.map(|overview| overview.targets).unwrap_or_default();
         let failed = |(service, realserver): (&VirtualService, &Realserver)| {
             let target = targets.get(&Key::Realserver(service.name.clone(), realserver.name.clone()))?;
-            let check = target.last_check.iter().chain(&target.path_check).find(|it| !it.streak.passed)?;
+            let check =
+                target.last_check.iter().chain(&target.path_check).find(|check| !check.streak.passed)?;
             let request =
                 check.monitor.request_summary(realserver.endpoint.into(), healthcheck::Audience::Operator);
             Some(FailedCheck {

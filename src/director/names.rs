@@ -12,24 +12,28 @@ pub(super) fn stored_name(
     word: String,
 ) -> Result<(Option<String>, String), RequestError> {
     let selected = |wanted: Option<&str>, name: &str| -> Vec<_> {
-        let members = config.realservers().filter(|(service, it)| selects(wanted, name, service, it));
-        members.map(|(service, it)| (service.name.as_str(), it.name.as_str())).collect()
+        let members =
+            config.realservers().filter(|(service, realserver)| selects(wanted, name, service, realserver));
+        members.map(|(service, realserver)| (service.name.as_str(), realserver.name.as_str())).collect()
     };
     if !selected(service.as_deref(), &word).is_empty() {
         return Ok((service, word));
     }
-    let meant: Vec<_> = config
+
+    let matches: Vec<_> = config
         .realservers()
-        .filter(|(it, _)| service.as_ref().is_none_or(|name| name == it.name.as_str()))
-        .filter(|(_, it)| is_named(&word, it.name.as_str(), it.endpoint.into()))
-        .map(|(service, it)| (service.name.as_str(), it.name.as_str()))
+        .filter(|(candidate, _)| service.as_ref().is_none_or(|name| name == candidate.name.as_str()))
+        .filter(|(_, realserver)| is_named(&word, realserver.name.as_str(), realserver.endpoint.into()))
+        .map(|(service, realserver)| (service.name.as_str(), realserver.name.as_str()))
         .collect();
-    match meant[..] {
+    match matches[..] {
         [] => Ok((service, word)),
         [(service, name)] => Ok((Some(service.to_owned()), name.to_owned())),
-        [(_, name), ..] if service.is_none() && selected(None, name) == meant => Ok((None, name.to_owned())),
+        [(_, name), ..] if service.is_none() && selected(None, name) == matches => {
+            Ok((None, name.to_owned()))
+        }
         _ => {
-            let names = meant.iter().map(|(service, name)| format!("{service}/{name}")).collect();
+            let names = matches.iter().map(|(service, name)| format!("{service}/{name}")).collect();
             Err(RequestError::Ambiguous { address: word, names })
         }
     }

@@ -58,25 +58,34 @@ impl Director {
         let (new, effect) =
             match self.realservers.check_override(&self.config, &self.reconciler, &self.node, command) {
                 Ok(checked) => checked,
-                Err(refusal) => return drop(reply.send(Err(refusal))),
+                Err(refusal) => {
+                    let _ = reply.send(Err(refusal));
+                    return;
+                }
             };
         let minimum = keep.map(|count| self.minimum(count, &new));
         let accepted = Accepted { new, effect, minimum, token, reply };
+
         let level = self.reconciler.state().cluster_format_level;
-        let outcome = match &mut self.cluster {
-            _ if accepted.new.is_local => Unshared::Unwanted,
-            None => Unshared::Alone,
-            Some(member) => match member.sharing_obstacle(level) {
-                Some(obstacle) => obstacle,
-                None => return member.share(accepted, &self.config),
-            },
+        let mut why_unshared = if accepted.new.is_local {
+            Unshared::Unwanted
+        } else if let Some(member) = &mut self.cluster {
+            let Some(obstacle) = member.sharing_obstacle(level) else {
+                // The event loop calls `finish_override` when the cluster has answered.
+                member.share(accepted, &self.config);
+                return;
+            };
+            obstacle
+        } else {
+            Unshared::Alone
         };
-        let too_few =
-            accepted.minimum.as_ref().and_then(|it| it.check(&shared_overrides(self.cluster.as_ref())).err());
-        self.finish_override(SharedCommand {
-            accepted,
-            result: Err(too_few.map_or(outcome, Unshared::TooFew)),
-        });
+
+        if let Some(minimum) = &accepted.minimum
+            && let Err(too_few) = minimum.check(&shared_overrides(self.cluster.as_ref()))
+        {
+            why_unshared = Unshared::TooFew(too_few);
+        }
+        self.finish_override(SharedCommand { accepted, result: Err(why_unshared) });
     }
 
     pub(super) fn minimum(&self, count: usize, new: &Override) -> Minimum {
@@ -96,30 +105,35 @@ impl Director {
             Ok(confirmation) => scope(confirmation),
             Err(why) => {
                 if let Some(refusal) = why.refusal(minimum.is_some()) {
-                    return drop(reply.send(Err(refusal)));
+                    let _ = reply.send(Err(refusal));
+                    return;
                 }
                 set_locally(&self.config, &mut self.reconciler, &new);
                 why.to_string()
             }
         };
+
         let object = new.target();
         let what = format!("{effect}; {scope}");
         let message = format!("{object}: {what}");
         self.events.record_command(object.clone(), &what, token.as_deref());
         self.update_overrides(true);
+
         let warnings = self.outage_warnings(&new);
         match result {
             Ok(confirmation) if confirmation.late.is_empty() => {
-                drop(reply.send(Ok(Overridden { done: true, message, warnings })))
+                let _ = reply.send(Ok(Overridden { done: true, message, warnings }));
             }
             Ok(_) | Err(Unshared::Unchanged(_)) => {
                 let message = RequestError::Pending { object: object.into(), why: scope }.to_string();
-                drop(reply.send(Ok(Overridden { done: false, message, warnings })));
+                let _ = reply.send(Ok(Overridden { done: false, message, warnings }));
             }
             Err(_) => {
-                let message = self.storage.when_saved(message);
+                // The override is only in this director's state file, so the reply waits for the disk.
+                let saved = self.storage.when_saved(message);
                 tokio::spawn(async move {
-                    drop(reply.send(Ok(Overridden { done: true, message: message.await, warnings })))
+                    let message = saved.await;
+                    let _ = reply.send(Ok(Overridden { done: true, message, warnings }));
                 });
             }
         }
@@ -133,7 +147,8 @@ impl Director {
         let health = self.realservers.health();
         let warning = |service: &VirtualService| {
             let mut members = health.decisions().get(&service.name)?.members.values();
-            let has_healthy = members.any(|it| matches!(it.reason, Reason::Passing | Reason::SlowStart));
+            let has_healthy =
+                members.any(|member| matches!(member.reason, Reason::Passing | Reason::SlowStart));
             let effect = match health.service(&service.name)?.state {
                 ServiceState::Down => "are refused",
                 ServiceState::Fallback => "get the fallback",
@@ -145,18 +160,23 @@ impl Director {
                 "service {name} has no working realserver left, so new clients {effect}; `lvsd realserver enable` undoes the command"
             ))
         };
-        let is_affected =
-            |service: &&VirtualService| service.realservers.iter().any(|it| new.applies_to(service, it));
+
+        let is_affected = |service: &&VirtualService| {
+            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
+        };
         self.config.services.iter().filter(is_affected).filter_map(warning).collect()
     }
 
     /// Records an event for each override that a new configuration has carried over or ended. The status shows those that have ended.
     pub(super) fn report_override_changes(&mut self, changes: &[Change], cause: Cause) {
-        let describe = |it: &Change| {
-            (Object::Member(it.before.service.clone(), it.before.realserver.clone()), it.to_string())
+        let describe = |change: &Change| {
+            (
+                Object::Member(change.before.service.clone(), change.before.realserver.clone()),
+                change.to_string(),
+            )
         };
         self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", cause);
-        for ended in changes.iter().filter(|it| it.carried_to.is_none()).take(MAX_EVENTS) {
+        for ended in changes.iter().filter(|change| change.carried_to.is_none()).take(MAX_EVENTS) {
             let object = Object::realserver(&ended.before.service, &ended.before.realserver);
             self.status.add_finding(Code::OverrideEnded.finding(object, ended.to_string(), "lvsd events"));
         }
@@ -190,11 +210,14 @@ fn scope(Confirmation { late, absent, other_file }: &Confirmation) -> String {
         ("not yet confirmed by", absent),
         ("it needs the same names in the different file of", other_file),
     ];
-    let exceptions = exceptions.into_iter().filter(|(_, nodes)| !nodes.is_empty());
-    let mut parts =
-        vec![if late.is_empty() { "on all directors" } else { "the cluster has stored it" }.to_owned()];
-    parts.extend(exceptions.map(|(text, nodes)| format!("{text} {}", nodes.join(", "))));
-    parts.join("; ")
+    let headline = if late.is_empty() { "on all directors" } else { "the cluster has stored it" };
+    let mut clauses = vec![headline.to_owned()];
+    for (text, nodes) in exceptions {
+        if !nodes.is_empty() {
+            clauses.push(format!("{text} {}", nodes.join(", ")));
+        }
+    }
+    clauses.join("; ")
 }
 
 /// The realserver overrides in the cluster's committed CIB.
@@ -205,12 +228,22 @@ pub(super) fn shared_overrides(cluster: Option<&ClusterMember>) -> Overrides {
 /// Saves a realserver override in this director's state file, once for each service that it applies to.
 fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &Override) {
     let mut local = reconciler.state().overrides.clone();
-    let members = config.realservers().filter(|(service, it)| new.applies_to(service, it));
-    let members = members.map(|(service, it)| (service.name.to_string(), it.name.to_string()));
-    let omitted = local.iter().filter(|it| it.realserver == new.realserver);
-    let omitted = omitted.filter_map(|it| Some((it.service.clone()?, it.realserver.clone())));
-    let omitted = omitted.filter(|(service, _)| new.service.as_ref().is_none_or(|name| name == service));
-    for (service, realserver) in members.chain(omitted).collect::<BTreeSet<_>>() {
+    let mut targets = BTreeSet::new();
+    for (service, realserver) in config.realservers() {
+        if new.applies_to(service, realserver) {
+            targets.insert((service.name.to_string(), realserver.name.to_string()));
+        }
+    }
+    // An earlier override can name a realserver that DNS omits at the moment.
+    for earlier in local.iter().filter(|earlier| earlier.realserver == new.realserver) {
+        if let Some(service) = &earlier.service
+            && new.service.as_ref().is_none_or(|name| name == service)
+        {
+            targets.insert((service.clone(), earlier.realserver.clone()));
+        }
+    }
+
+    for (service, realserver) in targets {
         local.set(Override { service: Some(service), realserver, is_local: true, ..new.clone() });
     }
     reconciler.set_overrides(local, reconciler.state().override_bindings.clone());

@@ -67,8 +67,8 @@ impl Page {
             return None;
         }
         let error = TcpListener::bind(listen).err()?;
-        let is_own_port =
-            error.kind() == ErrorKind::AddrInUse && active.is_some_and(|it| it.port() == listen.port());
+        let is_own_port = error.kind() == ErrorKind::AddrInUse
+            && active.is_some_and(|active| active.port() == listen.port());
         if is_own_port || settings.is_served_elsewhere(&error) {
             return None;
         }

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 
 use super::overrides::shared_overrides;
 use super::{Director, MoveTarget, OverrideCommand, RequestError};
+use crate::config::VirtualService;
 use crate::realservers::capacity::Capacity;
 
 /// A command that has a dry run.
@@ -45,53 +46,76 @@ impl Director {
         let keep = command.keep;
         let (new, effect) =
             self.realservers.check_override(&self.config, &self.reconciler, &self.node, command)?;
-        let (state, shared) = (self.reconciler.state(), shared_overrides(self.cluster.as_ref()));
+        let state = self.reconciler.state();
+        let shared = shared_overrides(self.cluster.as_ref());
         if let Some(count) = keep {
             self.minimum(count, &new).check(&shared)?;
         }
+
         let mut prediction =
             Prediction { effects: vec![format!("{}: {effect}", new.target())], ..Prediction::default() };
-        let member = self.cluster.as_ref().filter(|_| !new.is_local);
-        if let Some(obstacle) = member.and_then(|it| it.sharing_obstacle(state.cluster_format_level)) {
+        if !new.is_local
+            && let Some(member) = &self.cluster
+            && let Some(obstacle) = member.sharing_obstacle(state.cluster_format_level)
+        {
             if let Some(refusal) = obstacle.refusal(keep.is_some()) {
                 return Err(refusal);
             }
             prediction.warnings.push(format!("the command would apply {obstacle}"));
         }
+
         let mut overrides = state.overrides.with(&shared, Timestamp::now());
         overrides.set(new.clone());
-        let services = self.config.services.iter();
-        let services =
-            services.filter(|service| service.realservers.iter().any(|it| new.applies_to(service, it)));
-        let before = self.realservers.health();
-        let mut after = before.clone();
-        after.update(Instant::now(), services.clone(), &overrides);
-        for service in services {
-            let weakest =
-                |health| Capacity::of(service, &new, health).min_by_key(|it| (it.working, it.serving));
-            let [Some(now), Some(then)] = [before, &after].map(weakest) else {
-                continue;
+        let affected_services = self.config.services.iter().filter(|service| {
+            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
+        });
+        let health_before = self.realservers.health();
+        let mut health_after = health_before.clone();
+        health_after.update(Instant::now(), affected_services.clone(), &overrides);
+
+        for service in affected_services {
+            let lowest_capacity = |health| {
+                Capacity::of(service, &new, health)
+                    .min_by_key(|capacity| (capacity.working, capacity.serving))
             };
-            let (name, all, realserver) = (&service.name, service.realservers.len(), &new.realserver);
-            prediction.effects.push(format!(
-                "service {name}: {} of {all} realservers would serve (now {}), and {realserver} would have {}% of their weight (now {}%)",
-                then.serving, now.serving, then.share(), now.share()
-            ));
-            if then.is_in_slow_start {
-                prediction
-                    .effects
-                    .push(format!("service {name}: slow start would then raise the weight of {realserver}"));
-            }
-            if then.working == 0 {
-                prediction.warnings.push(format!("service {name} would have no working realserver"));
-            }
-            if then.serving > then.working {
-                let held = then.serving - then.working;
-                prediction.warnings.push(format!(
-                    "service {name}: {held} of its realservers would serve despite failing checks"
-                ));
+            if let Some(before) = lowest_capacity(health_before)
+                && let Some(after) = lowest_capacity(&health_after)
+            {
+                prediction.add_capacity_change(service, &new.realserver, &before, &after);
             }
         }
         Ok(prediction)
+    }
+}
+
+impl Prediction {
+    /// Describes how an override of `realserver` would change the capacity of a service.
+    fn add_capacity_change(
+        &mut self,
+        service: &VirtualService,
+        realserver: &str,
+        before: &Capacity,
+        after: &Capacity,
+    ) {
+        let name = &service.name;
+        let total = service.realservers.len();
+        self.effects.push(format!(
+            "service {name}: {} of {total} realservers would serve (now {}), and {realserver} would have {}% of their weight (now {}%)",
+            after.serving, before.serving, after.share(), before.share()
+        ));
+        if after.is_in_slow_start {
+            self.effects
+                .push(format!("service {name}: slow start would then raise the weight of {realserver}"));
+        }
+
+        if after.working == 0 {
+            self.warnings.push(format!("service {name} would have no working realserver"));
+        }
+        if after.serving > after.working {
+            let held = after.serving - after.working;
+            self.warnings.push(format!(
+                "service {name}: {held} of its realservers would serve despite failing checks"
+            ));
+        }
     }
 }

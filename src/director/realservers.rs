@@ -76,7 +76,8 @@ impl Realservers {
         overrides: Overrides,
         cause: Cause,
     ) {
-        (self.health, self.overrides) = (health, overrides);
+        self.health = health;
+        self.overrides = overrides;
         self.positions = config.services.iter().map(|service| service.name.clone()).zip(0..).collect();
         self.follow_drains(config, reconciler);
         self.health.retain(config);
@@ -118,7 +119,8 @@ impl Realservers {
     }
 
     pub(super) fn save_health(&mut self, store: &Store) {
-        (self.saved_at, self.has_unsaved_changes) = (Instant::now(), false);
+        self.saved_at = Instant::now();
+        self.has_unsaved_changes = false;
         let saved = self.health.to_saved();
         if !saved.up.is_empty() {
             store.save_health(&saved);

@@ -51,6 +51,7 @@ impl Director {
         let former = std::mem::take(&mut member.routes);
         member.update_routes();
         let routes = &member.routes;
+
         // `on_acquire` can need a route of its VIP.
         if routes.owned != former.owned && self.reconciler.has_vip_routes() {
             self.reconciler.repair_host(&self.config, self.realservers.health().decisions());
@@ -60,7 +61,8 @@ impl Director {
         }
         self.vip_programs.update(&self.config.vips, &routes.owned);
         // After a pause of the daemon, the last report can name a lease that has ended.
-        if BootTime::now().since(member.handle.report.borrow().at) < MAX_REPORT_AGE {
+        let report_age = BootTime::now().since(member.handle.report.borrow().at);
+        if report_age < MAX_REPORT_AGE {
             self.vip_programs.continue_assignments(&routes.leased, Instant::now());
         }
     }
@@ -74,45 +76,50 @@ impl Director {
         }
     }
 
-    /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more
-    /// packets.
-    pub(super) async fn leave(&mut self, shutdown: Shutdown, all: bool) {
+    /// Leaves the cluster, withdraws routed VIPs, and waits until routers send no more packets. Without `withdraw_all`, it withdraws only
+    /// the VIPs that other directors can serve.
+    pub(super) async fn leave(&mut self, shutdown: Shutdown, withdraw_all: bool) {
         self.vip_programs.cancel_assignments();
         self.reconciler.finish_expiry(&self.watchdog).await;
         self.reconciler.renew_routes();
-        let mut staying = Vec::new();
+
+        let mut staying_vips = Vec::new();
         if let Some(member) = &mut self.cluster {
             // If all directors stop at the same time, none of them can rely on the others.
-            member.leave(shutdown, !self.config.routed_vips.is_empty(), &self.watchdog).await;
-            staying = member.staying_vips();
+            let hear_others = !self.config.routed_vips.is_empty();
+            member.leave(shutdown, hear_others, &self.watchdog).await;
+            staying_vips = member.staying_vips();
             member.update_routes();
         }
+
         let route_inputs = self.routing().all_inputs();
         // Before a restart, the cluster thread renews the remaining leases until the programs have ended and the routers have followed.
-        if shutdown != Shutdown::Restart || staying.is_empty() {
+        if shutdown != Shutdown::Restart || staying_vips.is_empty() {
             self.end_cluster_thread();
         }
-        let changes = self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
+        let changes = self.routed_vips.leave(Instant::now(), withdraw_all, |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, Some("this director stops"));
+
         loop {
             if let Some(member) = &self.cluster {
-                staying = member.staying_vips();
+                staying_vips = member.staying_vips();
             }
-            self.vip_programs.update(&[], &staying);
-            let until = self.routed_vips.next_timeout();
-            if until.is_none() && self.vip_programs.is_idle() {
+            self.vip_programs.update(&[], &staying_vips);
+            let route_timeout = self.routed_vips.next_timeout();
+            if route_timeout.is_none() && self.vip_programs.is_idle() {
                 break;
             }
             self.watchdog.report(Component::Director);
             self.reconciler.renew_routes();
             let next_report = Instant::now() + REPORT_INTERVAL;
-            let next = until.map_or(next_report, |until| until.min(next_report));
+            let wakeup = route_timeout.map_or(next_report, |route_timeout| route_timeout.min(next_report));
             tokio::select! {
-                () = tokio::time::sleep_until(next.into()) => {}
+                () = tokio::time::sleep_until(wakeup.into()) => {}
                 () = self.vip_programs.next_end() => {}
             }
-            self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
+            self.routed_vips.leave(Instant::now(), withdraw_all, |vip| inputs(&route_inputs, vip));
         }
+
         self.apply_routes(&[], None);
         // Give the next daemon the whole lifetime of the advertised addresses to start.
         self.reconciler.renew_routes();

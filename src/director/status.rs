@@ -41,8 +41,10 @@ pub(super) struct StatusPublisher {
     refresh: Refresh,
     /// The findings about past events, each with the time when it leaves the status.
     past_findings: Vec<(Instant, Finding)>,
-    /// The kernel state and counters that the latest status was built from.
-    shown: (Weak<KernelState>, Weak<Counters>),
+    /// The kernel state that the latest status was built from.
+    shown_kernel: Weak<KernelState>,
+    /// The counters that the latest status was built from.
+    shown_counters: Weak<Counters>,
 }
 
 impl StatusPublisher {
@@ -56,7 +58,8 @@ impl StatusPublisher {
             is_outdated: false,
             refresh: Refresh::default(),
             past_findings: Vec::new(),
-            shown: Default::default(),
+            shown_kernel: Weak::new(),
+            shown_counters: Weak::new(),
         }
     }
 
@@ -86,12 +89,12 @@ impl StatusPublisher {
     /// Whether the latest status has the number `snapshot`, and still shows the active configuration file and the current counters of the
     /// kernel.
     pub(super) fn is_current(&self, snapshot: u64, file: &ActiveConfig, reconciler: &Reconciler) -> bool {
-        let (last, (kernel, counters)) = (self.status.borrow(), &self.shown);
+        let last = self.status.borrow();
         !self.is_outdated
             && last.snapshot == snapshot
             && last.config.loaded_at == file.loaded_at
-            && kernel.as_ptr() == Arc::as_ptr(reconciler.observed())
-            && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
+            && self.shown_kernel.as_ptr() == Arc::as_ptr(reconciler.observed())
+            && self.shown_counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
     /// Whether the last status is recent and has the current CIB, the latest move and the states of the connection streams: commands wait
@@ -99,12 +102,15 @@ impl StatusPublisher {
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
-        let published = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
-        let current = cluster.map(|it| it.handle.report.borrow().view.document.digest());
-        let same = published == current.map(|digest| digest.to_string()).as_deref();
-        let changed = cluster.and_then(|it| it.handle.sync.report.borrow().last_change());
-        let has_sync = changed.is_none_or(|at| at.elapsed() > age.unsigned_abs());
-        last.snapshot > 0 && has_sync && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
+        let is_fresh = last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE;
+
+        let published_digest = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
+        let current_digest = cluster.map(|member| member.handle.report.borrow().view.document.digest());
+        let has_current_cib = published_digest == current_digest.map(|digest| digest.to_string()).as_deref();
+
+        let sync_changed_at = cluster.and_then(|member| member.handle.sync.report.borrow().last_change());
+        let has_current_sync = sync_changed_at.is_none_or(|at| at.elapsed() > age.unsigned_abs());
+        is_fresh && has_current_cib && has_current_sync
     }
 
     #[cfg(test)]
@@ -144,16 +150,36 @@ impl Director {
     /// Publishes a new status, unless the last status is recent.
     pub(super) async fn publish_status(&mut self) {
         let now = Timestamp::now();
-        if !std::mem::take(&mut self.status.is_outdated) && self.status.is_recent(self.cluster.as_ref(), now)
-        {
+        if !self.status.is_outdated && self.status.is_recent(self.cluster.as_ref(), now) {
             return;
         }
+        self.status.is_outdated = false;
+
         // The changes up to here need no further build.
         self.schedule_status();
         let start = Instant::now();
+        let readings = self.take_readings(now).await;
+        let (mut status, problem_starts) = self.build_status(&readings);
+        if let Some(member) = &self.cluster {
+            member.publish_summary(&status);
+        }
+
+        let publisher = &mut self.status;
+        publisher.past_findings.retain(|(end, _)| Instant::now() < *end);
+        status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
+        publisher.problem_starts = problem_starts;
+        publisher.refresh.on_built(start, start.elapsed(), !status.problems.is_empty());
+        publisher.shown_kernel = Arc::downgrade(self.reconciler.observed());
+        publisher.shown_counters = Arc::downgrade(&readings.counters);
+        publisher.status.send_replace(Arc::new(status));
+    }
+
+    /// Reads the counters of the kernel and of the checks, and updates the statistics of handshakes and source ports.
+    async fn take_readings(&mut self, now: Timestamp) -> Readings {
         // The `kernel` thread can read the table between these two lines, which must not make the counters look newer.
         let counters_at = now.checked_sub(self.reconciler.counters_age()).unwrap_or(now);
         let counters = self.reconciler.counters();
+
         let services = self
             .config
             .services
@@ -164,28 +190,15 @@ impl Director {
                 self.realservers.apply_queued(&self.config, reconciler);
             })
         });
+
         let sources = &self.reconciler.state().sources;
         let loads = source_ports::loads(&self.config, sources, self.reconciler.observed(), &counters);
         self.status.source_ports.update(Instant::now(), loads, &self.realservers.checks().runtime);
-        let checked = self.realservers.checks().checker.overview().await;
-        let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
-        let readings = Readings { now, instant: Instant::now(), counters, counters_at, targets, checks };
-        let (mut status, starts) = self.build_status(&readings);
-        if let Some(member) = &self.cluster {
-            let missing_connections = member.handle.sync.report.borrow().missing();
-            let encode = |report| {
-                serde_json::to_vec(&Summary { missing_connections, report, ..Summary::of(&status) })
-                    .unwrap_or_default()
-            };
-            member.handle.sync.summaries.publish_summary(encode);
-        }
-        let publisher = &mut self.status;
-        publisher.past_findings.retain(|(end, _)| Instant::now() < *end);
-        status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
-        publisher.problem_starts = starts;
-        publisher.refresh.on_built(start, start.elapsed(), !status.problems.is_empty());
-        publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&readings.counters));
-        publisher.status.send_replace(Arc::new(status));
+
+        let overview = self.realservers.checks().checker.overview().await;
+        let (targets, checks) =
+            overview.map(|overview| (overview.targets, overview.counters)).unwrap_or_default();
+        Readings { now, instant: Instant::now(), counters, counters_at, targets, checks }
     }
 
     /// Builds the status in slices, between which it applies new check results. Services that are already built show the earlier state.
@@ -248,10 +261,10 @@ impl Director {
             source_ports: &self.status.source_ports,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),
-            conflicts: self
-                .cluster
-                .as_ref()
-                .map_or_else(|| reconciler.conflicts(), |it| &it.history.conflicts),
+            conflicts: match &self.cluster {
+                Some(member) => &member.history.conflicts,
+                None => reconciler.conflicts(),
+            },
             routing_problems: reconciler.routing_problems(),
             nat_rules: config
                 .vips
@@ -271,6 +284,15 @@ impl Director {
 }
 
 impl ClusterMember {
+    /// Sends a summary of this director's status to the peers.
+    fn publish_summary(&self, status: &Status) {
+        let missing_connections = self.handle.sync.report.borrow().missing();
+        self.handle.sync.summaries.publish_summary(|report| {
+            let summary = Summary { missing_connections, report, ..Summary::of(status) };
+            serde_json::to_vec(&summary).unwrap_or_default()
+        });
+    }
+
     /// The latest summary of a peer's status.
     pub(super) fn summary(&self, peer: NodeId) -> Option<Summary> {
         let (json, at) = self.handle.sync.summaries.summary(peer)?;

@@ -39,23 +39,39 @@ impl Director {
     pub(super) fn read_usage(&self, query: &RealserverQuery, reply: Reply<Usage>) {
         let query = match stored_name(&self.config, query.service.clone(), query.realserver.clone()) {
             Ok((service, realserver)) => RealserverQuery { service, realserver },
-            Err(error) => return drop(reply.send(Err(error))),
+            Err(error) => {
+                let _ = reply.send(Err(error));
+                return;
+            }
         };
-        let own = match self.own_usage(&query) {
-            Ok(own) => own,
-            Err(error) => return drop(reply.send(Err(error))),
+        let own_usage = match self.own_usage(&query) {
+            Ok(usage) => usage,
+            Err(error) => {
+                let _ = reply.send(Err(error));
+                return;
+            }
         };
+
         let inquiry = self.cluster.as_ref().map(|member| Inquiry::start(member, &query)).unwrap_or_default();
-        tokio::spawn(async move { drop(reply.send(Ok(inquiry.finish(own.await).await))) });
+        tokio::spawn(async move {
+            let own_destinations = own_usage.await;
+            let usage = inquiry.finish(own_destinations).await;
+            let _ = reply.send(Ok(usage));
+        });
     }
 
     /// Answers a peer. After an error, the peer gets no answer, and so keeps waiting.
     pub(super) fn answer_usage_call(&self, Call { request, reply, .. }: Call) {
         if !reply.is_closed()
             && let Ok(query) = serde_json::from_slice(&request)
-            && let Ok(own) = self.own_usage(&query)
+            && let Ok(own_usage) = self.own_usage(&query)
         {
-            tokio::spawn(async move { serde_json::to_vec(&own.await).map(|answer| reply.send(answer)) });
+            tokio::spawn(async move {
+                let destinations = own_usage.await;
+                if let Ok(answer) = serde_json::to_vec(&destinations) {
+                    let _ = reply.send(answer);
+                }
+            });
         }
     }
 
@@ -64,12 +80,17 @@ impl Director {
         &self,
         query: &RealserverQuery,
     ) -> Result<impl Future<Output = Vec<DestinationUsage>> + use<>, RequestError> {
-        let (wanted, name) = (query.service.as_deref(), &query.realserver);
-        let members: Vec<_> =
-            self.config.realservers().filter(|(service, it)| selects(wanted, name, service, it)).collect();
+        let service_name = query.service.as_deref();
+        let name = &query.realserver;
+        let members: Vec<_> = self
+            .config
+            .realservers()
+            .filter(|(service, realserver)| selects(service_name, name, service, realserver))
+            .collect();
         if members.is_empty() {
-            return Err(RequestError::unknown_realserver(&self.config, wanted, name.clone()));
+            return Err(RequestError::unknown_realserver(&self.config, service_name, name.clone()));
         }
+
         let mut destinations = Vec::new();
         for (service, realserver) in members {
             for &id in service.ids.iter().filter(|id| realserver.serves(**id)) {
@@ -77,6 +98,7 @@ impl Director {
                 destinations.push((key, self.destination_usage(service, realserver, id)?));
             }
         }
+
         let checker = self.realservers.checks().checker.clone();
         Ok(async move {
             for (key, usage) in &mut destinations {
@@ -96,21 +118,23 @@ impl Director {
     ) -> Result<DestinationUsage, KernelError> {
         let load = self.reconciler.load(id, service.destination(id, realserver.endpoint))?;
         let member = self.realservers.health().realserver(&service.name, &realserver.name);
-        let not_ready = member.and_then(|it| match (it.status, it.entry) {
+        let not_ready = member.and_then(|member| match (member.status, member.entry) {
             (Status::Up, TableEntry::Serving { .. }) if load.weight == 0 => {
                 Some("it has no weight in the kernel".to_owned())
             }
             (Status::Up, _) => None,
-            _ => Some(it.reason.to_string()),
+            _ => Some(member.reason.to_string()),
         });
+        let is_out_of_service =
+            member.is_some_and(|member| matches!(member.status, Status::Draining | Status::Disabled));
+
         Ok(DestinationUsage {
             node: self.node.clone(),
             service: service.name.to_string(),
             realserver: realserver.name.to_string(),
             ipvs_service: id.to_string(),
             role: self.forwarding_role(id),
-            drained: load.weight == 0
-                && member.is_some_and(|it| matches!(it.status, Status::Draining | Status::Disabled)),
+            drained: load.weight == 0 && is_out_of_service,
             overridden: self.realservers.overrides().get(service, realserver).state().is_some(),
             open: load.open(has_udp(service, id)),
             persistent: load.templates,
@@ -124,7 +148,7 @@ impl Director {
         let owns = |address| self.reconciler.observed().owns(config, address);
         let has_one_owner =
             |address| config.vips.iter().flat_map(|vip| &vip.addresses).any(|net| net.addr() == address);
-        match PortGroup::of(id, &self.reconciler.state().marks).map(|it| it.address) {
+        match PortGroup::of(id, &self.reconciler.state().marks).map(|group| group.address) {
             Some(address) if owns(address) && has_one_owner(address) => ForwardingRole::Owner,
             Some(address) if owns(address) => ForwardingRole::Shared,
             // An operator's firewall mark can match the packets for any VIP.
@@ -143,11 +167,9 @@ fn add_check(usage: &mut DestinationUsage, last_check: Option<&LastCheck>) {
         // A held connection gives no further results while it works.
         Some(last) if last.monitor.check == Check::Idle => {}
         Some(last) => {
-            usage.check_age_seconds = Some(
-                (last.at.elapsed() + last.outcome.took)
-                    .as_secs_f64()
-                    .max(usage.check_age_seconds.unwrap_or_default()),
-            )
+            let age = last.at.elapsed() + last.outcome.took;
+            let oldest_seconds = usage.check_age_seconds.unwrap_or_default();
+            usage.check_age_seconds = Some(age.as_secs_f64().max(oldest_seconds));
         }
     }
 }
@@ -164,7 +186,8 @@ struct Inquiry {
 
 impl Inquiry {
     fn start(member: &ClusterMember, query: &RealserverQuery) -> Self {
-        let (report, calls) = (member.handle.report.borrow().clone(), &member.handle.sync.calls);
+        let report = member.handle.report.borrow().clone();
+        let calls = &member.handle.sync.calls;
         let view = &report.view;
         let mut inquiry = Self { has_earlier_release: view.format_level < FORMAT_LEVEL, ..Self::default() };
         for peer in calls.peers() {
@@ -172,17 +195,21 @@ impl Inquiry {
             // Without its daemon, a director keeps its unmanaged VIPs, and its routed VIPs until their addresses expire.
             let has_unmanaged_vip =
                 view.vips.iter().any(|vip| vip.unmanaged && vip.reserved_for == Some(peer.id));
-            let is_recent =
-                node.silence.is_some_and(|it| it < Duration::from_secs(ADVERTISED_LIFETIME.into()));
+            let was_heard_recently =
+                node.silence.is_some_and(|silence| silence < Duration::from_secs(ADVERTISED_LIFETIME.into()));
+            let has_just_died = was_heard_recently && node.state == NodeState::Dead;
+            let may_still_forward = has_unmanaged_vip || has_just_died || !view.quorate;
+
             if node.state.is_heard() {
-                let (calls, request) = (calls.clone(), serde_json::to_vec(query).unwrap_or_default());
+                let calls = calls.clone();
+                let request = serde_json::to_vec(query).unwrap_or_default();
                 inquiry.calls.spawn(async move {
                     let answer = calls.call(&peer, Topic::Usage, &request, CALL_TIMEOUT).await;
-                    answer.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(peer.name)
+                    answer.and_then(|json| serde_json::from_slice(&json).ok()).ok_or(peer.name)
                 });
-            } else if has_unmanaged_vip || is_recent && node.state == NodeState::Dead || !view.quorate {
+            } else if may_still_forward {
                 inquiry.silent.push(peer.name);
-            } else if is_recent {
+            } else if was_heard_recently {
                 inquiry.absent.push(peer.name);
             }
         }

@@ -52,8 +52,11 @@ struct VipState {
 enum Job {
     /// `on_release`, or `on_acquire` without `retry`. Such a program runs to its end.
     Hook(&'static str),
-    /// Dropping the sender kills the program, and makes its result irrelevant.
-    Assignment(Step, Option<oneshot::Sender<()>>),
+    Assignment {
+        step: Step,
+        /// Dropping the sender kills the program, and makes its result irrelevant.
+        cancel: Option<oneshot::Sender<()>>,
+    },
 }
 
 struct Failure {
@@ -81,16 +84,20 @@ impl VipPrograms {
                 state.configure(vip);
             }
         }
+
         for (name, state) in &mut self.vips {
             let is_owned = owned.contains(&VipId::of(name.as_str()));
             if !is_owned {
                 state.end_assignment();
-                // The VIP can return before the cancelled program has ended.
-                state.is_owned.take_if(|was_owned| *was_owned && state.vip.retry);
+                // The VIP can return before the cancelled program has ended, and then needs a new assignment.
+                if state.is_owned == Some(true) && state.vip.retry {
+                    state.is_owned = None;
+                }
             }
             if state.job.is_some() || state.is_owned == Some(is_owned) {
                 continue;
             }
+
             state.is_owned = Some(is_owned);
             state.failure = None;
             if is_owned && state.vip.retry {
@@ -113,6 +120,8 @@ impl VipPrograms {
                 self.running.spawn(async move { (name, Some(run(&program, &environment).await)) });
             }
         }
+
+        // A VIP that has left the configuration is kept until its `on_release` has ended.
         self.vips.retain(|name, state| {
             state.job.is_some()
                 || state.is_owned == Some(true)
@@ -122,9 +131,10 @@ impl VipPrograms {
 
     /// Starts the due programs of assignments, for the VIPs whose lease this director is known to have.
     pub(super) fn continue_assignments(&mut self, leased: &[VipId], now: Instant) {
-        for (name, state) in self.vips.iter_mut().filter(|(_, state)| state.vip.retry && state.job.is_none())
-        {
-            if !leased.contains(&VipId::of(name.as_str())) {
+        for (name, state) in &mut self.vips {
+            let may_start =
+                state.vip.retry && state.job.is_none() && leased.contains(&VipId::of(name.as_str()));
+            if !may_start {
                 continue;
             }
             let Some(step) = state.assignment.take_due(now) else { continue };
@@ -133,8 +143,9 @@ impl VipPrograms {
                 Step::Verify => state.vip.verify.as_ref().map(|verify| verify.program.clone()),
             };
             let Some(program) = program else { continue };
+
             let (cancel, cancelled) = oneshot::channel();
-            state.job = Some(Job::Assignment(step, Some(cancel)));
+            state.job = Some(Job::Assignment { step, cancel: Some(cancel) });
             let name = name.clone();
             let environment = environment(&state.vip, true);
             self.running.spawn(async move {
@@ -163,12 +174,13 @@ impl VipPrograms {
 
     /// The state of each assignment, for heartbeats.
     pub(super) fn assignments(&self, now: Instant) -> Reachabilities {
-        let mut all = Reachabilities::default();
+        let mut reachabilities = Reachabilities::default();
         for (name, state) in self.vips.iter().filter(|(_, state)| state.vip.retry) {
             let assignment = state.assignment.report(&state.vip, now);
-            all.exceptions.push((VipId::of(name.as_str()), Reachability { assignment, ..all.usual }));
+            let reachability = Reachability { assignment, ..reachabilities.usual };
+            reachabilities.exceptions.push((VipId::of(name.as_str()), reachability));
         }
-        all
+        reachabilities
     }
 
     /// When the next program of an assignment becomes due. A program that is due already waits for a change of the cluster.
@@ -180,17 +192,20 @@ impl VipPrograms {
     pub(super) async fn next_end(&mut self) {
         let Some(Ok((name, result))) = self.running.join_next().await else { return pending().await };
         let Some(state) = self.vips.get_mut(&name) else { return };
-        let (Some(job), Some(result)) = (state.job.take(), result) else { return };
+        let Some(job) = state.job.take() else { return };
+        let Some(result) = result else { return };
         let failure = match job {
             Job::Hook(key) => result.err().map(|failure| format!("`{key}` failed: {}", failure.why)),
-            Job::Assignment(step, Some(_)) => state.on_step(step, result),
-            Job::Assignment(_, None) => return,
+            Job::Assignment { step, cancel: Some(_) } => state.on_step(step, result),
+            // The program was cancelled after it had ended.
+            Job::Assignment { cancel: None, .. } => return,
         };
+
         let Some(what) = failure else {
             state.failure = None;
             return;
         };
-        if state.failure.as_ref().is_some_and(|known| known.what == what) {
+        if state.failure.as_ref().is_some_and(|previous| previous.what == what) {
             return;
         }
         let object = Object::Vip(name.to_string());
@@ -213,18 +228,20 @@ impl VipPrograms {
 impl VipState {
     fn configure(&mut self, vip: &Vip) {
         let former = std::mem::replace(&mut self.vip, vip.clone());
-        let has_other_assignment = former.retry != vip.retry
-            || vip.retry
-                && (former.on_acquire != vip.on_acquire
-                    || former.verify != vip.verify
-                    || former.addresses != vip.addresses
-                    || former.interface != vip.interface);
+        let have_programs_changed = former.on_acquire != vip.on_acquire || former.verify != vip.verify;
+        let has_network_changed = former.addresses != vip.addresses || former.interface != vip.interface;
+        let has_other_assignment =
+            former.retry != vip.retry || (vip.retry && (have_programs_changed || has_network_changed));
         if has_other_assignment {
             self.cancel_job();
             self.assignment.reset(former.addresses == vip.addresses);
         }
-        let has_failed_hook = self.failure.is_some() && !(vip.retry && self.is_owned == Some(true));
-        if has_failed_hook || has_other_assignment && self.is_owned == Some(true) {
+
+        let is_owned = self.is_owned == Some(true);
+        let retries_by_itself = vip.retry && is_owned;
+        let has_failed_hook = self.failure.is_some() && !retries_by_itself;
+        if has_failed_hook || (has_other_assignment && is_owned) {
+            // Makes the next update run the VIP's program again.
             self.is_owned = None;
         }
     }
@@ -236,7 +253,7 @@ impl VipState {
 
     /// Kills the running program of an assignment.
     fn cancel_job(&mut self) {
-        if let Some(Job::Assignment(_, cancel)) = &mut self.job {
+        if let Some(Job::Assignment { cancel, .. }) = &mut self.job {
             *cancel = None;
         }
     }

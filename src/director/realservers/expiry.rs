@@ -17,9 +17,11 @@ impl Realservers {
         reconciler: &mut Reconciler,
         directors: Option<DirectorSet>,
     ) {
-        if self.follow_drains(config, reconciler) {
+        let have_drains_changed = self.follow_drains(config, reconciler);
+        if have_drains_changed {
             self.checks.watch(config, &self.health, reconciler.observed(), &self.path_monitors).await;
         }
+
         let now = Instant::now();
         let Actions { rechecks, expired } = self.peers.update(now, config, &self.health, directors);
         if !rechecks.is_empty() {
@@ -30,12 +32,13 @@ impl Realservers {
             let changes = self.update_services(config, reconciler, now, &services, Cause::Check);
             self.report_service_changes(&changes, Cause::Check);
         }
-        let dead = config.services.iter().flat_map(|service| {
-            self.health
-                .dead_drains(&service.name)
-                .flat_map(|(endpoint, refuses)| service.destinations(endpoint).map(move |it| (it, refuses)))
+
+        let dead_destinations = config.services.iter().flat_map(|service| {
+            self.health.dead_drains(&service.name).flat_map(|(endpoint, refuses)| {
+                service.destinations(endpoint).map(move |destination| (destination, refuses))
+            })
         });
-        reconciler.end_drains(dead);
+        reconciler.end_drains(dead_destinations);
     }
 
     /// Returns whether the deleted realservers that need checks have changed.

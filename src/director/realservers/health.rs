@@ -12,6 +12,15 @@ use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind, MAX_EVENTS};
 use crate::support::format::span;
 
+/// The state of a check's target before a change of its health.
+#[derive(Clone, Copy, Default)]
+struct FormerState {
+    /// Only a realserver has this state.
+    member: Option<MemberState>,
+    /// When the former health began.
+    since: Option<Instant>,
+}
+
 impl Realservers {
     pub(in crate::director) fn on_health_changes(
         &mut self,
@@ -21,38 +30,44 @@ impl Realservers {
     ) {
         let now = Instant::now();
         let mut services = BTreeSet::new();
-        let mut before = BTreeMap::new();
-        let mut overrides = Vec::new();
-        let mut reportable = Vec::new();
+        let mut former_states = BTreeMap::new();
+        let mut agent_changes = Vec::new();
+        let mut health_changes = Vec::new();
         self.report_path_changes(changes);
         for change in changes {
-            let mut state = None;
+            let record = self.health.get(&change.key);
+            let mut former = FormerState { member: None, since: record.map(|record| record.since) };
             if let Key::Realserver(service, realserver) = &change.key {
                 services.insert(service.clone());
-                state = self.health.realserver(service, realserver).copied();
+                former.member = self.health.realserver(service, realserver).copied();
             }
-            before.insert(&change.key, (state, self.health.get(&change.key).map(|record| record.since)));
-            let requested_state =
-                self.health.get(&change.key).and_then(|record| record.agent_report.as_override());
-            overrides
-                .extend((requested_state != change.findings.agent_report.as_override()).then_some(change));
-            // A replica in a service for writers is down already when it fails.
-            let had_other_role = self.health.get(&change.key).is_some_and(|record| record.has_other_role);
+            former_states.insert(&change.key, former);
+
+            let former_agent_override = record.and_then(|record| record.agent_report.as_override());
+            if former_agent_override != change.findings.agent_report.as_override() {
+                agent_changes.push(change);
+            }
+
+            // In a service for writers, a replica counts as down because of its role. Its failure then leaves its health unchanged.
+            let had_other_role = record.is_some_and(|record| record.has_other_role);
             let has_replica_failed = had_other_role
                 && matches!(change.key, Key::Realserver(..))
                 && change.findings.has_other_role == Some(false);
             if change.from != change.to || has_replica_failed {
-                reportable.push(change);
+                health_changes.push(change);
             }
             self.health.record(change, now);
         }
+
         let service_changes = self.update_services(config, reconciler, now, &services, Cause::Check);
         self.has_unsaved_changes = true;
-        self.report_health_changes(&reportable, &before);
+
+        self.report_health_changes(&health_changes, &former_states);
         // Realserver weights can change with each health check, so they cause no events.
-        let describe =
-            |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.agent_report));
-        self.events.record_all(Kind::OverrideChanged, overrides, describe, "not listed", Cause::Check);
+        let describe = |change: &HealthChange<Key>| {
+            (change.key.object(), format!("it says {}", change.findings.agent_report))
+        };
+        self.events.record_all(Kind::OverrideChanged, agent_changes, describe, "not listed", Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
     }
 
@@ -80,7 +95,8 @@ impl Realservers {
     ) -> Vec<ServiceChange> {
         let mut positions: Vec<_> = services.iter().filter_map(|name| self.positions.get(name)).collect();
         positions.sort_unstable();
-        let services: Vec<_> = positions.into_iter().filter_map(|it| config.services.get(*it)).collect();
+        let services: Vec<_> =
+            positions.into_iter().filter_map(|position| config.services.get(*position)).collect();
         let changes = self.health.update(now, services.iter().copied(), &self.overrides);
         reconciler.update(&services, self.health.decisions(), cause);
         changes
@@ -98,52 +114,24 @@ impl Realservers {
         while self.apply_queued(config, reconciler) {}
     }
 
-    /// Records events for changes of health. `before` has the former state of each realserver, and the start of that state.
+    /// Records events for changes of health, at most [`MAX_EVENTS`] of each kind.
     fn report_health_changes(
         &self,
         changes: &[&HealthChange<Key>],
-        before: &BTreeMap<&Key, (Option<MemberState>, Option<Instant>)>,
+        former_states: &BTreeMap<&Key, FormerState>,
     ) {
         let mut counts = BTreeMap::new();
         for change in changes {
-            let (kind, effect) = match (&change.key, change.to) {
-                (_, Health::Unknown) | (Key::Draining(..), _) => continue,
-                // Finding a replica at the start is no failure.
-                (Key::Realserver(service, realserver), Health::Down)
-                    if change.from == Health::Unknown && self.health.has_other_role(service, realserver) =>
-                {
-                    continue;
-                }
-                (Key::Realserver(service, realserver), to) => {
-                    let before = before.get(&change.key).and_then(|(state, _)| state.as_ref());
-                    let kind = if to == Health::Up { Kind::RealserverUp } else { Kind::RealserverDown };
-                    (kind, effect(before, self.health.realserver(service, realserver)))
-                }
-                (_, Health::Up) if change.from == Health::Unknown => continue,
-                (Key::VipMonitor { .. }, Health::Up) => (Kind::VipMonitorPassed, "up"),
-                // A required monitor fails at each start of a database's replica, which deserves no alert.
-                (Key::VipMonitor { required, .. }, Health::Down)
-                    if !required || change.from == Health::Up =>
-                {
-                    (Kind::VipMonitorFailed, "down")
-                }
-                (_, Health::Up) => (Kind::ConnectivityChanged, "up"),
-                (_, Health::Down) => (Kind::ConnectivityChanged, "down"),
-            };
+            let former = former_states.get(&change.key).copied().unwrap_or_default();
+            let Some((kind, effect)) = self.health_event(change, former.member.as_ref()) else { continue };
+
             let count: &mut usize = counts.entry(kind).or_default();
             *count += 1;
             if *count > MAX_EVENTS {
                 continue;
             }
-            let since = before.get(&change.key).and_then(|(_, since)| *since);
-            let lasted = match (change.from, since) {
-                (Health::Unknown, _) | (_, None) => String::new(),
-                (from, _) if from == change.to => "; it had another role".to_owned(),
-                (from, Some(since)) => {
-                    let word = if from == Health::Up { "up" } else { "down" };
-                    format!("; it was {word} for {}", span(since.elapsed().as_secs()))
-                }
-            };
+
+            let lasted = former_health_clause(change, former.since);
             let (what, check) = match &change.cause {
                 Some(last_check) => {
                     let outcome = &last_check.outcome;
@@ -158,8 +146,40 @@ impl Realservers {
             };
             self.events.record(kind, change.key.object(), what, check);
         }
+
         for (kind, count) in counts {
             self.events.record_others(kind, count.saturating_sub(MAX_EVENTS), "not listed", Cause::Check);
+        }
+    }
+
+    /// The kind of the event for a change of health, and the effect of the change in words. `None` if the change deserves no event.
+    fn health_event(
+        &self,
+        change: &HealthChange<Key>,
+        before: Option<&MemberState>,
+    ) -> Option<(Kind, &'static str)> {
+        let is_first_result = change.from == Health::Unknown;
+        match (&change.key, change.to) {
+            (_, Health::Unknown) | (Key::Draining(..), _) => None,
+            // Finding a replica at the start is no failure.
+            (Key::Realserver(service, realserver), Health::Down)
+                if is_first_result && self.health.has_other_role(service, realserver) =>
+            {
+                None
+            }
+            (Key::Realserver(service, realserver), health) => {
+                let kind = if health == Health::Up { Kind::RealserverUp } else { Kind::RealserverDown };
+                let after = self.health.realserver(service, realserver);
+                Some((kind, effect(before, after)))
+            }
+            (_, Health::Up) if is_first_result => None,
+            (Key::VipMonitor { .. }, Health::Up) => Some((Kind::VipMonitorPassed, "up")),
+            // A required monitor fails at each start of a database's replica, which deserves no alert.
+            (Key::VipMonitor { required, .. }, Health::Down) if !required || change.from == Health::Up => {
+                Some((Kind::VipMonitorFailed, "down"))
+            }
+            (_, Health::Up) => Some((Kind::ConnectivityChanged, "up")),
+            (_, Health::Down) => Some((Kind::ConnectivityChanged, "down")),
         }
     }
 
@@ -179,6 +199,20 @@ impl Realservers {
         };
         self.events.record_all(Kind::ServiceChanged, changes, describe, "not listed", cause);
     }
+}
+
+/// The end of an event's text, which describes the health before the change. Empty if that health is unknown.
+fn former_health_clause(change: &HealthChange<Key>, since: Option<Instant>) -> String {
+    let Some(since) = since else { return String::new() };
+    let former_health = match change.from {
+        Health::Unknown => return String::new(),
+        Health::Up => "up",
+        Health::Down => "down",
+    };
+    if change.from == change.to {
+        return "; it had another role".to_owned();
+    }
+    format!("; it was {former_health} for {}", span(since.elapsed().as_secs()))
 }
 
 /// What a change of a realserver's health did to the IPVS table.

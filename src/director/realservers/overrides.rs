@@ -27,15 +27,20 @@ impl Realservers {
         command: OverrideCommand,
     ) -> Result<(Override, String), RequestError> {
         let OverrideCommand { service, mut realserver, action, duration, user, is_local, keep: _ } = command;
-        if let (None, Ok(address)) = (&service, realserver.parse::<IpAddr>()) {
+        // Normalise the spelling of an address.
+        if service.is_none()
+            && let Ok(address) = realserver.parse::<IpAddr>()
+        {
             realserver = address.to_string();
         }
         // DNS may omit the realserver at the moment. Its override must still be removable.
-        let ends =
-            |it: &Override| it.realserver == realserver && (service.is_none() || service == it.service);
-        let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
+        let has_same_target = |entry: &Override| {
+            entry.realserver == realserver && (service.is_none() || service == entry.service)
+        };
+        let ends_override = action == Action::Enable && self.overrides.iter().any(has_same_target);
         let (service, realserver) =
-            if ends_one { (service, realserver) } else { stored_name(config, service, realserver)? };
+            if ends_override { (service, realserver) } else { stored_name(config, service, realserver)? };
+
         let now = Timestamp::now();
         let new = Override {
             at: Some(self.overrides.next_time(now)),
@@ -48,18 +53,22 @@ impl Realservers {
             is_local,
             former_names: Vec::new(),
         };
-        let members: Vec<_> =
-            config.realservers().filter(|(service, it)| new.applies_to(service, it)).collect();
-        if members.is_empty() && !ends_one {
+        let members: Vec<_> = config
+            .realservers()
+            .filter(|(service, realserver)| new.applies_to(service, realserver))
+            .collect();
+        if members.is_empty() && !ends_override {
             return Err(RequestError::unknown_realserver(config, new.service.as_deref(), new.realserver));
         }
+
         let mut connections: u32 = 0;
         for (service, realserver) in members {
             for (id, destination) in service.destinations(realserver.endpoint) {
-                connections =
-                    connections.saturating_add(reconciler.load(id, destination)?.open(has_udp(service, id)));
+                let load = reconciler.load(id, destination)?;
+                connections = connections.saturating_add(load.open(has_udp(service, id)));
             }
         }
+
         let effect = match action {
             Action::Drain if connections == 1 => "gets no new connections; 1 connection is left".to_owned(),
             Action::Drain => format!("gets no new connections; {connections} connections are left"),
@@ -73,7 +82,8 @@ impl Realservers {
     }
 
     pub(in crate::director) fn next_override_end(&self) -> Option<Instant> {
-        let left = Timestamp::now().duration_until(self.overrides.iter().filter_map(|it| it.until).min()?);
+        let next_end = self.overrides.iter().filter_map(|entry| entry.until).min()?;
+        let left = Timestamp::now().duration_until(next_end);
         Instant::now().checked_add(left.try_into().unwrap_or_default())
     }
 
@@ -87,22 +97,29 @@ impl Realservers {
         let now = Timestamp::now();
         let mut local = reconciler.state().overrides.clone();
         local.tidy(shared, config, now);
-        let before = std::mem::replace(&mut self.overrides, local.with(shared, now));
+        let former_overrides = std::mem::replace(&mut self.overrides, local.with(shared, now));
         let bindings = bindings::bind(&self.overrides, config, &reconciler.state().override_bindings);
         reconciler.set_overrides(local, bindings);
-        let effect = |it: InForce<'_>| (it.state(), it.weight());
-        let changes =
-            config.realservers().map(|(service, it)| (service, it, self.overrides.get(service, it)));
-        let changes: Vec<_> = changes
-            .filter(|(service, it, after)| effect(before.get(service, it)) != effect(*after))
-            .collect();
-        let services: BTreeSet<_> = changes.iter().map(|(service, ..)| service.name.clone()).collect();
+
+        let mut changes = Vec::new();
+        let mut services = BTreeSet::new();
+        for (service, realserver) in config.realservers() {
+            let before = former_overrides.get(service, realserver);
+            let after = self.overrides.get(service, realserver);
+            if before.state() != after.state() || before.weight() != after.weight() {
+                changes.push((service, realserver, after));
+                services.insert(service.name.clone());
+            }
+        }
+
         let describe = |(service, realserver, after): (&VirtualService, &Realserver, InForce<'_>)| {
-            let what: Vec<_> = after.state.iter().chain(&after.weight).map(ToString::to_string).collect();
-            let what = if what.is_empty() { "no override any more".to_owned() } else { what.join("; ") };
+            let clauses: Vec<_> = after.state.iter().chain(&after.weight).map(ToString::to_string).collect();
+            let what =
+                if clauses.is_empty() { "no override any more".to_owned() } else { clauses.join("; ") };
             (Object::Member(service.name.to_string(), realserver.name.to_string()), what)
         };
         self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", Cause::Operator);
+
         if !services.is_empty() {
             let changes =
                 self.update_services(config, reconciler, Instant::now(), &services, Cause::Operator);

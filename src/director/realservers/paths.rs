@@ -51,31 +51,33 @@ impl Realservers {
         let broken = reports.values().flat_map(|report| &report.broken_paths);
         let broken: BrokenPaths =
             broken.filter(|(vip, _)| !reconciler.observed().owns(config, vip.ip())).copied().collect();
-        let realservers = broken.iter().filter_map(|(_, it)| Endpoint::new(it.ip(), it.port()).ok());
+        let realservers =
+            broken.iter().filter_map(|(_, server)| Endpoint::new(server.ip(), server.port()).ok());
         self.health.broken_at_owners = realservers.collect();
         self.checks.set_broken_at_owners(broken);
     }
 
     /// Records events for realservers that stay up but stop or resume answering via a VIP. Must run before the health records are updated.
     pub(super) fn report_path_changes(&self, changes: &[HealthChange<Key>]) {
-        let broken = |path| match path {
-            Some(PathHealth::Broken { vip, .. }) => Some(vip.ip()),
-            _ => None,
-        };
-        let (mut found, mut restored) = (Vec::new(), Vec::new());
+        let mut broken = Vec::new();
+        let mut restored = Vec::new();
         for change in changes.iter().filter(|change| change.to == Health::Up) {
             let before = self.health.get(&change.key).filter(|record| record.health == Health::Up);
-            match (broken(before.and_then(|record| record.path)), change.findings.path) {
+            let formerly_broken_vip = match before.and_then(|record| record.path) {
+                Some(PathHealth::Broken { vip, .. }) => Some(vip.ip()),
+                _ => None,
+            };
+            match (formerly_broken_vip, change.findings.path) {
                 (None, Some(PathHealth::Broken { vip, .. })) => {
-                    found.push((change, format!("passes its checks, but does not answer via {}", vip.ip())));
+                    broken.push((change, format!("passes its checks, but does not answer via {}", vip.ip())));
                 }
                 (Some(vip), Some(PathHealth::Works)) => restored.push((change, format!("answers via {vip}"))),
                 _ => {}
             }
         }
-        for (kind, changes) in [(Kind::PathBroken, found), (Kind::PathRestored, restored)] {
-            let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.object(), what);
-            self.events.record_all(kind, changes, describe, "not listed", Cause::Check);
-        }
+
+        let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.object(), what);
+        self.events.record_all(Kind::PathBroken, broken, describe, "not listed", Cause::Check);
+        self.events.record_all(Kind::PathRestored, restored, describe, "not listed", Cause::Check);
     }
 }

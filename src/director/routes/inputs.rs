@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use failover::VipId;
+use failover::{NodeId, VipId};
 use healthcheck::Health;
 
 use crate::config::{Config, Name, RoutedVip, VirtualService};
@@ -34,33 +34,35 @@ impl Routing<'_> {
         let is_known = services.iter().all(|service| self.health.is_known(&service.name))
             && !self.cluster.is_some_and(ClusterMember::awaits_document);
         let routes = self.cluster.map(|member| &member.routes);
-        let others = routes
-            .and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())))
-            .into_iter()
-            .flatten();
+        let advertisers = routes.and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())));
         let serving = self.serving(vip);
-        let realservers = if !services.iter().any(|it| self.peers.lacks(it)) {
+        let serving_elsewhere = advertisers.and_then(|advertisers| advertisers.values().copied().max());
+
+        let has_more_realservers = |(peer, peer_serving): (&NodeId, &u8)| {
+            *peer_serving == serving && self.peers.serves_more(*peer, &services)
+        };
+        let lacks_realservers = services.iter().any(|service| self.peers.lacks(service));
+        let realservers = if !lacks_realservers {
             Realservers::Here
-        } else if others
-            .clone()
-            .any(|(peer, theirs)| *theirs == serving && self.peers.serves_more(*peer, &services))
-        {
+        } else if advertisers.is_some_and(|advertisers| advertisers.iter().any(has_more_realservers)) {
             Realservers::Elsewhere
         } else {
             Realservers::Missing
         };
-        let elsewhere = others.map(|(_, serving)| *serving).max();
-        let has_lost_network = routes
-            .is_some_and(|routes| routes.isolated || routes.has_silent_link && elsewhere > Some(serving));
+
+        let peer_serves_more = serving_elsewhere.is_some_and(|count| count > serving);
+        let has_lost_network =
+            routes.is_some_and(|routes| routes.isolated || (routes.has_silent_link && peer_serves_more));
+        let has_failures = services
+            .iter()
+            .filter_map(|service| self.health.service(&service.name))
+            .any(|health| health.state != ServiceState::Up);
         RouteInputs {
             serving: is_known.then_some(serving),
-            services: number(services.len()),
-            elsewhere,
+            services: saturating_u8(services.len()),
+            elsewhere: serving_elsewhere,
             realservers,
-            has_failures: services
-                .iter()
-                .filter_map(|it| self.health.service(&it.name))
-                .any(|it| it.state != ServiceState::Up),
+            has_failures,
             cut_off: has_lost_network && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }
@@ -68,23 +70,28 @@ impl Routing<'_> {
 
     /// Whether the checks of all realservers of a VIP fail, and no fallback serves. Realservers without checks say nothing about the network.
     fn reaches_no_realserver(&self, vip: &RoutedVip) -> bool {
-        let realservers = self.services_of(vip).flat_map(|service| {
-            service.realservers.iter().map(|it| Key::Realserver(service.name.clone(), it.name.clone()))
-        });
-        let mut checked = realservers.filter_map(|key| self.health.get(&key)).peekable();
-        checked.peek().is_some()
-            && checked.all(|record| record.health == Health::Down)
-            && self
-                .services_of(vip)
-                .all(|service| service.fallback.is_none_or(|it| self.is_unplugged(it.endpoint.address())))
+        let mut has_checks = false;
+        for service in self.services_of(vip) {
+            for realserver in &service.realservers {
+                let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+                let Some(record) = self.health.get(&key) else { continue };
+                if record.health != Health::Down {
+                    return false;
+                }
+                has_checks = true;
+            }
+        }
+        let mut fallbacks = self.services_of(vip).filter_map(|service| service.fallback);
+        has_checks && fallbacks.all(|fallback| self.is_unplugged(fallback.endpoint.address()))
     }
 
     /// Whether another host is in a network of this director whose interfaces have no carrier.
     fn is_unplugged(&self, host: IpAddr) -> bool {
         let kernel = self.reconciler.observed();
-        let near = kernel.addresses.iter().filter(|own| own.net.contains(&host));
-        let carriers = near.filter_map(|own| Some(kernel.links.get(&own.interface)?.carrier));
-        carriers.max() == Some(false) && !kernel.is_local(host)
+        let local_networks = kernel.addresses.iter().filter(|address| address.net.contains(&host));
+        let mut links = local_networks.filter_map(|address| kernel.links.get(&address.interface)).peekable();
+        let is_on_link = links.peek().is_some();
+        is_on_link && links.all(|link| !link.carrier) && !kernel.is_local(host)
     }
 
     fn services_of(&self, vip: &RoutedVip) -> impl Iterator<Item = &VirtualService> {
@@ -93,7 +100,7 @@ impl Routing<'_> {
 
     /// The number of services of a routed VIP that have a server available on this director.
     fn serving(&self, vip: &RoutedVip) -> u8 {
-        number(self.services_of(vip).filter(|service| self.reconciler.serves(service)).count())
+        saturating_u8(self.services_of(vip).filter(|service| self.reconciler.serves(service)).count())
     }
 
     pub(in crate::director) fn is_standby(&self) -> bool {
@@ -123,6 +130,6 @@ impl Routing<'_> {
     }
 }
 
-fn number(count: usize) -> u8 {
+fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }

@@ -41,7 +41,9 @@ impl Refresh {
     /// Records a build, requested or not.
     pub(super) fn on_built(&mut self, start: Instant, duration: Duration, has_problems: bool) {
         self.due = None;
-        self.recheck.take_if(|at| !has_problems || *at <= start);
+        if !has_problems || self.recheck.is_some_and(|at| at <= start) {
+            self.recheck = None;
+        }
         self.pause_end = Some(start + duration + MIN_PAUSE.max(duration * PAUSE_FACTOR));
     }
 
@@ -57,7 +59,9 @@ mod tests {
 
     /// When builds start during 10 s, with events until `events_end`. All times are in milliseconds.
     fn builds(events_end: u64, duration: u64, has_problems: bool) -> Vec<u64> {
-        let (start, mut refresh, mut builds) = (Instant::now(), Refresh::default(), Vec::new());
+        let start = Instant::now();
+        let mut refresh = Refresh::default();
+        let mut builds = Vec::new();
         for time in (0..10_000).step_by(250) {
             let now = start + Duration::from_millis(time);
             let causes = Causes { last_event: time.min(events_end), rollout_changed_at: Timestamp::MIN };

@@ -69,7 +69,8 @@ fn compare(name: &str, status: &Status, objects: &[&str]) {
 
 #[tokio::test]
 async fn a_standalone_director() {
-    let (machine, file) = (Machine::new(), include_str!("golden/standalone.toml"));
+    let machine = Machine::new();
+    let file = include_str!("golden/standalone.toml");
     let former = file.replace("\"10.0.0.1\"", "\"10.0.0.1\", \"10.0.0.4\"")
         + "[[service]]\nname = 'old'\naddress = '192.0.2.9'\nport = 80\nforward = 'nat'\nmonitor = 'none'\nrealservers = ['10.0.0.4']";
     let mut director = machine.start_with(&former).await.unwrap();

@@ -496,10 +496,12 @@ async fn drift_that_is_read_back_after_a_failed_check_is_repaired() {
 
 #[tokio::test]
 async fn a_failed_check_interrupts_the_build_of_a_large_status() {
-    let (machine, realservers) = (super::Machine::new(), (1..=250).collect::<Vec<_>>());
+    let machine = super::Machine::new();
+    let realservers = (1..=250).collect::<Vec<_>>();
     let services: Vec<_> = (1..=9).map(|service| (service, &realservers[..])).collect();
     let config = Config::parse(&machine.path(), checked_file(&services).as_bytes()).unwrap();
-    let ((results, changes), mut parts) = (mpsc::channel(1), machine.parts());
+    let (results, changes) = mpsc::channel(1);
+    let mut parts = machine.parts();
     parts.checks.changes = changes;
     let mut director = Director::start(config, parts).await.unwrap();
     results.try_send(vec![change(&director, 1, Health::Down)]).unwrap();

@@ -19,7 +19,9 @@ impl Director {
         realserver: &str,
         action: Action,
     ) -> Result<String, RequestError> {
-        let (service, realserver, user) = (Some(service.into()), realserver.into(), Some("alice".into()));
+        let service = Some(service.into());
+        let realserver = realserver.into();
+        let user = Some("alice".into());
         self.run_override(OverrideCommand {
             service,
             realserver,
@@ -43,7 +45,8 @@ async fn an_override_for_all_services_ends_by_itself() {
     let mut director = machine.start(&[(1, &[1, 2]), (2, &[2])]).await.unwrap();
     director.set("s1", "10.0.0.2", Action::Weight(7)).await.unwrap();
     let duration = Some(Duration::from_millis(500));
-    let (realserver, action) = ("10.0.0.2".into(), Action::Drain);
+    let realserver = "10.0.0.2".into();
+    let action = Action::Drain;
     director
         .run_override(OverrideCommand {
             service: None,
@@ -148,7 +151,9 @@ async fn an_override_that_an_earlier_release_has_ended_does_not_return() {
 }
 
 pub(super) fn drain(service: Option<&str>, realserver: &str) -> OverrideCommand {
-    let (service, realserver, action) = (service.map(Into::into), realserver.into(), Action::Drain);
+    let service = service.map(Into::into);
+    let realserver = realserver.into();
+    let action = Action::Drain;
     OverrideCommand { service, realserver, action, duration: None, user: None, keep: None, is_local: false }
 }
 

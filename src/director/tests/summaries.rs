@@ -10,7 +10,8 @@ async fn until_shown(
     let machine = Machine::new();
     let report = cluster_state(TEXT, |view| view.nodes[1].status.config_digest = 8).report;
     let (mut director, reports) = machine.join_as_a(Report::clone(&report)).await;
-    let ((_cluster, events), (_api, requests)) = (mpsc::channel(1), mpsc::channel(1));
+    let (_cluster, events) = mpsc::channel(1);
+    let (_api, requests) = mpsc::channel(1);
     director.cluster.as_mut().unwrap().handle.events = events;
     let mut status = director.status();
     assert!(!shows(&status.borrow()));

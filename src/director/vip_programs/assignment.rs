@@ -84,7 +84,8 @@ impl AssignmentState {
 
     pub(super) fn on_requested(&mut self, vip: &Vip, has_succeeded: bool, now: Instant) {
         if !has_succeeded {
-            return self.fail(now);
+            self.fail(now);
+            return;
         }
         self.belief = Belief::Holds;
         match &vip.verify {
@@ -98,7 +99,8 @@ impl AssignmentState {
         match verdict {
             Verdict::Elsewhere => {
                 self.belief = Belief::Lacks;
-                return self.fail(now);
+                self.fail(now);
+                return;
             }
             Verdict::NoAnswer if self.belief != Belief::Holds => {
                 self.next = Some((Step::Request, now));

@@ -40,7 +40,8 @@ async fn programs_follow_the_owner_of_a_vip() {
     let results = directory.path().join("results");
     let lines =
         || fs::read_to_string(&results).unwrap_or_default().lines().map(str::to_owned).collect::<Vec<_>>();
-    let (vips, web) = (vips(&results), [VipId::of("web")]);
+    let vips = vips(&results);
+    let web = [VipId::of("web")];
     let events = Events::default();
     let mut programs = VipPrograms::new(events.clone());
 
