@@ -51,20 +51,24 @@ use crate::support::threads;
 #[must_use]
 pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     let Some(code) = finding.code() else { return true };
-    let concerns = |name: &str, is_harmless: &dyn Fn(&Service) -> bool| {
-        let service = status.services.iter().find(|it| it.name == name);
-        service.is_none_or(|it| it.vip.as_ref().is_none_or(|it| it == vip) && !is_harmless(it))
-    };
+    let service_named = |name: &str| status.services.iter().find(|service| service.name == name);
+    let may_use_vip = |service: &Service| service.vip.as_ref().is_none_or(|name| name == vip);
+
     let is_concerned = match &finding.object {
         Object::Vip(name) => name == vip,
         // Status problems of files, heartbeat links and nodes do not affect a VIP's move. The failover drill checks connection
         // synchronisation separately.
         Object::File | Object::Source(_) | Object::Link(..) | Object::Node(_) => code != Code::StatusProblem,
-        Object::Service(name) => concerns(name, &|it| code == Code::StatusProblem && it.serving > 0),
-        // A realserver that answers ARP for the VIP gets clients even with weight 0.
-        Object::Realserver(service, name) => concerns(service, &|service| {
-            code != Code::RealserverAnswersArp
-                && service.realservers.iter().any(|it| it.name == name && it.effective_weight == 0)
+        Object::Service(name) => service_named(name).is_none_or(|service| {
+            let is_harmless = code == Code::StatusProblem && service.serving > 0;
+            may_use_vip(service) && !is_harmless
+        }),
+        Object::Realserver(service_name, name) => service_named(service_name).is_none_or(|service| {
+            let is_quiesced =
+                service.realservers.iter().any(|server| server.name == name && server.effective_weight == 0);
+            // A realserver that answers ARP for the VIP gets clients even with weight 0.
+            let is_harmless = is_quiesced && code != Code::RealserverAnswersArp;
+            may_use_vip(service) && !is_harmless
         }),
         _ => true,
     };
@@ -99,6 +103,7 @@ impl DoctorRun {
                 .skipped
                 .push("the way of clients: a full table of this director drops the probes".to_owned());
         }
+
         self.examine_addresses(&mut diagnosis);
         self.examine_flowtables(&mut diagnosis);
         let findings = &mut diagnosis.findings;
@@ -112,9 +117,12 @@ impl DoctorRun {
         findings.extend(self.other_files());
         findings.extend(runtime.block_on(self.heartbeat_links()));
         findings.extend(self.changed_file());
+
+        // The trace comes last, because the other findings can explain the loss of its packets.
         if !has_overflowed {
             self.examine_transit(&mut diagnosis);
         }
+
         let problems = self.other_problems(&diagnosis.findings);
         diagnosis.findings.extend(problems);
         diagnosis.notes.extend(self.exposure());
@@ -151,14 +159,18 @@ impl DoctorRun {
         if received_file::is_reduced(&self.config) {
             return None;
         }
-        fs::read(&self.config.path).ok().filter(|text| text != self.config.text.expose())?;
+        let text = fs::read(&self.config.path).ok()?;
+        if text == *self.config.text.expose() {
+            return None;
+        }
         let what = format!("{} differs from what the daemon has loaded", self.config.path.display());
         Some(Code::FileNotLoaded.finding(Object::File, what, "lvsd reload"))
     }
 
     /// The problems in the status that `lvsd doctor` has neither explained nor tested again.
     fn other_problems(&self, findings: &[Finding]) -> Vec<Finding> {
-        let mut known: BTreeSet<Object> = findings.iter().map(|finding| finding.object.clone()).collect();
+        let mut covered_objects: BTreeSet<Object> =
+            findings.iter().map(|finding| finding.object.clone()).collect();
         for service in &self.status.services {
             let is_examined = Name::new(&service.name).is_some_and(|name| self.examined.contains(&name));
             let mut is_explained = !is_examined;
@@ -166,25 +178,33 @@ impl DoctorRun {
                 let object = Object::realserver(&service.name, &realserver.name);
                 // The probes accept any response, so they cover only layer 4 failures, not a wrong response.
                 let is_tested = realserver.broken_path().is_some_and(|path| path.check.is_unreachable());
-                if !is_examined || is_tested || known.contains(&object) {
+                if !is_examined || is_tested || covered_objects.contains(&object) {
                     is_explained = true;
-                    known.insert(object);
+                    covered_objects.insert(object);
                 }
             }
-            known.extend(is_explained.then(|| Object::Service(service.name.clone())));
+            if is_explained {
+                covered_objects.insert(Object::Service(service.name.clone()));
+            }
         }
+
         // Skip address conflicts, which stay in the status for a while after they have ended.
         let is_conflict = |problem: &Finding| problem.code() == Some(Code::AddressConflict);
-        let is_known = |problem: &Finding| match problem.code() {
+        let is_covered = |problem: &Finding| match problem.code() {
             Some(Code::ConntrackFull | Code::NeighboursFull) => {
-                findings.iter().any(|it| it.code == problem.code)
+                findings.iter().any(|finding| finding.code == problem.code)
             }
-            _ => known.contains(&problem.object),
+            _ => covered_objects.contains(&problem.object),
         };
-        let mut others: Vec<_> =
-            self.status.problems.iter().filter(|it| !is_known(it) && !is_conflict(it)).cloned().collect();
-        // In the status, the command of this problem is `lvsd doctor`.
-        for problem in others.iter_mut().filter(|it| it.code() == Some(Code::HandshakesFail)) {
+        let mut others: Vec<_> = self
+            .status
+            .problems
+            .iter()
+            .filter(|problem| !is_covered(problem) && !is_conflict(problem))
+            .cloned()
+            .collect();
+        // For failing handshakes, the status suggests `lvsd doctor`, which the operator has just run.
+        for problem in others.iter_mut().filter(|problem| problem.code() == Some(Code::HandshakesFail)) {
             "tcpdump -ni any -c 50 'tcp[tcpflags] & tcp-syn != 0 or ip6 proto 6'"
                 .clone_into(&mut problem.command);
         }

@@ -9,24 +9,29 @@ const MAX_BITS: u32 = 20;
 
 impl DoctorRun {
     pub(super) fn small_connection_table(&self) -> Option<String> {
-        let realservers = self.status.services.iter().flat_map(|it| &it.realservers);
-        let connections = realservers.map(|it| u64::from(it.active) + u64::from(it.inactive)).sum();
+        let realservers = self.status.services.iter().flat_map(|service| &service.realservers);
+        let connections =
+            realservers.map(|realserver| u64::from(realserver.active) + u64::from(realserver.inactive)).sum();
         // On a witness, the request would load IPVS.
         if connections == 0 {
             return None;
         }
-        note(connections, ipvs::Connection::open().ok()?.info().ok()?.connection_table_size.into())
+        let info = ipvs::Connection::open().ok()?.info().ok()?;
+        note(connections, info.connection_table_size.into())
     }
 }
 
 fn note(connections: u64, buckets: u64) -> Option<String> {
     let bits = connections.next_power_of_two().ilog2().min(MAX_BITS);
-    (connections > MAX_PER_BUCKET * buckets && 1 << bits > buckets).then(|| {
-        format!(
-            "connection_table_small: IPVS has {buckets} buckets for {connections} connections, which slows each packet; \
-             run `echo options ip_vs conn_tab_bits={bits} >/etc/modprobe.d/lvsd-buckets.conf` and reboot"
-        )
-    })
+    let is_crowded = connections > MAX_PER_BUCKET * buckets;
+    let can_grow = (1 << bits) > buckets;
+    if !is_crowded || !can_grow {
+        return None;
+    }
+    Some(format!(
+        "connection_table_small: IPVS has {buckets} buckets for {connections} connections, which slows each packet; \
+         run `echo options ip_vs conn_tab_bits={bits} >/etc/modprobe.d/lvsd-buckets.conf` and reboot"
+    ))
 }
 
 #[cfg(test)]

@@ -92,6 +92,13 @@ struct Connection {
     sent: Instant,
 }
 
+impl Connection {
+    /// Whether the connection is long-lived and has completed its handshake.
+    const fn is_kept_open(&self) -> bool {
+        self.stays && self.expected.is_some()
+    }
+}
+
 pub(super) struct Client {
     /// The sequence number that follows the SYN, which is the same for all connections.
     sequence: u32,
@@ -130,9 +137,12 @@ impl Client {
     }
 
     pub(super) fn connect(&mut self, now: Instant, port: u16) {
-        let kind = self.end.is_none_or(|end| now < end).then_some(Kind::New);
-        let stays = self.ports(|it| it.stays).len() < OPEN;
-        self.losses.new += usize::from(kind.is_some());
+        let is_measured = self.end.is_none_or(|end| now < end);
+        let kind = is_measured.then_some(Kind::New);
+        let stays = self.ports(|connection| connection.stays).len() < OPEN;
+        if is_measured {
+            self.losses.new += 1;
+        }
         self.next_new = now + NEW_INTERVAL;
         self.connections.insert(port, Connection { kind, stays, expected: None, heard: now, sent: now });
         self.send(now, port);
@@ -141,20 +151,28 @@ impl Client {
     pub(super) fn receive(&mut self, now: Instant, segment: Segment) {
         let Segment { port, flag, sequence, acknowledgment, length } = segment;
         let Some(connection) = self.connections.get_mut(&port) else { return };
-        let is_related =
-            acknowledgment == self.sequence || flag == Flag::Reset && Some(sequence) == connection.expected;
+        let is_valid_reset = flag == Flag::Reset && Some(sequence) == connection.expected;
+        if acknowledgment != self.sequence && !is_valid_reset {
+            return;
+        }
+
         match (flag, connection.expected) {
-            _ if !is_related => return,
-            (Flag::Reset, _) => return self.lose(port),
+            (Flag::Reset, _) => {
+                self.lose(port);
+                return;
+            }
             (Flag::Syn, None) => {
-                (connection.expected, connection.heard) = (Some(sequence.wrapping_add(1)), now);
+                connection.expected = Some(sequence.wrapping_add(1));
+                connection.heard = now;
                 self.push(port, Flag::Ack);
                 self.send(now, port);
             }
             (Flag::Syn, Some(_)) => return,
             // The server still has an earlier connection from this port, which a reset ends (RFC 9293, 3.5.1).
             (_, None) => {
-                self.losses.new -= usize::from(connection.kind == Some(Kind::New));
+                if connection.kind == Some(Kind::New) {
+                    self.losses.new -= 1;
+                }
                 self.close(port);
             }
             (_, Some(expected)) => {
@@ -164,7 +182,9 @@ impl Client {
                 }
                 // A FIN is not a loss, since servers close idle connections.
                 if flag == Flag::Fin || !connection.stays {
-                    self.losses.open -= usize::from(connection.kind == Some(Kind::Open));
+                    if connection.kind == Some(Kind::Open) {
+                        self.losses.open -= 1;
+                    }
                     self.close(port);
                 }
             }
@@ -175,16 +195,20 @@ impl Client {
     /// Expires silent connections, retransmits, and sends a keep-alive on one long-lived connection.
     pub(super) fn tick(&mut self, now: Instant) {
         let is_outage = now - self.heard > OUTAGE;
-        let is_lost = |it: &Connection| {
-            is_outage || self.heard.saturating_duration_since(it.heard.max(self.resumed)) > TIMEOUT
+        let is_lost = |connection: &Connection| {
+            let silent_since = connection.heard.max(self.resumed);
+            is_outage || self.heard.saturating_duration_since(silent_since) > TIMEOUT
         };
         for port in self.ports(is_lost) {
             self.lose(port);
         }
-        let is_established = |it: &Connection| it.stays && it.expected.is_some();
-        let established = self.connections.iter().filter(|(_, it)| is_established(it));
-        let next = established.min_by_key(|(_, it)| it.sent).map(|(port, _)| *port);
-        for port in self.ports(|it| !is_established(it) && now - it.sent >= REPEAT).into_iter().chain(next) {
+
+        for port in self.ports(|connection| !connection.is_kept_open() && now - connection.sent >= REPEAT) {
+            self.send(now, port);
+        }
+
+        let kept_open = self.connections.iter().filter(|(_, connection)| connection.is_kept_open());
+        if let Some((&port, _)) = kept_open.min_by_key(|(_, connection)| connection.sent) {
             self.send(now, port);
         }
     }
@@ -196,16 +220,20 @@ impl Client {
     /// Ends a measurement once the fate of all connections is known, and begins the next one.
     pub(super) fn take_losses(&mut self, now: Instant) -> Option<Losses> {
         let end = self.end.filter(|end| *end <= now)?;
-        if self.connections.values().any(|it| it.kind.is_some() && (!it.stays || it.heard < end)) {
+        let awaits_reply = |connection: &Connection| {
+            connection.kind.is_some() && (!connection.stays || connection.heard < end)
+        };
+        if self.connections.values().any(awaits_reply) {
             return None;
         }
+
         self.record_gap(now);
         self.end = None;
         self.repeat_resets();
         for connection in self.connections.values_mut() {
-            connection.kind = (connection.stays && connection.expected.is_some()).then_some(Kind::Open);
+            connection.kind = connection.is_kept_open().then_some(Kind::Open);
         }
-        let open = self.ports(|it| it.kind.is_some()).len();
+        let open = self.ports(|connection| connection.kind.is_some()).len();
         Some(std::mem::replace(&mut self.losses, Losses { open, ..Losses::default() }))
     }
 
@@ -220,7 +248,7 @@ impl Client {
 
     /// Whether a SYN still waits for its answer.
     pub(super) fn is_connecting(&self) -> bool {
-        self.connections.values().any(|it| it.expected.is_none())
+        self.connections.values().any(|connection| connection.expected.is_none())
     }
 
     pub(super) fn close_all(&mut self) {
@@ -237,7 +265,8 @@ impl Client {
     }
 
     fn record_gap(&mut self, now: Instant) {
-        let gap = now - std::mem::replace(&mut self.heard, now);
+        let gap = now - self.heard;
+        self.heard = now;
         if gap > TIMEOUT / 2 {
             self.resumed = now;
         }
@@ -245,11 +274,11 @@ impl Client {
     }
 
     fn ports(&self, matches: impl Fn(&Connection) -> bool) -> Vec<u16> {
-        self.connections.iter().filter(|(_, it)| matches(it)).map(|(port, _)| *port).collect()
+        self.connections.iter().filter(|(_, connection)| matches(connection)).map(|(port, _)| *port).collect()
     }
 
     fn lose(&mut self, port: u16) {
-        match self.connections.get(&port).and_then(|it| it.kind) {
+        match self.connections.get(&port).and_then(|connection| connection.kind) {
             Some(Kind::Open) => self.losses.open_lost += 1,
             Some(Kind::New) => self.losses.new_lost += 1,
             None => {}
@@ -258,7 +287,7 @@ impl Client {
     }
 
     fn close(&mut self, port: u16) {
-        if self.connections.get(&port).is_some_and(|it| it.expected.is_none()) {
+        if self.connections.get(&port).is_some_and(|connection| connection.expected.is_none()) {
             self.push(port, Flag::BareFin);
         }
         self.push(port, Flag::Reset);
@@ -275,8 +304,12 @@ impl Client {
     }
 
     fn push(&mut self, port: u16, flag: Flag) {
-        let acknowledgment = self.connections.get(&port).and_then(|it| it.expected).unwrap_or_default();
-        let sequence = self.sequence.wrapping_sub(matches!(flag, Flag::Syn | Flag::KeepAlive).into());
+        let acknowledgment =
+            self.connections.get(&port).and_then(|connection| connection.expected).unwrap_or_default();
+        let sequence = match flag {
+            Flag::Syn | Flag::KeepAlive => self.sequence.wrapping_sub(1),
+            _ => self.sequence,
+        };
         self.segments.push(Segment { port, flag, sequence, acknowledgment, length: 0 });
     }
 }

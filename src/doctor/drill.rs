@@ -64,7 +64,9 @@ impl Drill {
         let losses = drill.settle().await?;
         let Losses { open, open_lost, new, new_lost, .. } = losses;
         if losses.is_any() {
-            let (lost, all, source) = (open_lost + new_lost, open + new, drill.wire.source());
+            let lost = open_lost + new_lost;
+            let all = open + new;
+            let source = drill.wire.source();
             bail!(
                 "{lost} of {all} connections from {source} to {server} fail even without a move; `lvsd doctor` tests each realserver, and \
                  the firewalls must accept this source"
@@ -95,10 +97,10 @@ impl Drill {
     /// Completes the last handshakes, because a stateful firewall drops the packets that would end a half-open connection in IPVS.
     pub(crate) async fn finish(mut self) {
         let deadline = Instant::now() + AFTERMATH;
-        while self.client.is_connecting()
-            && Instant::now() < deadline
-            && self.exchange(Instant::now()).is_ok()
-        {
+        while self.client.is_connecting() && Instant::now() < deadline {
+            if self.exchange(Instant::now()).is_err() {
+                break;
+            }
             self.ticks.tick().await;
         }
     }
@@ -111,7 +113,8 @@ impl Drill {
             self.step()?;
             if let Some(losses) = self.client.take_losses(Instant::now()) {
                 // Send the queued TCP resets now, before the next VIP move interrupts traffic.
-                return self.flush().map(|()| losses);
+                self.flush()?;
+                return Ok(losses);
             }
         }
     }
@@ -141,10 +144,10 @@ impl Drop for Drill {
     fn drop(&mut self) {
         self.client.close_all();
         // If the resets cannot be sent, the servers time the connections out.
-        drop(self.flush());
+        let _ = self.flush();
         sleep(LINGER);
         self.client.repeat_resets();
-        drop(self.flush());
+        let _ = self.flush();
         sleep(LINGER);
     }
 }

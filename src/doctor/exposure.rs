@@ -27,63 +27,68 @@ impl DoctorRun {
     /// Names the networks of NAT realservers in which their service has no address.
     fn networks_behind(&self) -> Option<String> {
         let mut networks = BTreeSet::new();
-        for service in self.services().filter(|it| uses_nat(it)) {
-            let own = self
-                .kernel
-                .addresses
-                .iter()
-                .map(|own| own.net.trunc())
-                .filter(|net| !net.addr().is_loopback());
-            let apart = own.filter(|net| !service.endpoints().all(|it| net.contains(&it.address())));
-            networks.extend(apart.filter(|net| service.servers().any(|(it, _)| net.contains(&it.address()))));
+        for service in self.services().filter(|service| uses_nat(service)) {
+            for address in &self.kernel.addresses {
+                let network = address.net.trunc();
+                let has_service = service.endpoints().all(|endpoint| network.contains(&endpoint.address()));
+                if network.addr().is_loopback() || has_service {
+                    continue;
+                }
+                if service.servers().any(|(server, _)| network.contains(&server.address())) {
+                    networks.insert(network);
+                }
+            }
         }
+        if networks.is_empty() {
+            return None;
+        }
+
         let networks = listed(&Vec::from_iter(networks), MAX_LISTED);
-        (!networks.is_empty()).then(|| {
-            format!(
-                "forwarding opens {networks} to this director's other networks, unless a firewall filters it"
-            )
-        })
+        Some(format!(
+            "forwarding opens {networks} to this director's other networks, unless a firewall filters it"
+        ))
     }
 
     /// Names the director's servers that listen at all addresses, unless services hide their port at every VIP.
     fn own_ports(&self) -> Option<String> {
-        let ids: BTreeSet<_> = self.config.services.iter().flat_map(|it| &it.ids).collect();
+        let ids: BTreeSet<_> = self.config.services.iter().flat_map(|service| &service.ids).collect();
         let marks = self.config.marks();
-        let mut open = Vec::new();
+        let mut open_ports = Vec::new();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             let is_service = |vip, port| {
                 Endpoint::new(vip, port).is_ok_and(|endpoint| {
                     ids.contains(&ServiceId::Address { protocol, endpoint })
-                        || marks.values().any(|it| it.contains(protocol, endpoint))
+                        || marks.values().any(|group| group.contains(protocol, endpoint))
                 })
             };
-            let is_open = |port: &u16| {
-                self.config.vip_addresses().any(|vip| !is_service(vip, *port) && !is_service(vip, 0))
-            };
-            // /proc does not show that the sync socket receives only from its dummy interface.
-            let is_sync =
-                |port| self.config.cluster.is_some() && (protocol, port) == (Protocol::Udp, DAEMON_PORT);
-            open.extend(
-                wildcard_ports(protocol)
-                    .into_iter()
-                    .filter(|port| is_open(port) && !is_sync(*port))
-                    .map(|port| format!("{port}/{}", protocol.name())),
-            );
+            for port in wildcard_ports(protocol) {
+                // A service with port 0 takes all ports.
+                let is_open =
+                    self.config.vip_addresses().any(|vip| !is_service(vip, port) && !is_service(vip, 0));
+                // /proc does not show that the sync socket receives only from its dummy interface.
+                let is_sync =
+                    self.config.cluster.is_some() && protocol == Protocol::Udp && port == DAEMON_PORT;
+                if is_open && !is_sync {
+                    open_ports.push(format!("{port}/{}", protocol.name()));
+                }
+            }
         }
-        let ports = listed(&open, MAX_LISTED);
-        (!open.is_empty()).then(|| {
-            format!(
-                "this director's own ports also answer at the vips, unless a firewall closes them: {ports}"
-            )
-        })
+        if open_ports.is_empty() {
+            return None;
+        }
+
+        let ports = listed(&open_ports, MAX_LISTED);
+        Some(format!(
+            "this director's own ports also answer at the vips, unless a firewall closes them: {ports}"
+        ))
     }
 }
 
 pub(super) fn uses_nat(service: &VirtualService) -> bool {
     !service.ids.is_empty()
-        && service
-            .servers()
-            .any(|(server, it)| it.forward == Forward::Masquerade && !server.address().is_loopback())
+        && service.servers().any(|(server, destination)| {
+            destination.forward == Forward::Masquerade && !server.address().is_loopback()
+        })
 }
 
 /// The ports of the sockets that are bound to all addresses.
@@ -93,7 +98,9 @@ fn wildcard_ports(protocol: Protocol) -> BTreeSet<u16> {
     let lines =
         files.into_iter().flatten().flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
     let port = |line: String| {
-        let port = line.split_whitespace().nth(1)?.trim_start_matches('0').strip_prefix(':')?;
+        // The second column is the local address and port in hexadecimal, such as `00000000:0016`.
+        let local_address = line.split_whitespace().nth(1)?;
+        let port = local_address.trim_start_matches('0').strip_prefix(':')?;
         u16::from_str_radix(port, 16).ok()
     };
     lines.filter_map(port).collect()
@@ -102,34 +109,48 @@ fn wildcard_ports(protocol: Protocol) -> BTreeSet<u16> {
 /// Notes on how lvsd's rules and those of other programs affect each other. `is_tracked` is the value of `net.ipv4.vs.conntrack`.
 #[must_use]
 pub fn rule_effects(config: &Config, is_tracked: bool) -> Vec<String> {
-    let is_direct = |it: &&VirtualService| {
-        !it.ids.is_empty() && it.servers().any(|(_, it)| it.forward != Forward::Masquerade)
+    let is_direct = |service: &&VirtualService| {
+        !service.ids.is_empty()
+            && service.servers().any(|(_, destination)| destination.forward != Forward::Masquerade)
     };
-    let direct: Vec<_> = config.services.iter().filter(is_direct).map(|it| &it.name).collect();
-    let bypass = (config.bypasses_conntrack() && !direct.is_empty()).then(|| {
-        let services = listed(&direct, MAX_LISTED);
-        format!("the clients of {services} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them")
-    });
-    bypass.into_iter().chain(foreign_source_nat(config, is_tracked)).collect()
+    let direct_services: Vec<_> =
+        config.services.iter().filter(is_direct).map(|service| &service.name).collect();
+
+    let mut notes = Vec::new();
+    if config.bypasses_conntrack() && !direct_services.is_empty() {
+        let services = listed(&direct_services, MAX_LISTED);
+        notes.push(format!(
+            "the clients of {services} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them"
+        ));
+    }
+    notes.extend(foreign_source_nat(config, is_tracked));
+    notes
 }
 
 /// Names the source NAT rules of other programs that can match plain NAT. Such rules see only tracked connections.
 fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
-    let plain = config.services.iter().filter(|it| uses_nat(it) && !it.source_nat);
-    let services: Vec<_> = plain.map(|it| &it.name).collect();
+    let plain_nat = config.services.iter().filter(|service| uses_nat(service) && !service.source_nat);
+    let services: Vec<_> = plain_nat.map(|service| &service.name).collect();
     if !is_tracked || config.host.keep_source == Some(true) || services.is_empty() {
         return None;
     }
-    let all = ForeignRules::read();
-    let rules = all
-        .iter()
-        .flat_map(ForeignRules::rules)
-        .filter(|(_, rule)| has_word(rule, "masquerade") || has_word(rule, "snat"));
-    let mut rules: Vec<_> = rules.map(|(chain, rule)| format!("`{rule}` ({chain})")).collect();
-    if all.is_err() || [true, false].into_iter().any(|is_ipv4| has_legacy_table(is_ipv4, "nat")) {
+
+    let ruleset = ForeignRules::read();
+    let mut rules = Vec::new();
+    for (chain, rule) in ruleset.iter().flat_map(ForeignRules::rules) {
+        if has_word(rule, "masquerade") || has_word(rule, "snat") {
+            rules.push(format!("`{rule}` ({chain})"));
+        }
+    }
+    if ruleset.is_err() || has_any_legacy_table("nat") {
         rules.push("a source NAT rule that nft cannot list".to_owned());
     }
-    let (services, rules) = (listed(&services, MAX_LISTED), listed(&rules, MAX_LISTED));
+    if rules.is_empty() {
+        return None;
+    }
+
+    let services = listed(&services, MAX_LISTED);
+    let rules = listed(&rules, MAX_LISTED);
     let note = if config.keeps_source() {
         format!(
             "the clients of {services} are exempt from {rules}; if the realservers rely on it, write keep_source = false in [host]"
@@ -139,5 +160,10 @@ fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
             "{rules} can hide the clients of {services} from the realservers; keep_source = true in [host] prevents that"
         )
     };
-    (!rules.is_empty()).then_some(note)
+    Some(note)
+}
+
+/// Whether iptables-legacy has this table for IPv4 or for IPv6.
+pub(super) fn has_any_legacy_table(table: &str) -> bool {
+    [true, false].into_iter().any(|is_ipv4| has_legacy_table(is_ipv4, table))
 }

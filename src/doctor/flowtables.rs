@@ -23,9 +23,10 @@ impl DoctorRun {
         if services.is_empty() || self.host.sysctl("ipv4/vs/conntrack") != Some(1) {
             return;
         }
-        // The trace of clients reports an `nft` that fails.
-        let Ok(rules) = ForeignRules::read() else { return };
-        for (id, chain) in &rules.0 {
+        // If `nft` fails, `examine_transit` reports that.
+        let Ok(ForeignRules(chains)) = ForeignRules::read() else { return };
+
+        for (id, chain) in &chains {
             // Only the original destination lets an operator exempt the VIPs.
             let may_exempt = chain.rules.values().any(|rule| has_word(rule, "original"));
             for (handle, rule) in chain.rules.iter().filter(|(_, rule)| rule.contains("flow add @")) {
@@ -35,8 +36,9 @@ impl DoctorRun {
                     continue;
                 }
                 let names = listed(&names, MAX_LISTED);
-                if may_exempt || chain.hook.is_none() || RESTRICTIONS.iter().any(|word| has_word(rule, word))
-                {
+                let is_restricted = RESTRICTIONS.iter().any(|word| has_word(rule, word));
+                let may_spare_clients = may_exempt || chain.hook.is_none() || is_restricted;
+                if may_spare_clients {
                     diagnosis.notes.push(format!(
                         "`{rule}` ({id}) must not match the clients of {names}: a flowtable bypasses IPVS"
                     ));

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use nix::net::if_::if_nametoindex;
 
 use crate::config::text::{decode, shell_word};
 use crate::status::findings::Code;
-use crate::status::{Finding, Status};
+use crate::status::{Finding, Service, Status};
 use crate::support::events::{Event, Subkind};
 use crate::support::object::Object;
 
@@ -38,13 +38,30 @@ pub fn findings(status: &Status, events: &[Event]) -> Vec<Finding> {
     if nodes.any(|node| node.name == status.node && node.role == "witness") {
         return Vec::new();
     }
-    let own = fs::read_link("/proc/thread-self/ns/net").ok();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
-    let here = processes.filter(|process| fs::read_link(process.join("ns/net")).ok() == own);
-    let names: BTreeSet<String> =
-        here.filter_map(|process| fs::read_to_string(process.join("comm")).ok()).collect();
-    let running = MANAGERS.iter().filter(|(name, _)| names.contains(&format!("{name}\n")));
+    let processes = process_names();
+    let running = MANAGERS.iter().filter(|(name, _)| processes.contains(*name));
     running.flat_map(|(_, test)| test(status, events)).collect()
+}
+
+/// The names of the processes in this network namespace.
+fn process_names() -> BTreeSet<String> {
+    let own_namespace = fs::read_link("/proc/thread-self/ns/net").ok();
+    let mut names = BTreeSet::new();
+    for process in directory_entries("/proc") {
+        if fs::read_link(process.join("ns/net")).ok() == own_namespace
+            && let Ok(comm) = fs::read_to_string(process.join("comm"))
+            && let Some(name) = comm.strip_suffix('\n')
+        {
+            names.insert(name.to_owned());
+        }
+    }
+    names
+}
+
+/// The paths in a directory, as far as it can be read.
+fn directory_entries(directory: &str) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    entries.filter_map(Result::ok).map(|entry| entry.path())
 }
 
 fn interfaces(status: &Status) -> BTreeSet<&str> {
@@ -81,29 +98,30 @@ fn kube_proxy() -> Option<Finding> {
 
 /// Reports an interface from which systemd-networkd would remove the VIPs. Source: systemd.network(5), `KeepConfiguration=`.
 fn networkd(interface: &str) -> Option<Finding> {
-    let link =
-        fs::read_to_string(format!("/run/systemd/netif/links/{}", if_nametoindex(interface).ok()?)).ok()?;
-    let file = Path::new(value(&link, "NETWORK_FILE=")?);
-    let [run, etc] = ["/run", "/etc"].map(|root| {
-        format!("{root}/systemd/network/{}.d", file.file_name().unwrap_or_default().to_string_lossy())
-    });
-    let drop_ins =
-        [&run, &etc].into_iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
-    let mut drop_ins: Vec<_> = drop_ins.filter(|it| it.extension().is_some_and(|it| it == "conf")).collect();
+    let index = if_nametoindex(interface).ok()?;
+    let link = fs::read_to_string(format!("/run/systemd/netif/links/{index}")).ok()?;
+    let network_file = Path::new(value(&link, "NETWORK_FILE=")?);
+
+    let file_name = network_file.file_name().unwrap_or_default().to_string_lossy();
+    let run_directory = format!("/run/systemd/network/{file_name}.d");
+    let etc_directory = format!("/etc/systemd/network/{file_name}.d");
+    let mut drop_ins: Vec<_> =
+        directory_entries(&run_directory).chain(directory_entries(&etc_directory)).collect();
+    drop_ins.retain(|path| path.extension().is_some_and(|extension| extension == "conf"));
     drop_ins.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
-    let files = [file].into_iter().chain(drop_ins.iter().map(AsRef::as_ref));
-    let text = files
-        .filter_map(|file| fs::read(file).ok())
-        .map(|bytes| decode(&bytes).into_owned())
-        .collect::<Vec<_>>()
-        .join("\n")
-        .replace(' ', "");
+
+    // The last setting counts, so the drop-ins follow the main file.
+    let files = [network_file].into_iter().chain(drop_ins.iter().map(PathBuf::as_path));
+    let contents = files.filter_map(|file| fs::read(file).ok());
+    let texts: Vec<_> = contents.map(|bytes| decode(&bytes).into_owned()).collect();
+    let text = texts.join("\n").replace(' ', "");
     if let Some("static" | "yes" | "true" | "on" | "1") = value(&text, "KeepConfiguration=") {
         return None;
     }
+
     let command = format!(
         "mkdir -p {0} && printf '[Network]\\nKeepConfiguration=static\\n' > {0}/lvsd.conf && networkctl reload",
-        shell_word(&etc)
+        shell_word(&etc_directory)
     );
     let what =
         "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
@@ -112,12 +130,15 @@ fn networkd(interface: &str) -> Option<Finding> {
 
 /// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
 fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
-    let device =
-        fs::read_to_string(format!("/run/NetworkManager/devices/{}", if_nametoindex(interface).ok()?))
-            .ok()?;
-    value(&device, "managed=").filter(|managed| *managed == "true")?;
-    let is_here = |it: &Event| matches!(&it.object, Object::Address(_, on) if on == interface);
-    let removal = events.iter().rfind(|it| it.subkind == Some(Subkind::AddressRestored) && is_here(it))?;
+    let index = if_nametoindex(interface).ok()?;
+    let device = fs::read_to_string(format!("/run/NetworkManager/devices/{index}")).ok()?;
+    if value(&device, "managed=") != Some("true") {
+        return None;
+    }
+
+    let is_here = |event: &Event| matches!(&event.object, Object::Address(_, on) if on == interface);
+    let removal =
+        events.iter().rfind(|event| event.subkind == Some(Subkind::AddressRestored) && is_here(event))?;
     let what = format!(
         "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
         removal.object, removal.at
@@ -128,55 +149,67 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
 
 /// Finds service ports that firewalld blocks. Reports nothing if rich rules or source-based zones might open the ports.
 fn firewalld(status: &Status) -> Vec<Finding> {
-    let ask = |arguments: &[&str]| output("firewall-cmd", arguments);
-    if ask(&["--get-active-zones"]).is_none_or(|zones| value(&zones, "sources:").is_some()) {
+    let Some(active_zones) = firewall_cmd(&["--get-active-zones"]) else { return Vec::new() };
+    if value(&active_zones, "sources:").is_some() {
         return Vec::new();
     }
+
     let mut findings = Vec::new();
     for interface in interfaces(status) {
-        let zone =
-            ask(&[&format!("--get-zone-of-interface={interface}")]).or_else(|| ask(&["--get-default-zone"]));
-        let option = format!("--zone={}", shell_word(zone.unwrap_or_default().trim()));
-        let Some(zone) = ask(&[&option, "--list-all"]) else { continue };
-        if value(&zone, "target:") == Some("ACCEPT") || value(&zone, "rule ").is_some() {
-            continue;
-        }
-        let named = value(&zone, "services:").unwrap_or_default().split_whitespace();
-        let lists: Vec<_> = named
-            .filter_map(|name| ask(&[&format!("--info-service={name}")]))
-            .chain([zone.clone()])
-            .collect();
-        let open: Vec<_> =
-            lists.iter().filter_map(|list| value(list, "ports:")).flat_map(str::split_whitespace).collect();
-        let vips: BTreeSet<_> =
-            status.vips.iter().filter(|vip| vip.interface == interface).map(|vip| &vip.name).collect();
-        for service in
-            status.services.iter().filter(|it| it.vip.as_ref().is_some_and(|vip| vips.contains(vip)))
-        {
+        let zone = firewall_cmd(&[&format!("--get-zone-of-interface={interface}")])
+            .or_else(|| firewall_cmd(&["--get-default-zone"]));
+        let zone_option = format!("--zone={}", shell_word(zone.unwrap_or_default().trim()));
+        let Some(open_ports) = open_ports(&zone_option) else { continue };
+
+        for service in services_on(status, interface) {
             let ports: BTreeSet<_> =
-                service.endpoints().map(|it| it.port()).filter(|port| *port != 0).collect();
-            let all =
-                ports.into_iter().flat_map(|port| service.protocols().map(move |protocol| (port, protocol)));
-            for (port, protocol) in all
-                .filter(|(port, protocol)| !open.iter().any(|it| includes(it, *port, protocol) == Some(true)))
-            {
-                let what = format!("firewalld does not open port {port} on {interface}");
-                let command = firewalld_command(&option, port, protocol);
-                findings.push(Code::FirewalldBlocksPort.finding(
-                    Object::Service(service.name.clone()),
-                    what,
-                    command,
-                ));
+                service.endpoints().map(|endpoint| endpoint.port()).filter(|port| *port != 0).collect();
+            for port in ports {
+                for protocol in service.protocols() {
+                    if open_ports.iter().any(|specification| includes(specification, port, protocol)) {
+                        continue;
+                    }
+                    let object = Object::Service(service.name.clone());
+                    let what = format!("firewalld does not open port {port} on {interface}");
+                    let command = firewalld_command(&zone_option, port, protocol);
+                    findings.push(Code::FirewalldBlocksPort.finding(object, what, command));
+                }
             }
         }
     }
     findings
 }
 
+fn firewall_cmd(arguments: &[&str]) -> Option<String> {
+    output("firewall-cmd", arguments)
+}
+
+/// The port specifications of a firewalld zone and of its services. `None` if the zone cannot be read, or may open further ports.
+fn open_ports(zone_option: &str) -> Option<Vec<String>> {
+    let zone = firewall_cmd(&[zone_option, "--list-all"])?;
+    if value(&zone, "target:") == Some("ACCEPT") || value(&zone, "rule ").is_some() {
+        return None;
+    }
+
+    let services = value(&zone, "services:").unwrap_or_default().split_whitespace();
+    let mut listings: Vec<_> =
+        services.filter_map(|name| firewall_cmd(&[&format!("--info-service={name}")])).collect();
+    listings.push(zone);
+    let port_lists = listings.iter().filter_map(|listing| value(listing, "ports:"));
+    Some(port_lists.flat_map(str::split_whitespace).map(str::to_owned).collect())
+}
+
+/// The services whose VIP is on this interface.
+fn services_on<'a>(status: &'a Status, interface: &str) -> impl Iterator<Item = &'a Service> {
+    let vips: BTreeSet<_> =
+        status.vips.iter().filter(|vip| vip.interface == interface).map(|vip| &vip.name).collect();
+    status.services.iter().filter(move |service| service.vip.as_ref().is_some_and(|vip| vips.contains(vip)))
+}
+
 /// Whether a firewalld port specification, such as `80/tcp` or `5060-5080/udp`, covers the port.
-fn includes(ports: &str, port: u16, protocol: &str) -> Option<bool> {
-    let range = ports.strip_suffix(protocol)?.strip_suffix('/')?;
-    Some(is_in_range(range, port))
+fn includes(specification: &str, port: u16, protocol: &str) -> bool {
+    let range = specification.strip_suffix(protocol).and_then(|rest| rest.strip_suffix('/'));
+    range.is_some_and(|range| is_in_range(range, port))
 }
 
 /// Whether a port or a range of ports, such as `80` or `5060-5080`, covers the port.
@@ -191,12 +224,21 @@ pub(super) fn firewalld_command(zone: &str, port: u16, protocol: &str) -> String
     format!("firewall-cmd {add} && firewall-cmd --permanent {add}")
 }
 
+/// Reports that Docker's policy for the chain FORWARD drops the answers of NAT realservers.
 fn docker(status: &Status) -> Option<Finding> {
-    let realservers = status.services.iter().flat_map(|it| &it.realservers).filter(|it| it.forward == "nat");
-    let addresses =
-        realservers.filter_map(|it| it.address.parse::<SocketAddr>().ok()).filter(SocketAddr::is_ipv4);
-    let addresses: BTreeSet<String> = addresses.map(|it| it.ip().to_string()).collect();
-    let rules = addresses.first().and_then(|_| output("iptables", &["-S"]))?;
+    let mut addresses = BTreeSet::new();
+    for realserver in status.services.iter().flat_map(|service| &service.realservers) {
+        if realserver.forward == "nat"
+            && let Ok(SocketAddr::V4(address)) = realserver.address.parse()
+        {
+            addresses.insert(address.ip().to_string());
+        }
+    }
+    if addresses.is_empty() {
+        return None;
+    }
+
+    let rules = output("iptables", &["-S"])?;
     // Look for an ACCEPT rule other than Docker's own rules, which name its bridges.
     let is_exception = |rule: &str| {
         (rule.starts_with("-A FORWARD ") || rule.starts_with("-A DOCKER-USER "))
@@ -204,12 +246,11 @@ fn docker(status: &Status) -> Option<Finding> {
             && !rule.contains(" docker")
             && !rule.contains(" br-")
     };
-    (value(&rules, "-P FORWARD") == Some("DROP") && !rules.lines().any(is_exception)).then(|| {
-        let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", Vec::from_iter(addresses).join(","));
-        Code::DockerDropsForwarding.finding(
-            "program dockerd",
-            "it has set the policy of FORWARD to DROP",
-            command,
-        )
-    })
+    if value(&rules, "-P FORWARD") != Some("DROP") || rules.lines().any(is_exception) {
+        return None;
+    }
+
+    let what = "it has set the policy of FORWARD to DROP";
+    let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", Vec::from_iter(addresses).join(","));
+    Some(Code::DockerDropsForwarding.finding("program dockerd", what, command))
 }

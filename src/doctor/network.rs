@@ -24,12 +24,14 @@ impl DoctorRun {
             served.extend(self.config.vip_addresses());
         }
         let served = &served - &self.config.unprobed_addresses();
+
         let mut interfaces: BTreeMap<&Interface, BTreeSet<IpAddr>> = BTreeMap::new();
-        for own in self.kernel.addresses.iter().filter(|own| served.contains(&own.net.addr())) {
-            interfaces.entry(&own.interface).or_default().insert(own.net.addr());
+        for address in self.kernel.addresses.iter().filter(|address| served.contains(&address.net.addr())) {
+            interfaces.entry(&address.interface).or_default().insert(address.net.addr());
         }
         // Skip routed VIPs, which all directors have at the same time.
         interfaces.retain(|name, _| name.as_str() != ADVERTISED_INTERFACE);
+
         for (interface, addresses) in interfaces {
             match self.conflicts(interface, &addresses) {
                 Ok(findings) => diagnosis.findings.extend(findings),
@@ -38,6 +40,7 @@ impl DoctorRun {
                 }
             }
         }
+
         let elsewhere = self.status.vips.iter().filter(|vip| !vip.mine);
         diagnosis.skipped.extend(
             elsewhere.map(|vip| format!("other hosts with vip {}: only its owner can tell", vip.name)),
@@ -53,19 +56,26 @@ impl DoctorRun {
         if claims.is_empty() {
             return Ok(Vec::new());
         }
-        let holders = || {
-            let all =
-                self.config.realservers().filter(|(_, it)| it.destination.forward != Forward::Masquerade);
-            all.filter(|(service, _)| claims.iter().any(|(vip, _)| service.has_address(*vip)))
-        };
-        let known =
-            who_has(interface, &holders().map(|(_, it)| it.endpoint.address()).collect(), &self.kernel)?;
+
+        // With direct routing or a tunnel, realservers have the VIP too. Their MAC addresses tell whether a claim comes from one of them.
+        let suspects: Vec<_> = self
+            .config
+            .realservers()
+            .filter(|(_, realserver)| realserver.destination.forward != Forward::Masquerade)
+            .filter(|(service, _)| claims.iter().any(|(vip, _)| service.has_address(*vip)))
+            .collect();
+        let suspect_addresses =
+            suspects.iter().map(|(_, realserver)| realserver.endpoint.address()).collect();
+        let suspect_macs = who_has(interface, &suspect_addresses, &self.kernel)?;
+
         let finding = |&(vip, mac): &(IpAddr, [u8; 6])| {
-            let mut holders = holders().filter(|(service, _)| service.has_address(vip));
+            let claimant = suspects.iter().find(|(service, realserver)| {
+                service.has_address(vip) && suspect_macs.contains(&(realserver.endpoint.address(), mac))
+            });
             // For IPv6, a realserver answers neighbour solicitations only if the VIP is on the wrong interface, which `lvsd realserver
             // setup` does not correct.
-            if let Some((service, realserver)) =
-                holders.find(|(_, it)| vip.is_ipv4() && known.contains(&(it.endpoint.address(), mac)))
+            if vip.is_ipv4()
+                && let Some((service, realserver)) = claimant
             {
                 let object = Object::realserver(&service.name, &realserver.name);
                 let what = format!("it answers ARP for {vip}, which it may have only on lo or a tunnel");
@@ -83,34 +93,49 @@ impl DoctorRun {
         Ok(claims.iter().map(finding).collect())
     }
 
-    /// Finds half-open NAT connections whose client is in the realserver's subnet, so that replies bypass the director.
-    pub(super) fn local_clients(&self) -> Vec<Finding> {
-        let mut by_nat = BTreeMap::new();
+    /// The services with NAT but without source NAT, by the virtual endpoint and the destination of their IPVS connections.
+    fn plain_nat_services(&self) -> BTreeMap<(Endpoint, Endpoint), &Name> {
+        let mut services = BTreeMap::new();
         for service in self.services().filter(|service| !service.source_nat) {
-            for realserver in
-                service.realservers.iter().filter(|it| it.destination.forward == Forward::Masquerade)
-            {
-                let entries = service.ids.iter().flat_map(|id| service.entry_points(*id));
-                by_nat.extend(entries.filter_map(|it| {
-                    Some(((it.endpoint()?, service.destination(it, realserver.endpoint)), &service.name))
-                }));
+            for realserver in &service.realservers {
+                if realserver.destination.forward != Forward::Masquerade {
+                    continue;
+                }
+                for entry in service.ids.iter().flat_map(|id| service.entry_points(*id)) {
+                    let Some(endpoint) = entry.endpoint() else { continue };
+                    let destination = service.destination(entry, realserver.endpoint);
+                    services.insert((endpoint, destination), &service.name);
+                }
             }
         }
-        if by_nat.is_empty() {
+        services
+    }
+
+    /// Finds half-open NAT connections whose client is in the realserver's subnet, so that replies bypass the director.
+    pub(super) fn local_clients(&self) -> Vec<Finding> {
+        let services = self.plain_nat_services();
+        if services.is_empty() {
             return Vec::new();
         }
-        let waiting = connections(|entry| {
-            let (client, realserver) = (entry.source.address(), entry.destination.address());
-            let service = by_nat.get(&(entry.virtual_, entry.destination))?;
+
+        let waiting_clients = connections(|entry| {
+            let service = services.get(&(entry.virtual_, entry.destination))?;
             // IPVS keeps a connection in SYN_RECV for 60 s. A successful handshake leaves that state at once.
             let is_waiting = entry.state == "SYN_RECV" && entry.expires < 59;
-            let mut networks = self.kernel.addresses.iter().map(|own| own.net);
-            let is_client = || !self.kernel.is_local(client) && !NAT_SOURCES.contains(&client);
-            (is_waiting
-                && networks.any(|net| net.contains(&client) && net.contains(&realserver))
-                && is_client())
-            .then_some((*service, client))
+            if !is_waiting {
+                return None;
+            }
+            let client = entry.source.address();
+            let realserver = entry.destination.address();
+            let mut networks = self.kernel.addresses.iter().map(|address| address.net);
+            if !networks.any(|net| net.contains(&client) && net.contains(&realserver)) {
+                return None;
+            }
+            let is_own_connection = self.kernel.is_local(client) || NAT_SOURCES.contains(&client);
+            if is_own_connection { None } else { Some((*service, client)) }
         });
+        let one_client_per_service: BTreeMap<_, _> = waiting_clients.collect();
+
         let finding = |(service, client): (&Name, _)| {
             let what = format!(
                 "realservers answer {client} directly, as it is in their network; write source_nat = true"
@@ -121,6 +146,6 @@ impl DoctorRun {
                 edit(&self.config),
             )
         };
-        waiting.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
+        one_client_per_service.into_iter().map(finding).collect()
     }
 }

@@ -54,84 +54,131 @@ impl Path<'_> {
             Encapsulation::Gue { checksum: GueChecksum::Remote, .. } => 20,
             Encapsulation::Gue { .. } => 12,
         };
-        Some(header + if self.address().is_ipv4() { 20 } else { 40 })
+        let ip_header = if self.address().is_ipv4() { 20 } else { 40 };
+        Some(header + ip_header)
     }
 
-    /// Reports a realserver whose announced MSS, `segment`, is too large for its tunnel.
-    fn segment_finding(&self, segment: u32) -> Option<Finding> {
-        let (family, headers) = if self.vip.is_ipv4() { ("ip", 40) } else { ("ip6", 60) };
-        let room = self.mtu.saturating_sub(self.overhead()?);
-        (segment.saturating_add(headers).min(CLIENT_MTU) > room).then(|| {
-            let fitting = room.saturating_sub(headers);
-            let what = format!("it asks clients for larger TCP segments than the {fitting} bytes that fit into its tunnel");
-            let rules = format!(
-                "add table inet mss; add chain inet mss output {{ type filter hook output priority mangle; }}; \
-                 add rule inet mss output {family} saddr {} tcp flags & syn == syn tcp option maxseg size set {fitting}",
-                self.vip.ip()
-            );
-            Code::TunnelMss.finding(self.object(), what, format!("echo '{rules}' | ssh root@{} nft -f -", self.address()))
-        })
+    /// Reports a realserver whose announced MSS is too large for its tunnel.
+    fn mss_finding(&self, mss: u32) -> Option<Finding> {
+        let ip_and_tcp_headers = if self.vip.is_ipv4() { 40 } else { 60 };
+        let tunnel_mtu = self.mtu.saturating_sub(self.overhead()?);
+        let largest_packet = mss.saturating_add(ip_and_tcp_headers).min(CLIENT_MTU);
+        if largest_packet <= tunnel_mtu {
+            return None;
+        }
+
+        let max_mss = tunnel_mtu.saturating_sub(ip_and_tcp_headers);
+        let what = format!(
+            "it asks clients for larger TCP segments than the {max_mss} bytes that fit into its tunnel"
+        );
+        let family = if self.vip.is_ipv4() { "ip" } else { "ip6" };
+        let rules = format!(
+            "add table inet mss; add chain inet mss output {{ type filter hook output priority mangle; }}; \
+             add rule inet mss output {family} saddr {} tcp flags & syn == syn tcp option maxseg size set {max_mss}",
+            self.vip.ip()
+        );
+        let command = format!("echo '{rules}' | ssh root@{} nft -f -", self.address());
+        Some(Code::TunnelMss.finding(self.object(), what, command))
     }
 }
 
 impl DoctorRun {
     pub(super) async fn examine_paths(&self, diagnosis: &mut Diagnosis) {
-        let (shared, mut probes, mut paths) = (Arc::new(Shared::new()), JoinSet::new(), Vec::new());
-        let states = self.status.services.iter().flat_map(|service| {
-            service.realservers.iter().map(move |it| ((service.name.as_str(), it.name.as_str()), it.state))
-        });
-        let states: BTreeMap<_, _> = states.collect();
+        let results = self.probe_paths(diagnosis).await;
+        self.report_paths(&results, diagnosis);
+    }
+
+    /// Probes all paths concurrently. Notes in `diagnosis` which services have a realserver that cannot be probed.
+    async fn probe_paths(&self, diagnosis: &mut Diagnosis) -> Vec<(Path<'_>, Verdict)> {
+        let shared = Arc::new(Shared::new());
+        let mut probes = JoinSet::new();
+        let mut paths = Vec::new();
+        let mut states = BTreeMap::new();
+        for service in &self.status.services {
+            for realserver in &service.realservers {
+                states.insert((service.name.as_str(), realserver.name.as_str()), realserver.state);
+            }
+        }
+
         for service in self.services().filter(|service| !service.ids.is_empty()) {
-            let mut skipped = None;
+            let mut first_skipped = None;
             for realserver in &service.realservers {
                 let state = states.get(&(service.name.as_str(), realserver.name.as_str()));
                 if matches!(state, Some(RealserverState::Draining | RealserverState::Disabled)) {
                     continue;
                 }
-                let monitors =
-                    self.monitors.get(&Key::Realserver(service.name.clone(), realserver.name.clone()));
-                let tests =
-                    monitors.into_iter().flatten().filter_map(|it| self.probe(service, realserver, it));
-                let tests: BTreeMap<_, _> = tests.map(|test| (test.0.vip, test)).collect();
-                if tests.is_empty() {
-                    skipped.get_or_insert(realserver);
+                let probes_by_vip = self.probes_by_vip(service, realserver);
+                if probes_by_vip.is_empty() && first_skipped.is_none() {
+                    first_skipped = Some(realserver);
                 }
-                for (path, probe) in tests.into_values() {
-                    let (index, shared) = (paths.len(), Arc::clone(&shared));
+                for (path, probe) in probes_by_vip.into_values() {
+                    let index = paths.len();
+                    let shared = Arc::clone(&shared);
                     probes.spawn(async move { (index, probe.run(&shared).await) });
                     paths.push(path);
                 }
             }
-            let why = skipped.map(|it| self.why_skipped(service, it));
-            diagnosis.skipped.extend(why.map(|why| format!("paths of service {}: {why}", service.name)));
+            if let Some(realserver) = first_skipped {
+                let why = self.why_skipped(service, realserver);
+                diagnosis.skipped.push(format!("paths of service {}: {why}", service.name));
+            }
         }
+
+        // The probes finish in any order. The map sorts their verdicts into the order of `paths`.
         let verdicts: BTreeMap<usize, Verdict> = probes.join_all().await.into_iter().collect();
-        let results = || paths.iter().zip(verdicts.values());
-        let dropping = results().filter(|(_, verdict)| **verdict == Verdict::Dropped);
-        let dropping: BTreeMap<_, _> = dropping.map(|(path, _)| (path.interface, path)).collect();
-        diagnosis.findings.extend(dropping.values().map(|path| self.dropped(path)));
+        paths.into_iter().zip(verdicts.into_values()).collect()
+    }
+
+    fn report_paths(&self, results: &[(Path<'_>, Verdict)], diagnosis: &mut Diagnosis) {
+        // Each interface at which this director drops answers gets one finding.
+        let mut dropping_interfaces = BTreeMap::new();
+        for (path, verdict) in results {
+            if *verdict == Verdict::Dropped {
+                dropping_interfaces.insert(path.interface, path);
+            }
+        }
+        diagnosis.findings.extend(dropping_interfaces.values().map(|path| self.dropped(path)));
+
         let mut absent_gateways = BTreeMap::new();
         for separate in self.config.separate_gateways() {
             if !separate.gateway.addresses.iter().any(|address| self.is_own(address.addr())) {
                 absent_gateways.insert(&separate.service.name, separate);
             }
         }
+
         // Report each kind of problem once, not for every address of a service.
         let mut seen = BTreeSet::new();
-        for (path, verdict) in results() {
-            if *verdict == Verdict::Unknown
-                || *verdict == Verdict::Silent && dropping.contains_key(path.interface)
-            {
-                diagnosis
-                    .skipped
-                    .push(format!("{}: no answer that tells whether clients reach it", path.object()));
-            } else if let Some(finding) =
-                self.finding(path, *verdict, absent_gateways.get(&path.service.name))
-                && seen.insert((finding.code.clone(), finding.object.clone(), finding.command.clone()))
-            {
+        for (path, verdict) in results {
+            let may_be_dropped_here =
+                *verdict == Verdict::Silent && dropping_interfaces.contains_key(path.interface);
+            if *verdict == Verdict::Unknown || may_be_dropped_here {
+                let why = format!("{}: no answer that tells whether clients reach it", path.object());
+                diagnosis.skipped.push(why);
+                continue;
+            }
+            let absent_gateway = absent_gateways.get(&path.service.name);
+            let Some(finding) = self.finding(path, *verdict, absent_gateway) else { continue };
+            let is_new = seen.insert((finding.code.clone(), finding.object.clone(), finding.command.clone()));
+            if is_new {
                 diagnosis.findings.push(finding);
             }
         }
+    }
+
+    /// One probe for each address through which monitors reach a realserver.
+    fn probes_by_vip<'a>(
+        &'a self,
+        service: &'a VirtualService,
+        realserver: &'a Realserver,
+    ) -> BTreeMap<SocketAddr, (Path<'a>, Probe)> {
+        let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+        let mut probes = BTreeMap::new();
+        for monitor in self.monitors.get(&key).into_iter().flatten() {
+            if let Some((path, probe)) = self.probe(service, realserver, monitor) {
+                probes.insert(path.vip, (path, probe));
+            }
+        }
+        probes
     }
 
     fn probe<'a>(
@@ -144,9 +191,10 @@ impl DoctorRun {
         let (interface, _) = self.hops.get(&realserver.endpoint.address())?;
         let link = self.kernel.links.get(interface)?;
         let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
-        let hop = is_tunnel.then(|| next_hop(realserver.endpoint.address(), None)).flatten();
+        let hop = if is_tunnel { next_hop(realserver.endpoint.address(), None) } else { None };
         let mtu = hop.and_then(|hop| hop.mtu).unwrap_or(link.mtu);
         let path = Path { service, realserver, vip, interface, mtu };
+
         let has_tcp = matches!(
             service.first_ids.first()?,
             ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Tcp, .. }
@@ -168,10 +216,10 @@ impl DoctorRun {
 
     fn why_skipped(&self, service: &VirtualService, realserver: &Realserver) -> &'static str {
         let monitors = monitors(service, realserver);
+        if monitors.iter().any(|monitor| monitor.origin.via == Some(Via::Realserver)) {
+            return "a monitor has via = \"realserver\"";
+        }
         match service.first_ids.first() {
-            _ if monitors.iter().any(|it| it.origin.via == Some(Via::Realserver)) => {
-                "a monitor has via = \"realserver\""
-            }
             Some(ServiceId::Address { endpoint, .. }) if endpoint.port() != 0 => {
                 let address = realserver.endpoint.address();
                 if self.is_own(address) {
@@ -193,8 +241,11 @@ impl DoctorRun {
     /// The finding for a realserver whose replies reach the director's interface but not the probe's socket.
     fn dropped(&self, path: &Path<'_>) -> Finding {
         let Path { interface, vip, .. } = path;
-        let is_there =
-            self.kernel.addresses.iter().any(|it| it.interface == **interface && it.net.addr() == vip.ip());
+        let has_vip = self
+            .kernel
+            .addresses
+            .iter()
+            .any(|address| address.interface == **interface && address.net.addr() == vip.ip());
         if path.realserver.destination.forward == Forward::Masquerade {
             // Without `net.ipv4.vs.conntrack`, a stateful firewall does not know the connections of IPVS.
             let is_tracked = self.host.sysctl("ipv4/vs/conntrack") != Some(0);
@@ -209,8 +260,9 @@ impl DoctorRun {
             );
             return Code::NatAnswersDropped.finding(Object::Interface(interface.to_string()), what, command);
         }
+
         let is_strict = vip.is_ipv4() && self.host.of_interface(interface, "rp_filter") == Some(1);
-        if is_strict && !is_there && self.kernel.is_local(vip.ip()) {
+        if is_strict && !has_vip && self.kernel.is_local(vip.ip()) {
             return rp_filter(interface, &format!("answers from {} arrive there", vip.ip()));
         }
         let what = format!(
@@ -226,13 +278,14 @@ impl DoctorRun {
         verdict: Verdict,
         absent_gateway: Option<&SeparateGateway<'_>>,
     ) -> Option<Finding> {
-        let (Path { service, realserver, vip, .. }, address) = (path, path.address());
-        let is_behind_router = self
-            .routing_problems
-            .iter()
-            .any(|it| it.address == address && matches!(it.why, RoutingProblemKind::Router(_)));
+        let Path { service, realserver, vip, .. } = path;
+        let address = path.address();
+        let is_behind_router = self.routing_problems.iter().any(|problem| {
+            problem.address == address && matches!(problem.why, RoutingProblemKind::Router(_))
+        });
+
         let (code, what, command) = match (verdict, realserver.destination.forward) {
-            (Verdict::Works { segment }, _) => return path.segment_finding(segment?),
+            (Verdict::Works { mss }, _) => return path.mss_finding(mss?),
             (Verdict::Dropped | Verdict::Unknown, _) => return None,
             (Verdict::LosesLargePackets(hole), _) => (
                 Code::TunnelMtu,
@@ -270,17 +323,14 @@ impl DoctorRun {
                     self.setup(service, realserver, self.gateway(address)),
                 ),
             },
-            (Verdict::Silent, _) => (
-                Code::RealserverLacksVip,
-                format!(
+            (Verdict::Silent, _) => {
+                let what = format!(
                     "it does not answer via {vip}: it lacks this address or its tunnel, or filters the packets"
-                ),
-                self.setup(
-                    service,
-                    realserver,
-                    (!service.has_address(vip.ip())).then(|| format!("--vip {}", vip.ip())),
-                ),
-            ),
+                );
+                let vip_option =
+                    if service.has_address(vip.ip()) { None } else { Some(format!("--vip {}", vip.ip())) };
+                (Code::RealserverLacksVip, what, self.setup(service, realserver, vip_option))
+            }
         };
         Some(code.finding(path.object(), what, command))
     }
@@ -288,9 +338,11 @@ impl DoctorRun {
     /// The `--gateway` option for `lvsd realserver setup`, with this director's address. `None` if a VIP is in the realserver's subnet.
     fn gateway(&self, realserver: IpAddr) -> Option<String> {
         let mut networks = self.config.vips.iter().flat_map(|vip| &vip.addresses);
-        let (_, source) =
-            self.hops.get(&realserver).filter(|_| !networks.any(|net| net.contains(&realserver)))?;
-        Some(format!("--gateway {}", (*source)?))
+        if networks.any(|net| net.contains(&realserver)) {
+            return None;
+        }
+        let (_, source) = self.hops.get(&realserver)?;
+        source.map(|source| format!("--gateway {source}"))
     }
 
     /// The command that configures a realserver for its service until its next boot.

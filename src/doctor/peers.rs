@@ -30,23 +30,23 @@ impl DoctorRun {
         let mut tests = JoinSet::new();
         for node in heard(&self.status) {
             for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Up) {
-                let (Ok(address), object) = (link.address.parse(), Object::Link(number, node.name.clone()))
-                else {
-                    continue;
-                };
+                let Ok(address) = link.address.parse() else { continue };
+                let object = Object::Link(number, node.name.clone());
                 tests.spawn(async move {
-                    Some((object, address, BlackHole::find(address, LARGEST_HEARTBEAT).await?))
+                    let hole = BlackHole::find(address, LARGEST_HEARTBEAT).await?;
+                    Some((object, address, hole))
                 });
             }
         }
-        let mut found: Vec<_> = tests.join_all().await.into_iter().flatten().collect();
-        found.sort_by(|(a, ..), (b, ..)| a.cmp(b));
+
+        let mut black_holes: Vec<_> = tests.join_all().await.into_iter().flatten().collect();
+        black_holes.sort_by(|(a, ..), (b, ..)| a.cmp(b));
         let finding = |(object, address, hole)| {
             let what = format!(
                 "{address} gets no packets of {LARGEST_HEARTBEAT} bytes; correct the network, or limit them on all nodes"
             );
             Code::HeartbeatMtu.finding(object, what, self.limit_packets(hole))
         };
-        found.into_iter().map(finding).collect()
+        black_holes.into_iter().map(finding).collect()
     }
 }

@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use ipvs::Forward;
 
 use super::DoctorRun;
-use crate::config::VirtualService;
 use crate::config::text::shell_word;
+use crate::config::{Interface, Vip, VirtualService};
 use crate::kernel::host::{REMOTE, lacks_transit_route, next_hop, reverse_path_drops};
 use crate::kernel::routing::vrfs;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
@@ -33,10 +33,12 @@ impl DoctorRun {
 
     fn unrouted_answer(&self, service: &VirtualService, vip: IpAddr) -> Option<Finding> {
         let client = remote_client(vip);
-        let of_vip = next_hop(client, Some(vip))?;
-        let by_nat = service.servers().filter(|(_, destination)| destination.forward == Forward::Masquerade);
-        let mut servers =
-            by_nat.map(|(server, _)| server.address()).filter(|server| server.is_ipv4() == vip.is_ipv4());
+        let hop_from_vip = next_hop(client, Some(vip))?;
+        let nat_servers =
+            service.servers().filter(|(_, destination)| destination.forward == Forward::Masquerade);
+        let mut servers = nat_servers
+            .map(|(server, _)| server.address())
+            .filter(|server| server.is_ipv4() == vip.is_ipv4());
         let server = servers.find(|&server| {
             next_hop(server, None).is_some_and(|hop| lacks_transit_route(client, server, hop.interface))
         })?;
@@ -52,8 +54,8 @@ impl DoctorRun {
             return Some(Code::NatAnswersUnrouted.finding(object, what, edit(&self.config)));
         }
         let family = if vip.is_ipv4() { "" } else { " -6" };
-        let gateway = of_vip.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
-        let interface = shell_word(self.kernel.interface(of_vip.interface)?.as_str());
+        let gateway = hop_from_vip.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
+        let interface = shell_word(self.kernel.interface(hop_from_vip.interface)?.as_str());
         let command = format!("ip{family} route add default{gateway} dev {interface}");
         Some(Code::NatAnswersUnrouted.finding(object, what, command))
     }
@@ -62,65 +64,90 @@ impl DoctorRun {
     /// drop, since there may be no remote clients.
     pub(super) fn asymmetric_routes(&self) -> Vec<Finding> {
         let Some(drops @ 1..) = reverse_path_drops() else { return Vec::new() };
-        let strict = self
-            .config
-            .vips
-            .iter()
-            .filter(|vip| self.host.of_interface(&vip.interface, "rp_filter") == Some(1));
-        let findings = strict.filter_map(|vip| {
-            let addresses = vip.addresses.iter().map(IpNet::addr).filter(IpAddr::is_ipv4);
-            let served =
-                addresses.filter(|address| self.services().any(|service| service.has_address(*address)));
-            let hops = served.filter_map(|address| next_hop(remote_client(address), Some(address)));
-            let other = hops
-                .filter_map(|hop| self.kernel.interface(hop.interface))
-                .find(|it| **it != vip.interface)?;
-            let packets = format!(
-                "the route to clients uses {other}; the kernel has dropped {drops} packets for such reasons"
-            );
-            Some((&vip.interface, rp_filter(&vip.interface, &packets)))
-        });
-        findings.collect::<BTreeMap<_, _>>().into_values().collect()
+        let mut findings = BTreeMap::new();
+        for vip in &self.config.vips {
+            let is_strict = self.host.of_interface(&vip.interface, "rp_filter") == Some(1);
+            if is_strict && let Some(other) = self.other_interface_to_clients(vip) {
+                let packets = format!(
+                    "the route to clients uses {other}; the kernel has dropped {drops} packets for such reasons"
+                );
+                findings.insert(&vip.interface, rp_filter(&vip.interface, &packets));
+            }
+        }
+        findings.into_values().collect()
+    }
+
+    /// The interface by which the IPv4 services of a VIP answer remote clients, if it is not the VIP's own interface.
+    fn other_interface_to_clients(&self, vip: &Vip) -> Option<&Interface> {
+        for address in vip.addresses.iter().map(IpNet::addr).filter(IpAddr::is_ipv4) {
+            if self.services().any(|service| service.has_address(address))
+                && let Some(hop) = next_hop(remote_client(address), Some(address))
+                && let Some(interface) = self.kernel.interface(hop.interface)
+                && *interface != vip.interface
+            {
+                return Some(interface);
+            }
+        }
+        None
     }
 
     /// Finds the interfaces in a VRF that lead to these services or their realservers. IPVS and the checks route outside of VRFs.
     pub(super) fn vrfs<'a>(&self, services: impl Iterator<Item = &'a VirtualService>) -> Vec<Finding> {
-        let endpoints = services.flat_map(|it| {
-            it.endpoints().chain(it.servers().map(|(server, _)| server).filter(|_| !it.ids.is_empty()))
-        });
-        let vrfs = vrfs().unwrap_or_default();
-        // A management interface in a VRF can be in the same network as the interface of the services.
-        let outside = self.kernel.addresses.iter().filter(|own| {
-            self.kernel.links.get(&own.interface).is_some_and(|it| !vrfs.contains_key(&it.index))
-        });
-        let addresses = endpoints
-            .map(ipvs::Endpoint::address)
-            .filter(|it| !vrfs.is_empty() && !outside.clone().any(|own| own.net.contains(it)));
-        let addresses: Vec<IpAddr> = addresses.collect();
-        let finding = |(index, vrf)| {
-            let (interface, vrf) = (self.kernel.interface(index)?, self.kernel.interface(vrf)?);
-            let mut own = self.kernel.addresses.iter().filter(|own| own.interface == *interface);
-            own.find(|own| addresses.iter().any(|it| own.net.contains(it)))?;
+        let vrf_by_interface = vrfs().unwrap_or_default();
+        if vrf_by_interface.is_empty() {
+            return Vec::new();
+        }
+
+        let mut addresses = Vec::new();
+        for service in services {
+            addresses.extend(service.endpoints().map(ipvs::Endpoint::address));
+            if !service.ids.is_empty() {
+                addresses.extend(service.servers().map(|(server, _)| server.address()));
+            }
+        }
+        // Skip the addresses that the default VRF reaches: a management interface in a VRF can be in the same network.
+        for local in &self.kernel.addresses {
+            if let Some(link) = self.kernel.links.get(&local.interface)
+                && !vrf_by_interface.contains_key(&link.index)
+            {
+                addresses.retain(|address| !local.net.contains(address));
+            }
+        }
+
+        let finding = |(interface_index, vrf_index)| {
+            let interface = self.kernel.interface(interface_index)?;
+            let vrf = self.kernel.interface(vrf_index)?;
+            let leads_to_service = self
+                .kernel
+                .addresses
+                .iter()
+                .filter(|local| local.interface == *interface)
+                .any(|local| addresses.iter().any(|address| local.net.contains(address)));
+            if !leads_to_service {
+                return None;
+            }
             let what = format!(
                 "it is in the VRF {vrf}, whose routes IPVS does not use; keep the services in the default VRF, or use a network namespace"
             );
             let command = format!("ip link set dev {} nomaster", shell_word(interface.as_str()));
             Some(Code::InterfaceInVrf.finding(Object::Interface(interface.to_string()), what, command))
         };
-        vrfs.into_iter().filter_map(finding).collect()
+        vrf_by_interface.into_iter().filter_map(finding).collect()
     }
 
     pub(super) fn routing_problems(&self) -> impl Iterator<Item = Finding> {
-        let examined = self.routing_problems.iter().filter(|it| self.examined.contains(&it.service));
-        examined.filter_map(|problem @ RoutingProblem { service, address, why }| {
+        let examined =
+            self.routing_problems.iter().filter(|problem| self.examined.contains(&problem.service));
+        examined.filter_map(|problem| {
+            let RoutingProblem { service, address, why } = problem;
             let (code, command) = match why {
                 // Do not suggest `ip address add` in a cluster, where every director would end up with the address.
                 RoutingProblemKind::NotLocal if self.config.cluster.is_some() => {
                     (Code::AddressMissing, edit(&self.config))
                 }
                 RoutingProblemKind::NotLocal => {
-                    let near = self.kernel.addresses.iter().find(|own| own.net.contains(address));
-                    let interface = near.map_or("lo", |own| own.interface.as_str());
+                    let on_link = self.kernel.addresses.iter().find(|local| local.net.contains(address));
+                    let interface = on_link.map_or("lo", |local| local.interface.as_str());
                     (Code::AddressMissing, format!("ip address add {address} dev {}", shell_word(interface)))
                 }
                 RoutingProblemKind::SourceIsVip(_) => {

@@ -20,10 +20,11 @@ use std::time::{Duration, Instant};
 use ipvs::{Family, Forward, Protocol};
 
 use super::DoctorRun;
+use super::exposure::has_any_legacy_table;
 use crate::config::{Name, VirtualService};
 use crate::kernel::client_connections;
 use crate::kernel::host::next_hop;
-use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
+use crate::kernel::nat::foreign_rules::{ForeignRules, has_word};
 use crate::kernel::routing::HostRoute;
 use crate::status::findings::Code;
 use crate::status::{Diagnosis, Finding};
@@ -31,21 +32,36 @@ use crate::support::format::listed;
 use crate::support::object::Object;
 use explain::{Explainer, Explanation};
 use table::Mode;
-use targets::Target;
-use tracer::{Attempt, Outcome, Tracer};
+use targets::{Ingress, Target};
+use tracer::{Attempt, Tracer};
 
 /// No connection begins after this time, which is well below the lifetime of the table.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of connections to a target. The scheduler selects their realservers, which a firewall may treat differently.
 const MAX_CONNECTIONS: usize = 4;
+/// The faults that explain a lost probe, so that the loss needs no finding of its own.
+const CAUSES_OF_LOSS: [Code; 6] = [
+    Code::BackupOnly,
+    Code::ForwardingOff,
+    Code::RpFilter,
+    Code::ConntrackFull,
+    Code::InterfaceInVrf,
+    Code::FlowtableBypassesIpvs,
+];
 
 /// The services that were not examined completely, by reason.
 #[derive(Default)]
-struct Skipped<'a>(BTreeMap<String, BTreeSet<&'a Name>>);
+struct Skipped<'a> {
+    by_reason: BTreeMap<String, BTreeSet<&'a Name>>,
+}
 
 impl<'a> Skipped<'a> {
     fn add(&mut self, service: &'a VirtualService, why: impl Into<String>) {
-        self.0.entry(why.into()).or_default().insert(&service.name);
+        self.by_reason.entry(why.into()).or_default().insert(&service.name);
+    }
+
+    fn contains(&self, service: &VirtualService) -> bool {
+        self.by_reason.values().any(|names| names.contains(&service.name))
     }
 }
 
@@ -56,30 +72,56 @@ impl DoctorRun {
         let attempts = self.trace_all(&mut skipped);
         diagnosis.notes.extend(missing_routes(&attempts));
 
-        let works = |it: &(Target<'_>, Attempt)| {
-            it.0.ingress.mode != Mode::Entry && matches!(it.1.outcome, Outcome::Passed)
-        };
-        let working: BTreeSet<_> =
-            attempts.iter().filter(|it| works(it)).map(|(it, _)| &it.service.name).collect();
-        diagnosis.findings.splice(0..0, self.vrfs(self.services().filter(|it| !working.contains(&it.name))));
+        let mut working_services = BTreeSet::new();
+        for (target, attempt) in &attempts {
+            if target.ingress.mode != Mode::Entry && attempt.has_passed() {
+                working_services.insert(&target.service.name);
+            }
+        }
+        let other_services = self.services().filter(|service| !working_services.contains(&service.name));
+        prepend(&mut diagnosis.findings, self.vrfs(other_services));
         let findings = self.explain_all(&attempts, &diagnosis.findings, &mut skipped);
 
-        let is_traced = |it: &&VirtualService| {
-            !it.ids.is_empty() && skipped.0.values().all(|names| !names.contains(&it.name))
-        };
-        diagnosis.traced.extend(self.services().filter(is_traced).map(|it| it.name.to_string()));
+        let mut is_all_nat_traced = true;
+        for service in self.services().filter(|service| !service.ids.is_empty()) {
+            if !skipped.contains(service) {
+                diagnosis.traced.push(service.name.to_string());
+            } else if service.servers().any(|(_, destination)| destination.forward == Forward::Masquerade) {
+                is_all_nat_traced = false;
+            }
+        }
 
-        // The sockets of `paths` get their answers through `input`. Their finding only stands in for a trace of `forward`.
-        let is_nat = |it: &&VirtualService| {
-            !it.ids.is_empty() && it.servers().any(|(_, it)| it.forward == Forward::Masquerade)
-        };
-        let is_covered = !findings.is_empty() || self.services().filter(is_nat).all(|it| is_traced(&it));
-        diagnosis.findings.retain(|it| !is_covered || it.code() != Some(Code::NatAnswersDropped));
-        diagnosis.findings.splice(0..0, findings);
-        for (why, services) in skipped.0 {
+        // The probes of `paths` get their answers through the hook `input`, and only guess that `forward` drops them too. The trace
+        // replaces that guess.
+        if is_all_nat_traced || !findings.is_empty() {
+            diagnosis.findings.retain(|finding| finding.code() != Some(Code::NatAnswersDropped));
+        }
+        prepend(&mut diagnosis.findings, findings);
+
+        for (why, services) in skipped.by_reason {
             let services = listed(&Vec::from_iter(services), usize::MAX);
             diagnosis.skipped.push(format!("the way through this director for service {services}: {why}"));
         }
+    }
+
+    fn targets_by_ingress<'a>(&'a self, skipped: &mut Skipped<'a>) -> BTreeMap<Ingress, Vec<Target<'a>>> {
+        let mut all_targets = Vec::new();
+        for service in self.services() {
+            for &id in &service.ids {
+                for entry in service.entry_points(id) {
+                    match self.targets(service, id, entry) {
+                        Ok(targets) => all_targets.extend(targets),
+                        Err(why) => skipped.add(service, why),
+                    }
+                }
+            }
+        }
+
+        let mut by_ingress: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for target in all_targets {
+            by_ingress.entry(target.ingress).or_default().push(target);
+        }
+        by_ingress
     }
 
     fn trace_all<'a>(&'a self, skipped: &mut Skipped<'a>) -> Vec<(Target<'a>, Attempt)> {
@@ -87,32 +129,29 @@ impl DoctorRun {
         for family in [Family::V4, Family::V6] {
             HostRoute::remove(table::client(family));
         }
-        let mut by_ingress: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (service, id) in self.services().flat_map(|it| it.ids.iter().map(move |id| (it, *id))) {
-            let targets = service.entry_points(id).map(|entry| self.targets(service, id, entry));
-            for target in
-                targets.flat_map(|it| it.inspect_err(|why| skipped.add(service, *why)).unwrap_or_default())
-            {
-                by_ingress.entry(target.ingress).or_default().push(target);
-            }
-        }
-        let (deadline, mut attempts) = (Instant::now() + TIME_LIMIT, Vec::new());
+
+        let by_ingress = self.targets_by_ingress(skipped);
+
+        let deadline = Instant::now() + TIME_LIMIT;
+        let mut attempts = Vec::new();
         for (ingress, targets) in by_ingress {
-            let mut tracer = None;
+            // The targets of an ingress share one tracer, or the error of opening it. After the deadline, none is opened.
+            let mut shared_tracer = None;
             for target in targets {
                 if Instant::now() > deadline {
                     skipped.add(target.service, "the time ran out; examine single services");
                     continue;
                 }
-                match tracer
-                    .get_or_insert_with(|| Tracer::open(ingress))
-                    .as_mut()
-                    .map(|it| trace(it, &target))
-                {
-                    Ok(Ok(attempt)) => attempts.push((target, attempt)),
-                    Ok(Err(ref error)) | Err(&mut ref error) => {
-                        skipped.add(target.service, format!("{error:#}"))
+                let tracer = match shared_tracer.get_or_insert_with(|| Tracer::open(ingress)) {
+                    Ok(tracer) => tracer,
+                    Err(error) => {
+                        skipped.add(target.service, format!("{error:#}"));
+                        continue;
                     }
+                };
+                match trace(tracer, &target) {
+                    Ok(attempt) => attempts.push((target, attempt)),
+                    Err(error) => skipped.add(target.service, format!("{error:#}")),
                 }
             }
         }
@@ -122,95 +161,123 @@ impl DoctorRun {
     fn explain_all<'a>(
         &self,
         attempts: &[(Target<'a>, Attempt)],
-        known: &[Finding],
+        other_findings: &[Finding],
         skipped: &mut Skipped<'a>,
     ) -> Vec<Finding> {
-        let has_failed = attempts.iter().any(|(_, it)| !matches!(it.outcome, Outcome::Passed));
+        let has_failed = attempts.iter().any(|(_, attempt)| !attempt.has_passed());
         // Without the listing, a finding still has the table, the chain and the rule's handle.
-        let rules = has_failed.then(ForeignRules::read).and_then(Result::ok);
+        let rules = if has_failed { ForeignRules::read().ok() } else { None };
         let drops_untracked = self.drops_untracked(rules.as_ref());
         let rules = rules.unwrap_or_default();
-        let with_clients = if has_failed { self.with_clients() } else { BTreeSet::new() };
-        let causes = [
-            Code::BackupOnly,
-            Code::ForwardingOff,
-            Code::RpFilter,
-            Code::ConntrackFull,
-            Code::InterfaceInVrf,
-            Code::FlowtableBypassesIpvs,
-        ];
-        let has_cause = known.iter().filter_map(Finding::code).any(|it| causes.contains(&it));
-        let (mut findings, mut keys) = (Vec::new(), BTreeMap::new());
-        for &(target, ref attempt) in attempts {
-            let has_clients = with_clients.contains(&target.server);
-            match (Explainer { run: self, rules: &rules, target, drops_untracked, has_clients })
-                .explain(attempt)
-            {
-                Some(Explanation::Symptom(it)) if has_cause || self.is_overloaded(&it.object, attempt) => {}
-                Some(Explanation::Cause(it) | Explanation::Symptom(it)) => findings.push(it),
-                Some(Explanation::NeedsKey(it, key)) => _ = keys.entry(key).or_insert(it),
+        let busy_endpoints = if has_failed { self.endpoints_with_clients() } else { BTreeSet::new() };
+        let has_cause =
+            other_findings.iter().filter_map(Finding::code).any(|code| CAUSES_OF_LOSS.contains(&code));
+
+        let mut findings = Vec::new();
+        let mut findings_by_key = BTreeMap::new();
+        for (target, attempt) in attempts {
+            let has_clients = busy_endpoints.contains(&target.server);
+            let explainer =
+                Explainer { run: self, rules: &rules, target: *target, drops_untracked, has_clients };
+            match explainer.explain(attempt) {
+                Some(Explanation::Cause(finding)) => findings.push(finding),
+                Some(Explanation::Symptom(finding)) => {
+                    if !has_cause && !self.is_overloaded(&finding.object, attempt) {
+                        findings.push(finding);
+                    }
+                }
+                Some(Explanation::NeedsKey(finding, key)) => {
+                    findings_by_key.entry(key).or_insert(finding);
+                }
                 Some(Explanation::Inconclusive(why)) => skipped.add(target.service, why),
-                None if target.ingress.mode != Mode::Entry => {}
-                None if target.protocol == Protocol::Udp => {
-                    skipped.add(target.service, "UDP is traced only up to IPVS")
+                None => {
+                    if let Some(why) = why_incomplete(target) {
+                        skipped.add(target.service, why);
+                    }
                 }
-                None if target.serving == 0 => {
-                    skipped.add(target.service, "traced only up to IPVS, since no realserver serves")
-                }
-                None if target.has_own_server && target.serving == 1 => {}
-                None => skipped.add(
-                    target.service,
-                    "traced only up to IPVS, since this director has no address for the answers",
-                ),
             }
         }
-        // One key corrects all services, and the file may get it only once.
-        findings.extend(keys.into_values().next_back());
+
+        // Report only one key of `[host]`: it corrects all services, and `Conntrack`, which sorts last, implies `Notrack`.
+        if let Some((_, finding)) = findings_by_key.pop_last() {
+            findings.push(finding);
+        }
         let mut seen = BTreeSet::new();
-        findings.retain(|it| seen.insert((it.object.clone(), it.command.clone())));
+        findings.retain(|finding| seen.insert((finding.object.clone(), finding.command.clone())));
         findings
     }
 
     /// Whether IPVS itself has refused the probe, and the status has a problem of the service that says why.
     fn is_overloaded(&self, service: &Object, attempt: &Attempt) -> bool {
         attempt.first.reached() == Some(table::Checkpoint::Ipvs)
-            && self.status.problems.iter().any(|it| it.object == *service)
+            && self.status.problems.iter().any(|problem| problem.object == *service)
     }
 
     /// The addresses and ports at which IPVS has connections of real clients.
-    fn with_clients(&self) -> BTreeSet<SocketAddr> {
+    fn endpoints_with_clients(&self) -> BTreeSet<SocketAddr> {
         let is_probe = |source: IpAddr| source == table::client(source.into());
-        client_connections(&self.kernel, |it| (!is_probe(it.source.address())).then(|| it.virtual_.into()))
-            .collect()
+        let endpoints = client_connections(&self.kernel, |entry| {
+            if is_probe(entry.source.address()) { None } else { Some(entry.virtual_.into()) }
+        });
+        endpoints.collect()
     }
 
     /// Whether a rule may admit a service by direct routing or tunnel only with `ct state new`. That is assumed of rules that cannot be
     /// read. All services count, not only the examined services.
     pub(super) fn drops_untracked(&self, rules: Option<&ForeignRules>) -> bool {
-        let is_direct = |it: &&VirtualService| it.servers().any(|(_, it)| it.forward != Forward::Masquerade);
-        let ports: BTreeSet<_> = self
-            .config
-            .services
-            .iter()
-            .filter(is_direct)
-            .flat_map(VirtualService::endpoints)
-            .map(ipvs::Endpoint::port)
-            .collect();
-        let is_legacy = [true, false].into_iter().any(|is_ipv4| has_legacy_table(is_ipv4, "filter"));
-        let Some(rules) = rules.filter(|_| !is_legacy) else { return !ports.is_empty() };
-        let mut only_new = rules.rules().filter(|(chain, rule)| {
-            let is_admitting = ["accept", "jump", "goto"].iter().any(|it| has_word(rule, it));
+        let mut ports = BTreeSet::new();
+        for service in &self.config.services {
+            if service.servers().any(|(_, destination)| destination.forward != Forward::Masquerade) {
+                ports.extend(service.endpoints().map(ipvs::Endpoint::port));
+            }
+        }
+        if ports.is_empty() {
+            return false;
+        }
+        if has_any_legacy_table("filter") {
+            return true;
+        }
+        let Some(rules) = rules else { return true };
+
+        rules.rules().any(|(chain, rule)| {
             // `ufw-track-output` and its siblings only repeat a policy that accepts.
-            is_admitting
-                && has_word(rule, "new")
-                && !has_word(rule, "untracked")
-                && !chain.name.contains("-track-")
-        });
-        only_new.any(|(_, rule)| {
-            ports.iter().any(|port| {
-                !rule.contains("dport") || rule.contains("dport @") || firewall::has_port(rule, *port)
-            })
+            let repeats_policy = chain.name.contains("-track-");
+            !repeats_policy
+                && admits_only_tracked(rule)
+                && ports.iter().any(|port| may_match_port(rule, *port))
         })
+    }
+}
+
+/// Whether a rule admits new connections, but no untracked packets.
+fn admits_only_tracked(rule: &str) -> bool {
+    let is_admitting = ["accept", "jump", "goto"].iter().any(|verdict| has_word(rule, verdict));
+    is_admitting && has_word(rule, "new") && !has_word(rule, "untracked")
+}
+
+/// Whether a rule applies to all destination ports, to a named set of ports, or to this port.
+fn may_match_port(rule: &str, port: u16) -> bool {
+    !rule.contains("dport") || rule.contains("dport @") || firewall::has_port(rule, port)
+}
+
+fn prepend(findings: &mut Vec<Finding>, first: Vec<Finding>) {
+    findings.splice(0..0, first);
+}
+
+/// Why a probe that has passed does not cover the whole way of a client's packets.
+fn why_incomplete(target: &Target<'_>) -> Option<&'static str> {
+    if target.ingress.mode != Mode::Entry {
+        return None;
+    }
+    if target.protocol == Protocol::Udp {
+        Some("UDP is traced only up to IPVS")
+    } else if target.serving == 0 {
+        Some("traced only up to IPVS, since no realserver serves")
+    } else if target.has_own_server && target.serving == 1 {
+        // The only realserver is this director, so no packet is forwarded.
+        None
+    } else {
+        Some("traced only up to IPVS, since this director has no address for the answers")
     }
 }
 
@@ -218,20 +285,26 @@ impl DoctorRun {
 fn trace(tracer: &mut Tracer, target: &Target<'_>) -> anyhow::Result<Attempt> {
     let mut best = tracer.connect(target)?;
     let count = if target.ingress.mode == Mode::Entry { 1 } else { target.serving.min(MAX_CONNECTIONS) };
-    let is_open = |it: &Attempt| matches!(it.outcome, Outcome::OtherServer | Outcome::Unanswered);
     for _ in 1..count {
-        if !is_open(&best) && !matches!(best.outcome, Outcome::Passed) {
+        let has_failed = best.is_conclusive() && !best.has_passed();
+        if has_failed {
             break;
         }
-        best = Some(tracer.connect(target)?).filter(|it| !is_open(it)).unwrap_or(best);
+        let attempt = tracer.connect(target)?;
+        if attempt.is_conclusive() {
+            best = attempt;
+        }
     }
     Ok(best)
 }
 
 /// Notes on the families in which NAT has no route to remote clients. That is no fault if all clients are in known networks.
 fn missing_routes(attempts: &[(Target<'_>, Attempt)]) -> Vec<String> {
-    let by_nat = attempts.iter().map(|(it, _)| it).filter(|it| matches!(it.ingress.mode, Mode::Nat(_)));
-    let vips: BTreeSet<_> = by_nat.map(|it| it.server.ip()).collect();
+    let nat_targets = attempts
+        .iter()
+        .map(|(target, _)| target)
+        .filter(|target| matches!(target.ingress.mode, Mode::Nat(_)));
+    let vips: BTreeSet<_> = nat_targets.map(|target| target.server.ip()).collect();
     let unrouted =
         vips.into_iter().filter(|vip| next_hop(table::client((*vip).into()), Some(*vip)).is_none());
     unrouted.map(|vip| format!("without a default route, only clients in this director's known networks get answers from {vip}")).collect()

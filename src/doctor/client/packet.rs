@@ -57,10 +57,18 @@ impl FrameBuilder {
 impl Segment {
     /// Reads a segment from the server.
     pub(in crate::doctor) fn read(tcp: &TcpSlice<'_>) -> Option<Self> {
-        let flags = [(tcp.rst(), Flag::Reset), (tcp.syn(), Flag::Syn), (tcp.fin(), Flag::Fin)];
+        let flag = if tcp.rst() {
+            Flag::Reset
+        } else if tcp.syn() {
+            Flag::Syn
+        } else if tcp.fin() {
+            Flag::Fin
+        } else {
+            Flag::Ack
+        };
         Some(Self {
             port: tcp.destination_port(),
-            flag: flags.iter().find(|(is_set, _)| *is_set).map_or(Flag::Ack, |(_, flag)| *flag),
+            flag,
             sequence: tcp.sequence_number(),
             acknowledgment: tcp.acknowledgment_number(),
             length: tcp.payload().len().try_into().ok()?,

@@ -5,7 +5,8 @@ const TICK: Duration = Duration::from_millis(2);
 /// Measures from 1 s to 3 s. `server` gets the milliseconds since the start and a port, and returns the flag of its answer.
 fn measure(server: impl Fn(u128, u16) -> Option<Flag>) -> Losses {
     let start = Instant::now();
-    let (mut client, mut ports) = (Client::new(u32::MAX, start), 0..);
+    let mut client = Client::new(u32::MAX, start);
+    let mut ports = 0..;
     client.verify_from(start + Duration::from_secs(1));
     let step = |tick| {
         let now = start + TICK * tick;

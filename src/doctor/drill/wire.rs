@@ -29,6 +29,20 @@ const IN_FLIGHT: Duration = Duration::from_millis(100);
 /// A socket filter that drops every packet: `ret #0` in classic BPF.
 const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
 
+/// The previous owner of the VIP.
+#[derive(Clone, Copy)]
+struct FormerOwner {
+    mac: MacAddr,
+    replaced_at: Instant,
+}
+
+/// A received TCP segment with the addresses of its sender.
+struct Reply {
+    sender: MacAddr,
+    source: IpAddr,
+    segment: Segment,
+}
+
 pub(super) struct Wire {
     server: SocketAddr,
     /// The subnet of the test client's source address.
@@ -38,8 +52,7 @@ pub(super) struct Wire {
     mac: MacAddr,
     /// The MAC address that last announced the VIP.
     owner: Option<MacAddr>,
-    /// The MAC address of the VIP's previous owner, and when the owner changed.
-    former: Option<(MacAddr, Instant)>,
+    former: Option<FormerOwner>,
     /// The ARP request or neighbour solicitation for the VIP, sent while the owner is unknown.
     probe_frame: Vec<u8>,
     sender: PacketSocket,
@@ -57,28 +70,29 @@ impl Wire {
     pub(super) fn open(target: &Target, sequence: u32) -> anyhow::Result<Self> {
         let Target { server, ref interface, is_owner, ref vips } = *target;
         let kernel = Addresses::open()?.read()?;
-        let link = kernel.links.get(interface);
-        let (link, mac) = link
-            .and_then(|link| Some((link, link.mac?)))
-            .with_context(|| format!("{interface} is no Ethernet interface"))?;
-        let is_usable = |own: &&InterfaceAddress| {
-            let ip = own.net.addr();
+        let no_ethernet = || format!("{interface} is no Ethernet interface");
+        let link = kernel.links.get(interface).with_context(no_ethernet)?;
+        let mac = link.mac.with_context(no_ethernet)?;
+
+        let is_usable = |address: &&InterfaceAddress| {
+            let ip = address.net.addr();
             let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-            own.interface == *interface
+            address.interface == *interface
                 && ip.is_ipv4() == server.is_ipv4()
                 && !is_link_local
                 && !vips.contains(&ip)
         };
-        let source =
-            kernel.addresses.iter().filter(is_usable).min_by_key(|own| !own.net.contains(&server.ip()));
-        let source = source.with_context(|| {
+        let usable_addresses = || kernel.addresses.iter().filter(is_usable);
+        let in_vip_network = usable_addresses().find(|address| address.net.contains(&server.ip()));
+        let source = in_vip_network.or_else(|| usable_addresses().next()).with_context(|| {
             format!(
                 "{interface} has no address beside the vips from which a client could reach {server}; add one"
             )
         })?;
+
         let probe_frame = probe_frame(server.ip(), interface, link, &kernel.addresses);
-        let first = u16::from_ne_bytes(random()?).into();
-        let rights = "start the client of the drill, which needs root and Linux 5.8";
+        let port_offset = u16::from_ne_bytes(random()?).into();
+        let needs_root = "start the client of the drill, which needs root and Linux 5.8";
         Ok(Self {
             server,
             network: source.net,
@@ -89,11 +103,11 @@ impl Wire {
             former: None,
             probe_frame: probe_frame
                 .with_context(|| format!("{interface} has no link-local address; add one"))?,
-            sender: PacketSocket::open().context(rights)?,
-            injector: Injector::open(link.index).context(rights)?,
-            announcements: PacketListener::resolution(link.index).context(rights)?,
-            segments: PacketListener::segments(server.is_ipv4(), sequence).context(rights)?,
-            unused_ports: Box::new(PORTS.cycle().skip(first).take(PORTS.len())),
+            sender: PacketSocket::open().context(needs_root)?,
+            injector: Injector::open(link.index).context(needs_root)?,
+            announcements: PacketListener::resolution(link.index).context(needs_root)?,
+            segments: PacketListener::segments(server.is_ipv4(), sequence).context(needs_root)?,
+            unused_ports: Box::new(PORTS.cycle().skip(port_offset).take(PORTS.len())),
             ports: BTreeMap::new(),
             _accept_local: if server.is_ipv4() { AcceptLocal::set(interface)? } else { None },
         })
@@ -122,8 +136,13 @@ impl Wire {
             Some(owner) if owner == self.mac => {
                 self.injector.inject(&self.frame(owner, segment)?).context("send a frame to this machine")?
             }
-            Some(owner) => drop(self.sender.send(self.index, &self.frame(owner, segment)?)),
-            None => drop(self.sender.send(self.index, &self.probe_frame)),
+            Some(owner) => {
+                let frame = self.frame(owner, segment)?;
+                let _ = self.sender.send(self.index, &frame);
+            }
+            None => {
+                let _ = self.sender.send(self.index, &self.probe_frame);
+            }
         }
         if segment.flag == Flag::Reset {
             self.ports.remove(&segment.port);
@@ -137,21 +156,30 @@ impl Wire {
 
     /// Returns the received segments, and updates the VIP's owner from ARP and neighbour advertisements.
     pub(super) fn receive(&mut self, now: Instant) -> anyhow::Result<Vec<Segment>> {
-        let claims = read(&self.announcements, claim)?.into_iter();
-        if let Some((_, owner)) = claims.rev().find(|(address, _)| *address == self.server.ip())
-            && let Some(former) = self.owner.replace(owner).filter(|former| *former != owner)
-        {
-            self.former = Some((former, now));
+        let claims = read(&self.announcements, claim)?;
+        if let Some((_, owner)) = claims.into_iter().rfind(|(address, _)| *address == self.server.ip()) {
+            if let Some(mac) = self.owner
+                && mac != owner
+            {
+                self.former = Some(FormerOwner { mac, replaced_at: now });
+            }
+            self.owner = Some(owner);
         }
+
+        let mut replies = read(&self.segments, reply)?;
+        replies.retain(|reply| self.would_reach_client(reply, now));
+        Ok(replies.into_iter().map(|reply| reply.segment).collect())
+    }
+
+    /// Whether a real client would get this reply too.
+    fn would_reach_client(&self, reply: &Reply, now: Instant) -> bool {
+        // With NAT, an on-link realserver replies from its own address, and the VIP's owner sees replies before it translates them.
         let is_owner = self.owner == Some(self.mac);
-        let former = self.former.filter(|_| is_owner);
-        let counts = |(mac, source, segment): &(MacAddr, IpAddr, Segment)| {
-            // With NAT, an on-link realserver replies from its own address, and the VIP's owner sees replies before it translates them.
-            let is_for_client = is_owner || *source == self.server.ip() || self.network.contains(source);
-            is_for_client
-                && !former.is_some_and(|(former, since)| is_artefact(segment.flag, *mac, former, now - since))
-        };
-        Ok(read(&self.segments, segment)?.into_iter().filter(counts).map(|(.., it)| it).collect())
+        if !is_owner {
+            return reply.source == self.server.ip() || self.network.contains(&reply.source);
+        }
+        let Some(former) = self.former else { return true };
+        !is_artefact(reply.segment.flag, reply.sender, former.mac, now - former.replaced_at)
     }
 }
 
@@ -170,7 +198,8 @@ fn is_artefact(flag: Flag, sender: MacAddr, former_owner: MacAddr, elapsed: Dura
 }
 
 fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::Result<Vec<T>> {
-    let (mut buffer, mut parsed) = (vec![0; 1 << 16], Vec::new());
+    let mut buffer = vec![0; 1 << 16];
+    let mut parsed = Vec::new();
     for _ in 0..BATCH {
         let Some(length) = listener.receive(&mut buffer).context("receive a frame")? else { break };
         parsed.extend(buffer.get(..length).and_then(parse));
@@ -188,8 +217,8 @@ fn claim(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
     }
 }
 
-/// Parses a frame into its source MAC address, source IP address and TCP segment.
-fn segment(frame: &[u8]) -> Option<(MacAddr, IpAddr, Segment)> {
+/// Parses an Ethernet frame with a TCP segment.
+fn reply(frame: &[u8]) -> Option<Reply> {
     let packet = SlicedPacket::from_ethernet(frame).ok()?;
     let TransportSlice::Tcp(tcp) = packet.transport? else { return None };
     let source = match packet.net? {
@@ -197,7 +226,9 @@ fn segment(frame: &[u8]) -> Option<(MacAddr, IpAddr, Segment)> {
         NetSlice::Ipv6(ip) => ip.header().source_addr().into(),
         NetSlice::Arp(_) => return None,
     };
-    Some((*frame.get(6..)?.first_chunk()?, source, Segment::read(&tcp)?))
+    // The sender's MAC address follows the 6 bytes of the receiver's.
+    let sender = *frame.get(6..)?.first_chunk()?;
+    Some(Reply { sender, source, segment: Segment::read(&tcp)? })
 }
 
 /// Enables `accept_local` until dropped, so that the kernel accepts the client's frames despite their local source address.
@@ -208,7 +239,8 @@ impl AcceptLocal {
     fn set(interface: &Interface) -> anyhow::Result<Option<Self>> {
         let sysctl = Sysctl::AcceptLocal(interface.clone());
         let before = Sysctls::default().write(&sysctl, &true.into())?;
-        Ok((before == false.into()).then(|| Self(sysctl)))
+        let was_disabled = before == false.into();
+        if was_disabled { Ok(Some(Self(sysctl))) } else { Ok(None) }
     }
 }
 
@@ -226,7 +258,8 @@ mod tests {
 
     #[test]
     fn a_reset_counts_only_if_a_real_client_would_get_it() {
-        let ([loopback, former, realserver], soon) = ([[0; 6], [2; 6], [4; 6]], Duration::from_millis(5));
+        let [loopback, former, realserver] = [[0; 6], [2; 6], [4; 6]];
+        let soon = Duration::from_millis(5);
         assert!(is_artefact(Flag::Reset, loopback, former, soon));
         assert!(!is_artefact(Flag::Reset, loopback, former, DROP_RESETS));
         assert!(!is_artefact(Flag::Syn, loopback, former, soon));

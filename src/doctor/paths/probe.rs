@@ -1,7 +1,6 @@
 //! Probes one path from a VIP to a realserver.
 
 use std::io::ErrorKind;
-use std::iter;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -22,8 +21,8 @@ const MAX_FRAMES: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The realserver responds through the VIP. For a tunnel, `segment` is the MSS that the realserver announces.
-    Works { segment: Option<u32> },
+    /// The realserver responds through the VIP. For a tunnel, `mss` is the MSS that the realserver announces.
+    Works { mss: Option<u32> },
     /// Only small packets get through to the realserver: an MTU black hole.
     LosesLargePackets(BlackHole),
     /// The realserver replies, but this director drops the replies.
@@ -79,40 +78,51 @@ pub(super) struct Probe {
 impl Probe {
     pub(super) async fn run(self, shared: &Shared) -> Verdict {
         let _permit = shared.probes.acquire().await;
-        let mut answer = self.ask(shared, &self.monitor.origin).await;
-        if answer != Answer::Given {
-            // A refused probe finishes at once, so it can afford to wait for a packet socket.
-            let permit = match answer {
-                Answer::Refused => shared.listeners.acquire().await.ok(),
-                _ => shared.listeners.try_acquire().ok(),
-            };
-            let listener = permit.as_ref().and_then(|_| self.listen());
-            let origin = Origin::default();
-            let direct;
-            (answer, direct) =
-                tokio::join!(self.ask(shared, &self.monitor.origin), self.ask(shared, &origin));
-            let has_arrived = listener.is_some_and(|it| matches!(it.receive(&mut [0]), Ok(Some(_))));
-            // A realserver without the tunnel refuses the outer packet, by ICMP.
-            if answer == Answer::Refused && self.largest_packet.is_some() && !has_arrived {
-                answer = Answer::None;
-            }
-            match (answer, direct) {
-                (Answer::Given, _) => {}
-                (Answer::Refused, _) if !self.has_protocol => {}
-                (Answer::Refused, Answer::Given) => return Verdict::Refused,
-                (Answer::None, _) if has_arrived => return Verdict::Dropped,
-                (Answer::None, Answer::None) if !self.has_protocol => return Verdict::Unknown,
-                (Answer::Refused, _) | (Answer::None, Answer::None) => return Verdict::Down,
-                (Answer::None, _) => return Verdict::Silent,
-            }
+        let answer = self.ask(shared, &self.monitor.origin).await;
+        if answer != Answer::Given
+            && let Some(verdict) = self.diagnose_failure(shared, answer).await
+        {
+            return verdict;
         }
-        let Some(size) = self.largest_packet else { return Verdict::Works { segment: None } };
+
+        let Some(size) = self.largest_packet else { return Verdict::Works { mss: None } };
         match BlackHole::find(self.address.ip(), size).await {
             Some(hole) => Verdict::LosesLargePackets(hole),
             None if self.has_protocol && !self.monitor.check.uses_udp() => {
-                Verdict::Works { segment: self.segment_size(shared).await }
+                Verdict::Works { mss: self.segment_size(shared).await }
             }
-            None => Verdict::Works { segment: None },
+            None => Verdict::Works { mss: None },
+        }
+    }
+
+    /// Repeats a failed probe while capturing its replies, and also probes the realserver's own address. Returns `None` if the path works.
+    async fn diagnose_failure(&self, shared: &Shared, first_answer: Answer) -> Option<Verdict> {
+        // A refused probe finishes at once, so it can afford to wait for a packet socket.
+        let permit = match first_answer {
+            Answer::Refused => shared.listeners.acquire().await.ok(),
+            _ => shared.listeners.try_acquire().ok(),
+        };
+        let listener = if permit.is_some() { self.listen() } else { None };
+
+        let direct_origin = Origin::default();
+        let (mut via_vip, direct) =
+            tokio::join!(self.ask(shared, &self.monitor.origin), self.ask(shared, &direct_origin));
+        let has_reply_arrived =
+            listener.is_some_and(|listener| matches!(listener.receive(&mut [0]), Ok(Some(_))));
+        // A realserver without the tunnel refuses the outer packet, by ICMP.
+        let is_tunnel = self.largest_packet.is_some();
+        if via_vip == Answer::Refused && is_tunnel && !has_reply_arrived {
+            via_vip = Answer::None;
+        }
+
+        match (via_vip, direct) {
+            (Answer::Given, _) => None,
+            (Answer::Refused, _) if !self.has_protocol => None,
+            (Answer::Refused, Answer::Given) => Some(Verdict::Refused),
+            (Answer::None, _) if has_reply_arrived => Some(Verdict::Dropped),
+            (Answer::None, Answer::None) if !self.has_protocol => Some(Verdict::Unknown),
+            (Answer::Refused, _) | (Answer::None, Answer::None) => Some(Verdict::Down),
+            (Answer::None, _) => Some(Verdict::Silent),
         }
     }
 
@@ -127,22 +137,26 @@ impl Probe {
         let _permit = shared.listeners.acquire().await;
         let listener = self.listen()?;
         self.ask(shared, &self.monitor.origin).await;
+
         // The TCP header follows the Ethernet and IP headers.
         let start = if self.answers_from.is_ipv4() { 14 + 20 } else { 14 + 40 };
         let mut frame = [0; 128];
-        let sizes = iter::from_fn(|| {
-            let length = listener.receive(&mut frame).ok()??;
-            Some(frame.get(start..length).and_then(announced_size))
-        });
-        sizes.take(MAX_FRAMES).flatten().next().map(u32::from)
+        for _ in 0..MAX_FRAMES {
+            let Ok(Some(length)) = listener.receive(&mut frame) else { break };
+            if let Some(mss) = frame.get(start..length).and_then(announced_size) {
+                return Some(mss.into());
+            }
+        }
+        None
     }
 
     /// Sends one probe. Any response counts; validating its content is left to the monitors.
     async fn ask(&self, shared: &Shared, origin: &Origin) -> Answer {
         let check = if self.monitor.check.uses_udp() { self.monitor.check.clone() } else { Check::Tcp };
         let monitor = Monitor { check, origin: origin.clone(), timeout: TIMEOUT, ..self.monitor.clone() };
-        let held = CheckContext::new(CheckId::default(), mpsc::channel(1).0);
-        let outcome = shared.prober.check(self.address, &monitor, held).await;
+        let (sender, _) = mpsc::channel(1);
+        let context = CheckContext::new(CheckId::default(), sender);
+        let outcome = shared.prober.check(self.address, &monitor, context).await;
         match outcome.code {
             Code::L4Connection if outcome.error == Some(ErrorKind::ConnectionRefused) => Answer::Refused,
             Code::L4Connection | Code::L4Timeout | Code::L7Timeout => Answer::None,
@@ -153,13 +167,16 @@ impl Probe {
 
 /// Parses the MSS option from the header of a TCP SYN segment (RFC 9293, 3.2).
 fn announced_size(header: &[u8]) -> Option<u16> {
+    const NO_OPERATION: u8 = 1;
+    const MSS: u8 = 2;
+
     let header = TcpHeaderSlice::from_slice(header).ok().filter(TcpHeaderSlice::syn)?;
     // The option iterator of etherparse would stop at the first unknown option, such as Multipath TCP.
     let mut options = header.options();
     loop {
         options = match *options {
-            [2, 4, high, low, ..] => return Some(u16::from_be_bytes([high, low])),
-            [1, ..] => options.get(1..)?,
+            [MSS, 4, high, low, ..] => return Some(u16::from_be_bytes([high, low])),
+            [NO_OPERATION, ..] => options.get(1..)?,
             [3..=255, length @ 2..=40, ..] => options.get(usize::from(length)..)?,
             _ => return None,
         };

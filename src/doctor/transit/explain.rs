@@ -1,11 +1,11 @@
 //! Turns the trace of a failed connection into a finding.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use ipvs::{Forward, ServiceId};
 
-use super::firewall::{BlockingRule, Packets, text};
+use super::firewall::{BlockingRule, Packets, Remedy, text};
 use super::packet_trace::{Headers, PacketTrace};
 use super::table::{self, Checkpoint, Mode};
 use super::targets::Target;
@@ -47,6 +47,14 @@ pub(super) struct Explainer<'a> {
     pub(super) drops_untracked: bool,
     /// Whether IPVS has connections of real clients to the target.
     pub(super) has_clients: bool,
+}
+
+/// The part of a firewall that has dropped a packet.
+struct Blocker {
+    description: String,
+    /// Whether it has dropped the packet because conntrack does not know the connection.
+    is_stateful: bool,
+    remedy: Remedy,
 }
 
 impl Explainer<'_> {
@@ -95,9 +103,8 @@ impl Explainer<'_> {
 
     fn diverted(&self, first: &PacketTrace) -> Explanation {
         let Target { server, protocol, .. } = self.target;
-        let Some(to) =
-            first.headers_at(Checkpoint::Routing).map(|it| it.destination).filter(|to| *to != server)
-        else {
+        let destination = first.headers_at(Checkpoint::Routing).map(|headers| headers.destination);
+        let Some(to) = destination.filter(|destination| *destination != server) else {
             let (what, command) = match first.reached() {
                 Some(Checkpoint::Forward) => {
                     ("routing forwards a client's packets past IPVS", self.show_routing())
@@ -106,9 +113,10 @@ impl Explainer<'_> {
             };
             return Explanation::Symptom(self.finding(Code::PacketsDiverted, what, command));
         };
+
         let packets = Packets { protocol: Some(protocol), are_answers: false, endpoints: [server].into() };
         let (by, command) = match self.blocking_rule(first, &["dnat", "redirect"]) {
-            Some(it) => (it.describe(), it.remedy(&packets, Some(Checkpoint::Prerouting)).1),
+            Some(rule) => (rule.describe(), rule.remedy(&packets, Some(Checkpoint::Prerouting)).command),
             None if has_legacy_table(server.is_ipv4(), "nat") => {
                 ("iptables-legacy".into(), packets.iptables("-legacy", "nat", "PREROUTING"))
             }
@@ -120,73 +128,74 @@ impl Explainer<'_> {
 
     /// The first rule with one of these statements that a packet has matched.
     fn blocking_rule<'a>(&'a self, trace: &'a PacketTrace, statements: &[&str]) -> Option<BlockingRule<'a>> {
-        BlockingRule::new(
-            trace.up_to(|it| statements.iter().any(|word| has_word(text(self.rules, it), word)))?,
-            self.rules,
-        )
+        let has_statement = |rule: &str| statements.iter().any(|word| has_word(rule, word));
+        let events = trace.up_to(|event| has_statement(text(self.rules, event)))?;
+        BlockingRule::new(events, self.rules)
     }
 
     fn lost(&self, step: Step, trace: &PacketTrace) -> Explanation {
-        let (hook, server) = (trace.reached(), self.target.server);
+        let hook = trace.reached();
+        let server = self.target.server;
         let code = match step {
             Step::Answer => Code::NatAnswersDropped,
             Step::Fin => Code::FinsDropped,
             Step::First | Step::Ack => Code::PacketsDropped,
         };
         let packets = self.packets(step, trace);
-        let name = match hook {
+        let hook_name = match hook {
             Some(Checkpoint::Departure) => "egress",
             Some(Checkpoint::Ipvs | Checkpoint::Delivery) => "input",
             hook => hook.map_or("ingress", Into::into),
         };
+
         let is_filter = matches!(hook, Some(Checkpoint::Input | Checkpoint::Forward | Checkpoint::Output));
-        let blocking_rule = trace.dropped_in().and_then(|it| BlockingRule::new(it, self.rules));
-        let (by, is_stateful, (own_code, command)) = match &blocking_rule {
-            Some(it) if it.is_proxy() => {
-                return Explanation::Inconclusive(format!("{} answers the handshake", it.describe()));
+        let blocking_rule = trace.dropped_in().and_then(|events| BlockingRule::new(events, self.rules));
+        let Blocker { description, is_stateful, remedy } = match &blocking_rule {
+            Some(rule) if rule.is_proxy() => {
+                return Explanation::Inconclusive(format!("{} answers the handshake", rule.describe()));
             }
-            Some(it) => (it.describe(), it.is_stateful(), it.remedy(&packets, hook)),
-            None if is_filter && has_legacy_table(server.is_ipv4(), "filter") => (
-                "iptables-legacy, whose rules cannot be traced".to_owned(),
-                self.run.host.sysctl("netfilter/nf_conntrack_count") > Some(0),
-                (None, packets.iptables("-legacy", "filter", &name.to_uppercase())),
-            ),
+            Some(rule) => Blocker {
+                description: rule.describe(),
+                is_stateful: rule.is_stateful(),
+                remedy: rule.remedy(&packets, hook),
+            },
+            None if is_filter && has_legacy_table(server.is_ipv4(), "filter") => Blocker {
+                description: "iptables-legacy, whose rules cannot be traced".to_owned(),
+                is_stateful: self.run.host.sysctl("netfilter/nf_conntrack_count") > Some(0),
+                remedy: Remedy::new(packets.iptables("-legacy", "filter", &hook_name.to_uppercase())),
+            },
             None => return self.lost_without_rule(code, step, trace),
         };
-        let mut what = format!("{step} is dropped at {name}, by {by}");
+
+        let mut what = format!("{step} is dropped at {hook_name}, by {description}");
         if step == Step::First {
-            let may_select = blocking_rule.as_ref().is_none_or(BlockingRule::may_select_clients);
-            if may_select && self.has_clients
-                || blocking_rule.is_some_and(|it| it.selects_clients(server.port()))
-            {
+            let may_select_clients = blocking_rule.as_ref().is_none_or(BlockingRule::may_select_clients);
+            let has_admitted_others = may_select_clients && self.has_clients;
+            if has_admitted_others || blocking_rule.is_some_and(|rule| rule.selects_clients(server.port())) {
                 let client = table::client(self.target.ingress.family);
                 return Explanation::Inconclusive(format!(
-                    "the firewall selects clients by address, and drops {client} in {by}"
+                    "the firewall selects clients by address, and drops {client} in {description}"
                 ));
             }
-            what.extend(
-                may_select.then_some("; other rules may admit certain clients, and the command admits all"),
-            );
-        }
-        match self.missing_key().filter(|_| is_stateful && step != Step::First) {
-            Some(key) => {
-                let what = format!(
-                    "{what}; a stateful firewall needs {} = true in [host], on every director",
-                    <&str>::from(key)
-                );
-                Explanation::NeedsKey(
-                    self.finding(code, &what, enable_host_key(&self.run.config, key.into())),
-                    key,
-                )
+            if may_select_clients {
+                what.push_str("; other rules may admit certain clients, and the command admits all");
             }
-            None => Explanation::Cause(self.finding(own_code.unwrap_or(code), &what, command)),
+        } else if is_stateful && let Some(key) = self.missing_key() {
+            let key_name: &str = key.into();
+            let what =
+                format!("{what}; a stateful firewall needs {key_name} = true in [host], on every director");
+            let command = enable_host_key(&self.run.config, key_name);
+            return Explanation::NeedsKey(self.finding(code, &what, command), key);
         }
+        Explanation::Cause(self.finding(remedy.code.unwrap_or(code), &what, remedy.command))
     }
 
     /// The key that reconciles the service with a stateful firewall, unless it is set already or would harm another service.
     fn missing_key(&self) -> Option<Key> {
+        if self.drops_untracked {
+            return None;
+        }
         match self.target.ingress.mode {
-            _ if self.drops_untracked => None,
             Mode::Nat(_) if self.run.host.sysctl("ipv4/vs/conntrack") == Some(0) => Some(Key::Conntrack),
             Mode::Direct(_) if !self.run.config.bypasses_conntrack() => Some(Key::Notrack),
             _ => None,
@@ -198,11 +207,12 @@ impl Explainer<'_> {
             .run
             .kernel
             .interface(self.target.ingress.interface)
-            .map(|it| shell_word(it.as_str()))
+            .map(|name| shell_word(name.as_str()))
             .unwrap_or_default();
         let (place, command) = match trace.reached() {
             Some(Checkpoint::Routing) => {
-                match self.closed_interface(trace).filter(|_| step == Step::Answer) {
+                let disabled_sysctl = if step == Step::Answer { self.closed_interface(trace) } else { None };
+                match disabled_sysctl {
                     Some(sysctl) => (
                         format!("in routing, because {sysctl} is 0"),
                         format!("sysctl -w {}=1", shell_word(&sysctl.to_string())),
@@ -217,7 +227,6 @@ impl Explainer<'_> {
                 format!("at the ingress of {interface}, before prerouting"),
                 format!("tc filter show dev {interface} ingress; nft --handle list ruleset netdev"),
             ),
-
             Some(Checkpoint::Ipvs) => (
                 "in IPVS, which has no available realserver or no route to it".to_owned(),
                 format!("lvsd explain service {}", operand(&self.target.service.name)),
@@ -236,10 +245,15 @@ impl Explainer<'_> {
 
     /// The sysctl that keeps the interface of a realserver's answer from forwarding. Only IPv4 has such a switch.
     fn closed_interface(&self, answer: &PacketTrace) -> Option<Sysctl> {
-        let realserver = Some(answer.headers_at(Checkpoint::Routing)?.source.ip()).filter(IpAddr::is_ipv4)?;
-        let sysctl =
-            Sysctl::Ipv4Forwarding(self.run.kernel.interface(next_hop(realserver, None)?.interface)?.clone());
-        (Sysctls::default().read(&sysctl).ok()? == Some(false.into())).then_some(sysctl)
+        let realserver = answer.headers_at(Checkpoint::Routing)?.source.ip();
+        if !realserver.is_ipv4() {
+            return None;
+        }
+        let hop = next_hop(realserver, None)?;
+        let interface = self.run.kernel.interface(hop.interface)?;
+        let sysctl = Sysctl::Ipv4Forwarding(interface.clone());
+        let is_disabled = Sysctls::default().read(&sysctl).ok()? == Some(false.into());
+        is_disabled.then_some(sysctl)
     }
 
     fn show_routing(&self) -> String {
@@ -251,32 +265,33 @@ impl Explainer<'_> {
     fn packets(&self, step: Step, trace: &PacketTrace) -> Packets {
         let Target { service, server, protocol, .. } = self.target;
         let are_answers = step == Step::Answer;
-        let last = trace.events.iter().rev().find_map(|it| Headers::parse(&it.headers));
-        let Some((last, seen)) = last
-            .map(|it| (it, if are_answers { it.source } else { it.destination }))
-            .filter(|(_, it)| *it != server)
+        let vip_packets = || Packets { protocol: Some(protocol), are_answers, endpoints: [server].into() };
+        let Some(last_headers) = trace.events.iter().rev().find_map(|event| Headers::parse(&event.headers))
         else {
-            return Packets { protocol: Some(protocol), are_answers, endpoints: [server].into() };
+            return vip_packets();
         };
-        let is_alike = |forward| {
-            if last.tcp.is_some() {
-                forward == Forward::Masquerade
-            } else {
-                matches!(forward, Forward::Tunnel(_))
-            }
-        };
-        let alike = service
-            .servers()
-            .filter(|(it, destination)| is_alike(destination.forward) && it.family() == seen.ip().into());
-        let endpoints: BTreeSet<_> = alike
-            .map(|(it, _)| {
-                SocketAddr::new(it.address(), if it.port() == 0 { seen.port() } else { it.port() })
-            })
-            .collect();
-        Packets {
-            protocol: last.tcp.map(|_| protocol),
-            are_answers,
-            endpoints: if endpoints.is_empty() { [seen].into() } else { endpoints },
+        let traced_server = if are_answers { last_headers.source } else { last_headers.destination };
+        if traced_server == server {
+            return vip_packets();
         }
+
+        // The packet has the address of a realserver, because of NAT or because it is the outer packet of a tunnel.
+        let is_tunnel = last_headers.tcp.is_none();
+        let mut endpoints = BTreeSet::new();
+        for (realserver, destination) in service.servers() {
+            let has_same_method = if is_tunnel {
+                matches!(destination.forward, Forward::Tunnel(_))
+            } else {
+                destination.forward == Forward::Masquerade
+            };
+            if has_same_method && realserver.family() == traced_server.ip().into() {
+                let port = if realserver.port() == 0 { traced_server.port() } else { realserver.port() };
+                endpoints.insert(SocketAddr::new(realserver.address(), port));
+            }
+        }
+        if endpoints.is_empty() {
+            endpoints.insert(traced_server);
+        }
+        Packets { protocol: if is_tunnel { None } else { Some(protocol) }, are_answers, endpoints }
     }
 }

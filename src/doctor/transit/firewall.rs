@@ -23,16 +23,15 @@ pub(super) struct Packets {
 }
 
 impl Packets {
-    /// Joins one command for each port, which gets the protocol with the port, and the addresses.
+    /// Joins one shell command for each port. `command` gets the protocol and the port, and the addresses that use this port.
     fn commands(&self, command: impl Fn(Option<(&str, u16)>, Vec<String>) -> String) -> String {
         let mut ports: BTreeMap<_, Vec<String>> = BTreeMap::new();
-        for it in &self.endpoints {
-            ports
-                .entry(self.protocol.map(|protocol| (protocol.name(), it.port())))
-                .or_default()
-                .push(it.ip().to_string());
+        for endpoint in &self.endpoints {
+            let port = self.protocol.map(|protocol| (protocol.name(), endpoint.port()));
+            ports.entry(port).or_default().push(endpoint.ip().to_string());
         }
-        ports.into_iter().map(|(port, addresses)| command(port, addresses)).collect::<Vec<_>>().join(" && ")
+        let commands: Vec<_> = ports.into_iter().map(|(port, addresses)| command(port, addresses)).collect();
+        commands.join(" && ")
     }
 
     fn address(&self) -> IpAddr {
@@ -44,9 +43,10 @@ impl Packets {
     }
 
     fn nft(&self, ChainId { family, table, name }: &ChainId) -> String {
-        let (ip, side) = (ip_keyword(self.address().into()), self.side());
+        let ip = ip_keyword(self.address().into());
+        let side = self.side();
         // Shell quotes would not protect names from nft's own parser.
-        if ![table, name].iter().all(|it| shell_word(it) == it.as_str()) {
+        if ![table, name].iter().all(|word| shell_word(word) == word.as_str()) {
             return "nft --handle list ruleset".to_owned();
         }
         self.commands(|port, addresses| {
@@ -61,7 +61,8 @@ impl Packets {
 
     /// `variant` is empty or `-legacy`.
     pub(super) fn iptables(&self, variant: &str, table: &str, chain: &str) -> String {
-        let (ip, side) = (ip_keyword(self.address().into()), self.side());
+        let ip = ip_keyword(self.address().into());
+        let side = self.side();
         let table = if table == "filter" { String::new() } else { format!(" -t {table}") };
         self.commands(|port, addresses| {
             let port = port
@@ -81,11 +82,9 @@ impl Packets {
         self.commands(|port, addresses| {
             let port =
                 port.map(|(protocol, port)| format!(" port {port} proto {protocol}")).unwrap_or_default();
-            addresses
-                .iter()
-                .map(|it| format!("ufw {rule} {side} {it}{port}"))
-                .collect::<Vec<_>>()
-                .join(" && ")
+            let commands: Vec<_> =
+                addresses.iter().map(|address| format!("ufw {rule} {side} {address}{port}")).collect();
+            commands.join(" && ")
         })
     }
 
@@ -94,6 +93,19 @@ impl Packets {
             let (protocol, port) = port.unwrap_or_default();
             firewalld_command(&format!("--zone={}", shell_word(zone)), port, protocol)
         })
+    }
+}
+
+/// How an operator makes a firewall accept packets.
+pub(super) struct Remedy {
+    /// The code of the finding, if the fault has one of its own.
+    pub(super) code: Option<Code>,
+    pub(super) command: String,
+}
+
+impl Remedy {
+    pub(super) const fn new(command: String) -> Self {
+        Self { code: None, command }
     }
 }
 
@@ -124,44 +136,52 @@ impl<'a> BlockingRule<'a> {
     }
 
     fn visited(&self) -> impl Iterator<Item = &str> {
-        self.events.iter().map(|it| it.chain.name.as_str())
+        self.events.iter().map(|event| event.chain.name.as_str())
     }
 
     /// Whether the packet was dropped because conntrack does not know its connection.
     pub(super) fn is_stateful(&self) -> bool {
         let is_default =
-            !["daddr", "dport", "saddr", "sport", "flags"].iter().any(|it| has_word(self.rule(), it));
+            !["daddr", "dport", "saddr", "sport", "flags"].iter().any(|word| has_word(self.rule(), word));
         // Docker accepts established connections only on its own interfaces.
         let accepts_established = |rule: &String| has_word(rule, "established") && !rule.contains("ifname");
-        let mut visited = self.events.iter().filter_map(|it| self.rules.0.get(&it.chain));
+        let mut visited = self.events.iter().filter_map(|event| self.rules.0.get(&event.chain));
         has_word(self.rule(), "ct")
-            || is_default && visited.any(|chain| chain.rules.values().any(accepts_established))
+            || (is_default && visited.any(|chain| chain.rules.values().any(accepts_established)))
     }
 
     /// Whether the firewall admits some clients to this port by their address, so that the probe's loss says nothing about them.
     pub(super) fn selects_clients(&self, port: u16) -> bool {
-        let table: Vec<_> = self.rules.rules().filter(|(chain, _)| chain.is_in_table_of(self.base)).collect();
-        // firewalld calls the chain of a zone, whose name begins the names of the zone's other chains.
-        let called: BTreeSet<_> = table
-            .iter()
-            .filter(|(_, it)| by_source(it))
-            .filter_map(|(_, it)| it.rsplit(' ').next())
-            .collect();
-        let admits = |(chain, rule): &(&ChainId, &str)| {
-            has_port(rule, port)
-                && has_word(rule, "accept")
-                && (by_source(rule) || called.iter().any(|it| chain.name.starts_with(it)))
-        };
-        let leads_here = |rule: &str| rule.ends_with(&self.last.chain.name) && by_source(rule);
+        let last_chain = &self.last.chain.name;
+        let jumps_here_by_source = |rule: &str| rule.ends_with(last_chain) && by_source(rule);
         by_source(self.rule())
-            || self.events.iter().any(|it| leads_here(text(self.rules, it)))
-            || self.last.chain.name.ends_with("user-limit")
-            || table.iter().any(admits)
+            || self.events.iter().any(|event| jumps_here_by_source(text(self.rules, event)))
+            || last_chain.ends_with("user-limit")
+            || self.table_admits_by_source(port)
+    }
+
+    /// Whether a rule in the same table accepts this port only from certain source addresses.
+    fn table_admits_by_source(&self, port: u16) -> bool {
+        let table: Vec<_> = self.rules.rules().filter(|(chain, _)| chain.is_in_table_of(self.base)).collect();
+        // The last word of a jump is its target.
+        let jump_targets: BTreeSet<_> = table
+            .iter()
+            .filter(|(_, rule)| by_source(rule))
+            .filter_map(|(_, rule)| rule.rsplit(' ').next())
+            .collect();
+        // firewalld jumps to the chain of a zone, whose name is a prefix of the names of the zone's other chains.
+        let is_reached_by_source =
+            |chain: &ChainId| jump_targets.iter().any(|target| chain.name.starts_with(target));
+
+        table.iter().any(|(chain, rule)| {
+            let accepts_port = has_port(rule, port) && has_word(rule, "accept");
+            accepts_port && (by_source(rule) || is_reached_by_source(chain))
+        })
     }
 
     /// Whether any rule on the packet's way depends on its source. Such a rule can admit all clients, or only an administrator.
     pub(super) fn may_select_clients(&self) -> bool {
-        let visited = self.events.iter().filter_map(|it| self.rules.0.get(&it.chain));
+        let visited = self.events.iter().filter_map(|event| self.rules.0.get(&event.chain));
         visited.flat_map(|chain| chain.rules.values()).any(|rule| by_source(rule))
     }
 
@@ -170,32 +190,43 @@ impl<'a> BlockingRule<'a> {
         has_word(self.rule(), "synproxy")
     }
 
-    /// The command that lets the packets pass, and the code if the fault has one of its own.
-    pub(super) fn remedy(&self, packets: &Packets, hook: Option<Checkpoint>) -> (Option<Code>, String) {
+    /// The command that lets the packets pass, for the program that manages this rule.
+    pub(super) fn remedy(&self, packets: &Packets, hook: Option<Checkpoint>) -> Remedy {
         let ChainId { family, table, name } = self.base;
-        let zone = self
-            .visited()
-            .find_map(|it| it.strip_prefix("filter_IN_").filter(|it| !it.starts_with("policy_")));
+        if table == "firewalld" {
+            return self.firewalld_remedy(packets);
+        }
+
         let is_iptables = ["ip", "ip6"].contains(&family.as_str())
             && ["filter", "nat", "mangle", "raw", "security"].contains(&table.as_str())
             && ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"].contains(&name.as_str());
-        // Opening the port helps only if the packet has reached the zone's `allow` chain, which follows its `deny` chain.
-        if let Some(zone) = zone.filter(|zone| {
-            table == "firewalld" && self.visited().any(|it| it == format!("filter_IN_{zone}_allow"))
-        }) {
-            (Some(Code::FirewalldBlocksPort), packets.firewalld(zone))
-        } else if table == "firewalld" {
-            // firewalld refuses or removes rules of others in its table.
-            (None, "firewall-cmd --list-all-zones; firewall-cmd --list-all-policies".to_owned())
-        } else if !is_iptables {
-            (None, packets.nft(self.base))
-        } else if self.visited().any(|it| it.starts_with("ufw") && it.contains("-user-")) {
-            (None, packets.ufw(hook))
-        } else if self.visited().any(|it| it == "DOCKER-USER") {
-            (Some(Code::DockerDropsForwarding), packets.iptables("", table, "DOCKER-USER"))
+        if !is_iptables {
+            Remedy::new(packets.nft(self.base))
+        } else if self.visited().any(|chain| chain.starts_with("ufw") && chain.contains("-user-")) {
+            Remedy::new(packets.ufw(hook))
+        } else if self.visited().any(|chain| chain == "DOCKER-USER") {
+            Remedy {
+                code: Some(Code::DockerDropsForwarding),
+                command: packets.iptables("", table, "DOCKER-USER"),
+            }
         } else {
-            (None, packets.iptables("", table, name))
+            Remedy::new(packets.iptables("", table, name))
         }
+    }
+
+    fn firewalld_remedy(&self, packets: &Packets) -> Remedy {
+        let zone = self
+            .visited()
+            .filter_map(|chain| chain.strip_prefix("filter_IN_"))
+            .find(|name| !name.starts_with("policy_"));
+        // Opening the port helps only if the packet has reached the zone's `allow` chain, which follows its `deny` chain.
+        if let Some(zone) = zone
+            && self.visited().any(|chain| chain == format!("filter_IN_{zone}_allow"))
+        {
+            return Remedy { code: Some(Code::FirewalldBlocksPort), command: packets.firewalld(zone) };
+        }
+        // firewalld refuses or removes rules of others in its table.
+        Remedy::new("firewall-cmd --list-all-zones; firewall-cmd --list-all-policies".to_owned())
     }
 }
 
@@ -207,7 +238,7 @@ pub(super) fn text<'a>(rules: &'a ForeignRules, event: &Event) -> &'a str {
 /// Whether a rule names a destination port, alone or in a range.
 pub(super) fn has_port(rule: &str, port: u16) -> bool {
     rule.split_once("dport")
-        .is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(|it| is_in_range(it, port)))
+        .is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(|range| is_in_range(range, port)))
 }
 
 /// Whether a rule matches source addresses other than link-local ones.

@@ -74,11 +74,15 @@ impl Checkpoint {
 
     /// Answers are recognised by their acknowledgement number, since source NAT can give them any address and port.
     fn rules(self, family: Family, mode: Mode, sequence: u32) -> Vec<String> {
-        let (ip, client) = (ip_keyword(family), client(family));
-        let (request, syn_ack) = (format!("{ip} saddr {client}"), format!("tcp ackseq {sequence}"));
+        let ip = ip_keyword(family);
+        let client = client(family);
+        let request = format!("{ip} saddr {client}");
+        let syn_ack = format!("tcp ackseq {sequence}");
         let answer = format!("tcp ackseq {{ {sequence}, {} }}", sequence.wrapping_add(1));
         let mut rules = match self {
-            Self::Prerouting => [&request, &syn_ack].map(|it| format!("{it} meta nftrace set 1")).to_vec(),
+            Self::Prerouting => {
+                vec![format!("{request} meta nftrace set 1"), format!("{syn_ack} meta nftrace set 1")]
+            }
             // If the scheduler selects direct routing or a tunnel instead of NAT, the realserver would answer past this director.
             Self::Departure => vec![
                 format!("{ip} daddr {client} drop"),
@@ -89,7 +93,8 @@ impl Checkpoint {
             Self::Forward => vec![format!("{request} drop")],
             _ => Vec::new(),
         };
-        rules.extend(match (self, mode) {
+
+        let rule_of_mode = match (self, mode) {
             (Self::Prerouting, Mode::Direct(source)) => Some(format!("{ip} daddr {source} {answer} drop")),
             (Self::Prerouting, Mode::Nat(source)) => {
                 Some(format!("{ip} daddr {source} {answer} {ip} daddr set {client}"))
@@ -101,7 +106,8 @@ impl Checkpoint {
                 Some(format!("{request} {ip} saddr set {source}"))
             }
             _ => None,
-        });
+        };
+        rules.extend(rule_of_mode);
         rules
     }
 }
@@ -118,14 +124,17 @@ impl Table {
             nft::deletion(NAME)
         );
         for &checkpoint in Checkpoint::VARIANTS {
-            let (name, (hook, priority)) = (<&str>::from(checkpoint), checkpoint.hook());
+            let name = <&str>::from(checkpoint);
+            let (hook, priority) = checkpoint.hook();
             let _ = writeln!(script, "chain {name} {{\ntype filter hook {hook} priority {priority};");
             for rule in checkpoint.rules(family, mode, sequence) {
                 let _ = writeln!(script, "meta pkttype @alive {rule}");
             }
             script.push_str("}\n");
         }
-        nft::run(&["-f", "-"], &(script + "}\n")).map(|_| Self)
+        script.push_str("}\n");
+        nft::run(&["-f", "-"], &script)?;
+        Ok(Self)
     }
 }
 
