@@ -165,7 +165,7 @@ struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        drop(fs::remove_file(&self.0));
+        let _ = fs::remove_file(&self.0);
     }
 }
 
@@ -285,15 +285,21 @@ pub async fn serve_status(
             .layer(middleware::from_fn(origin::require_same)),
         None => reading.into_router(),
     };
+
+    // The layer that is added last runs first: host name, then password, then origin.
     if let Some(credentials) = &credentials {
         router = authentication::require(router, credentials, status.tokens.clone());
     }
     if credentials.is_none() || status.has_actions() {
         let certificate = certificate.as_ref().map(Certificate::end_entity);
         let names = host::KnownNames { patterns: names, certificate, status: Some(status) };
-        let require = if credentials.is_some() { host::require_for_actions } else { host::require };
-        router = require(router, names);
+        router = if credentials.is_some() {
+            host::require_for_actions(router, names)
+        } else {
+            host::require(router, names)
+        };
     }
+
     serve(listener, with_headers(router), REMOTE, certificate, end).await;
 }
 
@@ -374,7 +380,7 @@ async fn ask<T>(
 ) -> Result<T, Failure> {
     let (reply, result) = oneshot::channel();
     // If the director has stopped, `reply` is dropped, which is detected below.
-    drop(director.send(request(reply)).await);
+    let _ = director.send(request(reply)).await;
     answer_of(result.await.map_err(|_| ShuttingDown))
 }
 

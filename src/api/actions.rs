@@ -32,15 +32,21 @@ struct ReleaseQuery {
     dry_run: bool,
 }
 
-/// What keeps strangers from acting.
+/// How a server authorises actions.
 #[derive(Clone)]
 pub(super) enum Guard {
     SocketPermissions,
     Tokens(Arc<Tokens>),
 }
 
-/// Turns a query and the caller's name into a command, and says whether it is a dry run.
-type Parse<Q> = fn(Q, Option<String>) -> Result<(OperatorCommand, bool), String>;
+/// What a request asks for.
+struct Action {
+    command: OperatorCommand,
+    dry_run: bool,
+}
+
+/// Turns a query and the caller's name into an action.
+type Parse<Q> = fn(Q, Option<String>) -> Result<Action, String>;
 
 pub(super) fn router(director: mpsc::Sender<Request>, guard: Guard) -> ApiRouter {
     let [realserver, node, move_vip, release] = PATHS;
@@ -50,18 +56,19 @@ pub(super) fn router(director: mpsc::Sender<Request>, guard: Guard) -> ApiRouter
             "Drains, disables or enables a realserver, or sets its weight. On the control socket, the header `From` names the user",
             |query: OverrideQuery, user| {
                 let dry_run = query.dry_run;
-                Ok((OperatorCommand::Override(realserver::command(query, user)?), dry_run))
+                let command = OperatorCommand::Override(realserver::command(query, user)?);
+                Ok(Action { command, dry_run })
             },
         )
         .action(node, "Puts a node into standby, or brings it back online", |NodeQuery { node, standby, dry_run }, _| {
-            Ok((OperatorCommand::Standby { node, standby }, dry_run))
+            Ok(Action { command: OperatorCommand::Standby { node, standby }, dry_run })
         })
         .action(move_vip, "Moves a VIP to another node, and keeps it there", |MoveQuery { vip, node, dry_run }, _| {
             let target = node.map_or(MoveTarget::Elsewhere, MoveTarget::Node);
-            Ok((OperatorCommand::Move { vip, target }, dry_run))
+            Ok(Action { command: OperatorCommand::Move { vip, target }, dry_run })
         })
         .action(release, "Lets the cluster place a VIP again that was moved", |ReleaseQuery { vip, dry_run }, _| {
-            Ok((OperatorCommand::Move { vip, target: MoveTarget::Anywhere }, dry_run))
+            Ok(Action { command: OperatorCommand::Move { vip, target: MoveTarget::Anywhere }, dry_run })
         })
         .with_state((director, guard))
 }
@@ -79,7 +86,9 @@ impl ApiRouter<(mpsc::Sender<Request>, Guard)> {
                                   headers: HeaderMap|
                     -> axum::response::Result<_> {
             let token = guard.admit(&headers, &connection).await?;
-            let (command, dry_run) = parse(Query::try_from_uri(&uri)?.0, user(&headers)).map_err(refused)?;
+            let Query(query) = Query::try_from_uri(&uri)?;
+            let Action { command, dry_run } = parse(query, user(&headers)).map_err(refused)?;
+
             let reply = if dry_run {
                 let Prediction { effects, warnings, .. } =
                     predict(&director, command, token.as_ref()).await?;
@@ -122,20 +131,22 @@ pub(super) async fn run(
     token: Option<&Token>,
 ) -> Result<OverrideReply, Failure> {
     authorize(token, &command)?;
-    let token = token.map(|it| it.name.clone());
+    let token_name = token.map(|token| token.name.clone());
     let message = match command {
         OperatorCommand::Override(mut command) => {
-            // The header `From` cannot imitate this name, which has a space.
-            command.user = token.as_ref().map(|name| format!("token {name}")).or(command.user);
+            if let Some(name) = &token_name {
+                // The header `From` cannot imitate this name, which has a space.
+                command.user = Some(format!("token {name}"));
+            }
             let Overridden { done, message, warnings } =
-                ask(director, |reply| Request::SetOverride { command, token, reply }).await?;
+                ask(director, |reply| Request::SetOverride { command, token: token_name, reply }).await?;
             return Ok(OverrideReply { done, message, warnings });
         }
         OperatorCommand::Standby { node, standby } => {
-            ask(director, |reply| Request::SetStandby { node, standby, token, reply }).await?
+            ask(director, |reply| Request::SetStandby { node, standby, token: token_name, reply }).await?
         }
         OperatorCommand::Move { vip, target } => {
-            ask(director, |reply| Request::MoveVip { vip, target, token, reply }).await?
+            ask(director, |reply| Request::MoveVip { vip, target, token: token_name, reply }).await?
         }
     };
     Ok(OverrideReply { done: true, message, warnings: Vec::new() })
@@ -151,7 +162,7 @@ fn authorize(token: Option<&Token>, command: &OperatorCommand) -> Result<(), Fai
             OperatorCommand::Override(OverrideCommand { service, is_local: false, .. }),
         ) => {
             // An override without a service also applies to services that get the realserver later.
-            if services.is_empty() || service.as_ref().is_some_and(|it| services.contains(it)) {
+            if services.is_empty() || service.as_ref().is_some_and(|service| services.contains(service)) {
                 return Ok(());
             }
             "is only for some services; name one of them in `service`, or use another token"

@@ -59,48 +59,56 @@ async fn allow(
             "a change may still have to be undone; run `lvsd confirm` or `lvsd rollback` first".to_owned(),
         ));
     }
-    let (message, fingerprint) =
+
+    let Outcome { message, fingerprint } =
         change_pins(rollout.calls(), &founder, query).await.map_err(|error| refused(format!("{error:#}")))?;
-    let file = std::path::absolute(rollout.file())
-        .unwrap_or_else(|_| rollout.file().to_owned())
-        .display()
-        .to_string();
-    Ok(Json(AllowApplyReply { done: true, message, fingerprint, file: Some(file) }))
+    let file = std::path::absolute(rollout.file()).unwrap_or_else(|_| rollout.file().to_owned());
+    Ok(Json(AllowApplyReply { done: true, message, fingerprint, file: Some(file.display().to_string()) }))
 }
 
-/// Returns the message and the fingerprint.
+struct Outcome {
+    message: String,
+    fingerprint: Option<String>,
+}
+
 async fn change_pins(
     calls: Option<&Calls>,
     founder: &Founder,
     query: AllowApplyQuery,
-) -> anyhow::Result<(String, Option<String>)> {
+) -> anyhow::Result<Outcome> {
     let AllowApplyQuery { fingerprint: expected, print, without, off } = query;
-    let without: Vec<_> = without.iter().flat_map(|it| it.split(',')).collect();
-    ensure!(
-        !off || !print && expected.is_none() && without.is_empty(),
-        "`off` cannot be combined with other parameters"
-    );
+    let without: Vec<_> = without.iter().flat_map(|names| names.split(',')).collect();
+    if off {
+        ensure!(
+            !print && expected.is_none() && without.is_empty(),
+            "`off` cannot be combined with other parameters"
+        );
+    }
+
     let Some(calls) = calls else {
         ensure!(expected.is_none(), "this director is not in a cluster; leave the fingerprint out");
         ensure!(without.is_empty(), "this director is not in a cluster; leave --without out");
-        return Ok(("this director is not in a cluster, so it pins no keys".to_owned(), None));
+        let message = "this director is not in a cluster, so it pins no keys".to_owned();
+        return Ok(Outcome { message, fingerprint: None });
     };
     if off {
         calls.unpin().await?;
-        return Ok(("apply is turned off on this node".to_owned(), None));
+        return Ok(Outcome { message: "apply is turned off on this node".to_owned(), fingerprint: None });
     }
+
     let pins =
         collect_keys(calls, founder, &without).await.map_err(|error| error.context("nothing was pinned"))?;
     let fingerprint = pins.fingerprint();
     ensure!(
-        expected.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(&fingerprint)),
+        expected.as_ref().is_none_or(|expected| expected.eq_ignore_ascii_case(&fingerprint)),
         "nothing was pinned: the fingerprint does not match the keys that this node sees. If you have copied it \
          correctly, with the same --without, a key has changed or is forged: run `lvsd allow-apply --off` on the nodes that are already set \
          up, and compare `lvsd allow-apply --print` on all nodes"
     );
     if print {
-        return Ok((fingerprint.clone(), Some(fingerprint)));
+        return Ok(Outcome { message: fingerprint.clone(), fingerprint: Some(fingerprint) });
     }
+
     calls.pin(pins).await?;
     let message = if expected.is_some() {
         "apply is turned on for this node".to_owned()
@@ -110,13 +118,13 @@ async fn change_pins(
             without_options(&without)
         )
     };
-    Ok((message, Some(fingerprint)))
+    Ok(Outcome { message, fingerprint: Some(fingerprint) })
 }
 
 async fn collect_keys(calls: &Calls, founder: &Founder, without: &[&str]) -> anyhow::Result<Pins> {
     for node in without {
         ensure!(
-            founder.silent_nodes().await.iter().any(|it| it.eq_ignore_ascii_case(node)),
+            founder.silent_nodes().await.iter().any(|silent| silent.eq_ignore_ascii_case(node)),
             "{node:?} is heard, or is no member; --without is only for dead nodes, which `lvsd status` shows"
         );
     }
@@ -124,6 +132,8 @@ async fn collect_keys(calls: &Calls, founder: &Founder, without: &[&str]) -> any
         Ok(pins) => return Ok(pins),
         Err(error) => error,
     };
+
+    // Suggest `--without` only if it would leave out further nodes.
     let silent = founder.silent_nodes().await;
     if silent.len() <= without.len() {
         return Err(error);
@@ -135,5 +145,5 @@ async fn collect_keys(calls: &Calls, founder: &Founder, without: &[&str]) -> any
 }
 
 fn without_options(nodes: &[impl AsRef<str>]) -> String {
-    nodes.iter().flat_map(|it| [" --without ", it.as_ref()]).collect()
+    nodes.iter().flat_map(|node| [" --without ", node.as_ref()]).collect()
 }

@@ -27,11 +27,15 @@ pub(super) fn require(
     let expected = digest(&BASE64_STANDARD.encode(format!("{user}:{}", password.expose())));
     router.layer(middleware::from_fn(
         move |Extension(connection): Extension<StreamFlag>, request: Request, next: Next| {
-            let (tokens, path, headers) = (tokens.clone(), request.uri().path(), request.headers());
-            let is_exempt =
-                [ALIVE, READY].contains(&path) || tokens.is_some() && actions::PATHS.contains(&path);
+            let tokens = tokens.clone();
+            let path = request.uri().path();
+            let headers = request.headers();
+            let is_probe = [ALIVE, READY].contains(&path);
+            let is_action = tokens.is_some() && actions::PATHS.contains(&path);
+            let is_exempt = is_probe || is_action;
             let has_password = authorization(headers, "basic").is_some_and(|given| digest(given) == expected);
             let token = authorization(headers, "bearer").map(TokenDigest::of);
+
             async move {
                 if !is_exempt && !has_password {
                     let Some((tokens, token)) = tokens.zip(token) else { return unauthorized() };

@@ -32,7 +32,8 @@ impl Caller {
 
 /// The name that the caller gives for the records. That name grants no rights.
 pub(super) fn user(headers: &HeaderMap) -> Option<String> {
-    Some(headers.get(FROM)?.to_str().ok()?.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect())
+    let name = headers.get(FROM)?.to_str().ok()?;
+    Some(name.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect())
 }
 
 /// The credentials in the header `Authorization`, if it has this scheme.

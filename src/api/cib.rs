@@ -119,17 +119,15 @@ async fn explain(
     State(control): State<Control>,
     Query(ExplainQuery { vip, without }): Query<ExplainQuery>,
 ) -> Result<Json<Vec<Explanation>>, Failure> {
-    let CibSession { state, names, .. } = control.request(|reply| Request::OpenCib { reply }).await?;
-    let state = match &without {
-        None => state,
-        Some(name) => match names.node_named(name) {
-            Some(node) => state.without(node),
-            None => return Err(unknown("node", name, names.nodes())),
-        },
-    };
+    let CibSession { mut state, names, .. } = control.request(|reply| Request::OpenCib { reply }).await?;
+    if let Some(name) = &without {
+        let node = names.node_named(name).ok_or_else(|| unknown("node", name, names.nodes()))?;
+        state = state.without(node);
+    }
+
     let mut explanations = state.explain();
     if let Some(name) = vip {
-        if names.routed_vips().any(|known| known == name) {
+        if names.routed_vips().any(|routed| routed == name) {
             return Err(refused(format!("vip {name} is routed: /v1/status has its state at each director")));
         }
         if !explanations.iter().any(|explanation| explanation.vip == name) {
@@ -154,7 +152,9 @@ async fn replace(
     text: Bytes,
 ) -> Result<(StatusCode, Json<Replaced>), Failure> {
     let session = control.request(|reply| Request::OpenCib { reply }).await?;
-    let (state, source, expected) = (session.state.clone(), query.source, query.if_version);
+    let state = session.state.clone();
+    let source = query.source;
+    let expected = query.if_version;
     // Validating a large cluster document (CIB) would block the async runtime.
     let checked =
         tokio::task::spawn_blocking(move || state.check_replacement(&text, source, control.xml, expected))
@@ -168,6 +168,7 @@ async fn replace(
         Ok(Err(error)) => return failed(error.to_string()),
         Err(error) => return failed(format!("the document could not be checked: {error}")),
     };
+
     let result = apply(session, &replacement, &query).await;
     let status = if result.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
     let replaced = Replaced {

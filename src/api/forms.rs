@@ -94,8 +94,8 @@ pub(super) fn router(api: StatusApi, director: mpsc::Sender<Request>, tokens: Ar
                                  Path(name),
                                  Extension(connection): Extension<StreamFlag>,
                                  body: Bytes| {
-            let (subject, fields) =
-                (Subject { kind, name }, serde_urlencoded::from_bytes::<Fields>(&body).unwrap_or_default());
+            let subject = Subject { kind, name };
+            let fields = serde_urlencoded::from_bytes::<Fields>(&body).unwrap_or_default();
             let step = if fields.ticket.is_empty() {
                 forms.predict(&subject, &fields, &connection).await
             } else {
@@ -119,6 +119,7 @@ impl Forms {
         let token = self.tokens.admit(TokenDigest::of(&fields.token), connection).await?;
         let mut command = fields.command(subject).map_err(|why| failure(StatusCode::BAD_REQUEST, why))?;
         let prediction = actions::predict(&self.director, command.clone(), Some(&token)).await?;
+
         // The best other director can be a different one by the time of the confirmation.
         if let OperatorCommand::Move { target, .. } = &mut command
             && *target == MoveTarget::Elsewhere
@@ -126,6 +127,7 @@ impl Forms {
         {
             *target = MoveTarget::Node(node.clone());
         }
+
         let random = generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| {
             failure(StatusCode::SERVICE_UNAVAILABLE, "the kernel gave no random numbers; try again")
         })?;
@@ -155,8 +157,8 @@ impl Forms {
 
     fn take_ticket(&self, digest: TokenDigest) -> Option<Ticket> {
         let mut tickets = lock(&self.tickets);
-        let index = tickets.iter().position(|it| it.digest == digest)?;
-        tickets.remove(index).filter(|it| it.issued.elapsed() < TICKET_LIFETIME)
+        let index = tickets.iter().position(|ticket| ticket.digest == digest)?;
+        tickets.remove(index).filter(|ticket| ticket.issued.elapsed() < TICKET_LIFETIME)
     }
 
     async fn show(&self, subject: Subject, fields: Fields, step: Result<Step, Failure>) -> Response {
@@ -169,6 +171,7 @@ impl Forms {
             }
             Err((code, Json(reply))) => (code, Step::Choose(Some(reply.message))),
         };
+
         let status = self.api.status().await;
         render(move || {
             let explanation = status.explain(&subject, Timestamp::now());
@@ -192,27 +195,16 @@ impl Forms {
 
 impl Fields {
     fn command(&self, Subject { kind, name }: &Subject) -> Result<OperatorCommand, String> {
-        let filled = |text: &str| Some(text.trim().to_owned()).filter(|it| !it.is_empty());
         Ok(match (kind, self.action.as_str()) {
-            (SubjectKind::Realserver, action @ ("drain" | "enable" | "weight")) => {
-                let (service, realserver) =
-                    name.split_once('/').ok_or("name the realserver as SERVICE/NAME")?;
-                let weight = (action == "weight").then(|| self.weight.trim().parse()).transpose();
-                let query = OverrideQuery {
-                    service: Some(service.to_owned()),
-                    realserver: realserver.to_owned(),
-                    state: (action == "drain").then_some(RealserverState::Drain),
-                    weight: weight.map_err(|_| "enter the new weight as a whole number, such as 5")?,
-                    duration: filled(&self.duration).filter(|_| action != "enable"),
-                    ..OverrideQuery::default()
-                };
+            (SubjectKind::Realserver, "drain" | "enable" | "weight") => {
+                let query = self.override_query(name)?;
                 OperatorCommand::Override(realserver::command(query, None)?)
             }
             (SubjectKind::Node, action @ ("standby" | "online")) => {
                 OperatorCommand::Standby { node: Some(name.clone()), standby: action == "standby" }
             }
             (SubjectKind::Vip, "move") => {
-                let target = filled(&self.node).map_or(MoveTarget::Elsewhere, MoveTarget::Node);
+                let target = non_empty(&self.node).map_or(MoveTarget::Elsewhere, MoveTarget::Node);
                 OperatorCommand::Move { vip: name.clone(), target }
             }
             (SubjectKind::Vip, "release") => {
@@ -221,20 +213,52 @@ impl Fields {
             _ => return Err("choose one of the actions".to_owned()),
         })
     }
+
+    fn override_query(&self, name: &str) -> Result<OverrideQuery, &'static str> {
+        let (service, realserver) = name.split_once('/').ok_or("name the realserver as SERVICE/NAME")?;
+        let mut query = OverrideQuery {
+            service: Some(service.to_owned()),
+            realserver: realserver.to_owned(),
+            ..OverrideQuery::default()
+        };
+        if self.action == "drain" {
+            query.state = Some(RealserverState::Drain);
+        }
+        if self.action == "weight" {
+            let weight = self
+                .weight
+                .trim()
+                .parse()
+                .map_err(|_| "enter the new weight as a whole number, such as 5")?;
+            query.weight = Some(weight);
+        }
+        if self.action != "enable" {
+            query.duration = non_empty(&self.duration);
+        }
+        Ok(query)
+    }
+}
+
+/// The trimmed text of a form field, unless it is empty.
+fn non_empty(field: &str) -> Option<String> {
+    let text = field.trim();
+    if text.is_empty() { None } else { Some(text.to_owned()) }
 }
 
 impl FormPage<'_> {
     /// A standalone director is not among the nodes of its status, but its standby withdraws routed VIPs.
     fn exists(&self) -> bool {
-        self.explanation.is_some()
-            || self.subject.kind == SubjectKind::Node && self.subject.name == self.status.node
+        let is_this_node = self.subject.kind == SubjectKind::Node && self.subject.name == self.status.node;
+        self.explanation.is_some() || is_this_node
     }
 
     /// Why the page has no form.
     fn obstacle(&self) -> Option<String> {
-        let is_routed = self.status.routed_vips.iter().any(|it| it.name == self.subject.name);
+        if !self.exists() {
+            return Some(self.status.missing(self.subject));
+        }
+        let is_routed = self.status.routed_vips.iter().any(|vip| vip.name == self.subject.name);
         match self.subject.kind {
-            _ if !self.exists() => Some(self.status.missing(self.subject)),
             SubjectKind::Vip if is_routed => Some(
                 "A routed VIP has no owner. To withdraw it from a director, put that node into standby."
                     .to_owned(),
@@ -247,7 +271,7 @@ impl FormPage<'_> {
     }
 
     fn directors(&self) -> Vec<&String> {
-        let nodes = self.status.cluster.iter().flat_map(|it| &it.nodes);
-        nodes.filter(|it| it.role == "director").map(|it| &it.name).collect()
+        let nodes = self.status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        nodes.filter(|node| node.role == "director").map(|node| &node.name).collect()
     }
 }

@@ -68,7 +68,7 @@ async fn init(
     caller.require_root("found a cluster")?;
     let parse =
         |link: &str| link.parse().map_err(|_| refused(format!("links: {link:?} is not an IP address")));
-    let links = links.iter().flat_map(|it| it.split(',')).map(parse).collect::<Result<_, _>>()?;
+    let links = links.iter().flat_map(|list| list.split(',')).map(parse).collect::<Result<_, _>>()?;
     run(founder, Founding::Init { name, links }, yes).await
 }
 
@@ -84,7 +84,8 @@ async fn recover(
 async fn run(founder: Arc<Founder>, command: Founding, yes: bool) -> Result<Json<FoundingReply>, Failure> {
     let file = std::path::absolute(founder.file()).unwrap_or_else(|_| founder.file().to_owned());
     let reply = FoundingReply { done: true, file: file.display().to_string(), ..FoundingReply::default() };
-    Ok(Json(match founder.run(command, yes).await.map_err(|error| refused(format!("{error:#}")))? {
+    let progress = founder.run(command, yes).await.map_err(|error| refused(format!("{error:#}")))?;
+    Ok(Json(match progress {
         Progress::Possible(warnings) => {
             FoundingReply { message: "nothing has changed yet".to_owned(), warnings, ..reply }
         }

@@ -34,19 +34,25 @@ impl KnownNames {
     async fn contains(&self, host: &str) -> bool {
         let matches = |pattern: &str| {
             let pattern = pattern.trim_end_matches('.').to_ascii_lowercase();
-            pattern.strip_prefix('*').map_or(pattern == host, |suffix| host.ends_with(suffix))
+            match pattern.strip_prefix('*') {
+                Some(suffix) => host.ends_with(suffix),
+                None => pattern == host,
+            }
         };
         host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || self.patterns.iter().map(String::as_str).chain(["localhost"]).any(matches)
             || self.status.as_ref().is_some_and(|status| status.has_node(host))
-            || self.is_certified(host).is_some()
+            || self.is_certified(host)
             || host_name::qualified().await.is_some_and(|name| matches(&name))
     }
 
-    fn is_certified(&self, host: &str) -> Option<()> {
-        let current = self.certificate.as_ref()?.borrow();
-        let certificate = ParsedCertificate::try_from(current.as_ref()?).ok()?;
-        verify_server_name(&certificate, &ServerName::try_from(host).ok()?).ok()
+    /// Whether the server's certificate is valid for this host name.
+    fn is_certified(&self, host: &str) -> bool {
+        let Some(receiver) = &self.certificate else { return false };
+        let current = receiver.borrow();
+        let Some(der) = current.as_ref() else { return false };
+        let Ok(certificate) = ParsedCertificate::try_from(der) else { return false };
+        ServerName::try_from(host).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
     }
 }
 
@@ -54,7 +60,7 @@ pub(super) fn require(router: Router, names: KnownNames) -> Router {
     require_unless(router, names, is_for_all_names)
 }
 
-/// For a page with a password, which protects reading: a browser does not send it to another name.
+/// Checks only actions. This suffices if reading needs a password, since a browser does not send the password to another host name.
 pub(super) fn require_for_actions(router: Router, names: KnownNames) -> Router {
     require_unless(router, names, |request| request.method().is_safe())
 }
@@ -65,16 +71,17 @@ fn require_unless(router: Router, names: KnownNames, is_exempt: fn(&Request) -> 
         let names = Arc::clone(&names);
         async move {
             // Browsers always send `Host`, so a request without the header can pass.
-            match host(&request).filter(|_| !is_exempt(&request)) {
-                Some(host) if !names.contains(&host).await => {
-                    let text = format!(
-                        "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \
-                         lvsd.toml and reload lvsd.\n"
-                    );
-                    (StatusCode::MISDIRECTED_REQUEST, text).into_response()
-                }
-                _ => next.run(request).await,
+            if let Some(host) = host(&request)
+                && !is_exempt(&request)
+                && !names.contains(&host).await
+            {
+                let text = format!(
+                    "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \
+                     lvsd.toml and reload lvsd.\n"
+                );
+                return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
             }
+            next.run(request).await
         }
     }))
 }
@@ -93,5 +100,6 @@ fn is_for_all_names(request: &Request) -> bool {
 fn host(request: &Request) -> Option<String> {
     let value = String::from_utf8_lossy(request.headers().get(header::HOST)?.as_bytes());
     let authority = value.parse::<Authority>().ok();
-    Some(authority.as_ref().map_or(&*value, Authority::host).trim_end_matches('.').to_ascii_lowercase())
+    let host = authority.as_ref().map_or(&*value, Authority::host);
+    Some(host.trim_end_matches('.').to_ascii_lowercase())
 }

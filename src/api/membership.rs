@@ -58,6 +58,7 @@ async fn token(
     };
     let (token, at) = admission.issue(role).await.map_err(|error| refused(format!("{error:#}")))?;
     let address = if at.port() == DEFAULT_PORT { at.ip().to_string() } else { at.to_string() };
+
     let token = token.expose();
     let command = format!("lvsd cluster join {} {token}{option}", shell_word(&address));
     let message = format!(

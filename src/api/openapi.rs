@@ -95,7 +95,8 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         body: Option<&'static str>,
         handler: MethodRouter<S>,
     ) -> Self {
-        let (query, answer): (SchemaOf, SchemaOf) = (Q::json_schema, SchemaGenerator::subschema_for::<A>);
+        let query: SchemaOf = Q::json_schema;
+        let answer: SchemaOf = SchemaGenerator::subschema_for::<A>;
         self.operations.push(Operation { method, path, summary, query, body, answer, needs_token: false });
         Self { router: self.router.route(path, handler), ..self }
     }
@@ -133,33 +134,33 @@ impl ApiRouter {
     }
 }
 
-fn description(operations: &[Operation]) -> Value {
-    let generator = |contract, inline_subschemas| {
-        let mut settings = SchemaSettings::draft2020_12();
-        settings.definitions_path = SCHEMAS.into();
-        settings.meta_schema = None;
-        (settings.contract, settings.inline_subschemas) = (contract, inline_subschemas);
-        settings.into_generator()
-    };
-    let mut queries = generator(Contract::Deserialize, true);
-    let mut answers = generator(Contract::Serialize, false);
-    let reply = json!(answers.subschema_for::<Reply>());
-    let mut paths: BTreeMap<&str, BTreeMap<&str, Value>> = BTreeMap::new();
-    for operation in operations {
-        let answer = (operation.answer)(&mut answers);
-        let is_text = answer.get("type").is_some_and(|kind| kind == "string");
-        let media_type = if is_text { "text/plain" } else { "application/json" };
-        let body = operation.body.map(|body| {
-            json!({
-                "description": body,
+impl Operation {
+    /// The Operation Object of OpenAPI. `reply` is the schema of a generic failure.
+    fn describe(&self, query: &Schema, answer: &Schema, reply: &Value) -> Value {
+        let mut fields = Map::new();
+        fields.insert("summary".to_owned(), self.summary.into());
+        fields.insert("parameters".to_owned(), parameters(query));
+        if self.needs_token {
+            fields.insert("security".to_owned(), json!([{ "token": [] }]));
+        }
+        if let Some(description) = self.body {
+            let body = json!({
+                "description": description,
                 "required": true,
                 "content": { "text/plain": { "schema": { "type": "string" } } },
-            })
-        });
+            });
+            fields.insert("requestBody".to_owned(), body);
+        }
+        fields.insert("responses".to_owned(), self.responses(answer, reply));
+        fields.into()
+    }
+
+    fn responses(&self, answer: &Schema, reply: &Value) -> Value {
+        let is_text = answer.get("type").is_some_and(|kind| kind == "string");
+        let media_type = if is_text { "text/plain" } else { "application/json" };
         // Some POST commands report a failure in their own response schema instead of the generic one.
-        let failure =
-            if operation.method == "get" { reply.clone() } else { json!({ "anyOf": [reply, answer] }) };
-        let responses = json!({
+        let failure = if self.method == "get" { reply.clone() } else { json!({ "anyOf": [reply, answer] }) };
+        json!({
             "200": { "description": "The answer.", "content": { media_type: { "schema": answer } } },
             "default": {
                 "description": "The request failed, for the reason in the answer.",
@@ -168,19 +169,33 @@ fn description(operations: &[Operation]) -> Value {
                     "text/plain": { "schema": { "type": "string" } },
                 },
             },
-        });
-        let described: Map<String, Value> = [
-            ("summary", Some(operation.summary.into())),
-            ("parameters", Some(parameters(&(operation.query)(&mut queries)))),
-            ("security", operation.needs_token.then(|| json!([{ "token": [] }]))),
-            ("requestBody", body),
-            ("responses", Some(responses)),
-        ]
-        .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), value?)))
-        .collect();
-        paths.entry(operation.path).or_default().insert(operation.method, described.into());
+        })
     }
+}
+
+/// The schemas of queries, which are deserialized, are inlined. Those of answers refer to [`SCHEMAS`].
+fn generator(contract: Contract) -> SchemaGenerator {
+    let mut settings = SchemaSettings::draft2020_12();
+    settings.definitions_path = SCHEMAS.into();
+    settings.meta_schema = None;
+    settings.inline_subschemas = contract == Contract::Deserialize;
+    settings.contract = contract;
+    settings.into_generator()
+}
+
+fn description(operations: &[Operation]) -> Value {
+    let mut queries = generator(Contract::Deserialize);
+    let mut answers = generator(Contract::Serialize);
+    let reply = json!(answers.subschema_for::<Reply>());
+
+    let mut paths: BTreeMap<&str, BTreeMap<&str, Value>> = BTreeMap::new();
+    for operation in operations {
+        let answer = (operation.answer)(&mut answers);
+        let query = (operation.query)(&mut queries);
+        let methods = paths.entry(operation.path).or_default();
+        methods.insert(operation.method, operation.describe(&query, &answer, &reply));
+    }
+
     json!({
         "openapi": "3.1.0",
         "info": { "title": "lvsd", "version": env!("CARGO_PKG_VERSION") },
@@ -202,8 +217,8 @@ fn parameters(query: &Schema) -> Value {
     let required = query.get("required").and_then(Value::as_array);
     let properties = query.get("properties").and_then(Value::as_object);
     let parameter = |(name, schema): (&String, &Value)| {
-        let required = required.is_some_and(|required| required.iter().any(|it| it == name));
-        json!({ "name": name, "in": "query", "required": required, "schema": schema })
+        let is_required = required.is_some_and(|required| required.iter().any(|field| field == name));
+        json!({ "name": name, "in": "query", "required": is_required, "schema": schema })
     };
     properties.into_iter().flatten().map(parameter).collect()
 }

@@ -23,8 +23,8 @@ fn is_same(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site == "same-origin";
     }
-    headers.get(header::ORIGIN).is_none_or(|origin| {
-        let parts = origin.to_str().ok().and_then(|it| it.split_once("://"));
-        parts.zip(headers.get(header::HOST)).is_some_and(|((_, authority), host)| host == authority)
-    })
+    let Some(origin) = headers.get(header::ORIGIN) else { return true };
+    let Ok(origin) = origin.to_str() else { return false };
+    let Some((_scheme, authority)) = origin.split_once("://") else { return false };
+    headers.get(header::HOST).is_some_and(|host| host == authority)
 }

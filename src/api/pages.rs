@@ -24,7 +24,7 @@ use serde::Deserialize;
 use strum::VariantArray;
 use tokio::sync::{Semaphore, watch};
 
-use super::server::{StreamFlag, render, run_blocking};
+use super::server::{StreamFlag, StreamKind, render, run_blocking};
 use super::status::{StatusApi, internal_error};
 use crate::status::Status;
 use crate::status::explain::{Subject, SubjectKind};
@@ -92,6 +92,7 @@ pub(super) fn router(api: StatusApi) -> Router {
     let runbook = async |State(pages), Path(name), flag, headers: HeaderMap| {
         show(pages, View::Runbook { name }, flag, &headers).await
     };
+
     let mut router = Router::new()
         .route("/", get(overview))
         .route("/services", list(|filter| View::Services { filter }))
@@ -112,47 +113,53 @@ pub(super) fn router(api: StatusApi) -> Router {
 async fn show(
     pages: OpenPages,
     view: View,
-    Extension(is_stream): Extension<StreamFlag>,
+    Extension(connection): Extension<StreamFlag>,
     headers: &HeaderMap,
 ) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if accepted.contains("text/event-stream") {
-        return match pages.open(view) {
-            Some(page) => {
-                is_stream.set();
-                stream(page).into_response()
-            }
-            None => (StatusCode::SERVICE_UNAVAILABLE, "too many different pages are open\n").into_response(),
+        let Some(page) = pages.open(view) else {
+            return (StatusCode::SERVICE_UNAVAILABLE, "too many different pages are open\n").into_response();
         };
+        connection.set_kind(StreamKind::Events);
+        return stream(page).into_response();
     }
+
     let api = pages.api;
     let status = api.status().await;
-    let vary = [(header::VARY, "Accept")];
-    let code = |is_found| if is_found { StatusCode::OK } else { StatusCode::NOT_FOUND };
     let has_text = matches!(view, View::Overview { .. } | View::Object { .. });
-    if has_text && accepted.contains("text/plain") && !accepted.contains("text/html") {
-        return render(move || {
-            let now = (api.clock)();
-            let text = match &view {
-                View::Object { object, .. } => {
-                    text::explain(&status, object, &api.events.latest(usize::MAX), now)
-                }
-                _ => Ok(text::render(&status, now, Style::default())),
-            };
-            (code(text.is_ok()), vary, text.unwrap_or_else(|error| error))
-        })
-        .await;
+    let wants_text = accepted.contains("text/plain") && !accepted.contains("text/html");
+    if has_text && wants_text {
+        render(move || api.text_response(&status, &view)).await
+    } else {
+        render(move || api.html_response(&status, &view).map_err(internal_error)).await
     }
-    render(move || {
-        let policy = [(header::CONTENT_SECURITY_POLICY, page::policy())];
-        let document =
-            |content: Content| Ok((code(content.is_found), vary, policy, Html(page::document(&content)?)));
-        api.page(&status, &view).and_then(document).map_err(internal_error)
-    })
-    .await
 }
 
 impl StatusApi {
+    fn text_response(&self, status: &Status, view: &View) -> Response {
+        let now = (self.clock)();
+        let text = match view {
+            View::Object { object, .. } => {
+                text::explain(status, object, &self.events.latest(usize::MAX), now)
+            }
+            _ => Ok(text::render(status, now, Style::default())),
+        };
+        let headers = [(header::VARY, "Accept")];
+        match text {
+            Ok(text) => (StatusCode::OK, headers, text).into_response(),
+            Err(message) => (StatusCode::NOT_FOUND, headers, message).into_response(),
+        }
+    }
+
+    fn html_response(&self, status: &Status, view: &View) -> askama::Result<Response> {
+        let content = self.page(status, view)?;
+        let document = page::document(&content)?;
+        let code = if content.is_found { StatusCode::OK } else { StatusCode::NOT_FOUND };
+        let headers = [(header::VARY, "Accept"), (header::CONTENT_SECURITY_POLICY, page::policy())];
+        Ok((code, headers, Html(document)).into_response())
+    }
+
     fn page(&self, status: &Status, view: &View) -> askama::Result<Content> {
         let events = self.events.latest(usize::MAX);
         let versions = if *view == View::Versions { self.config_history() } else { Vec::new() };
@@ -197,14 +204,14 @@ impl OpenPages {
         Some(frames)
     }
 
-    /// Stops tracking an open status page if no browser shows it, or regardless if `is_last`. Returns whether it did.
-    fn close(&self, view: &View, is_last: bool) -> bool {
+    /// Stops tracking an open status page if no browser shows it. Returns whether it did.
+    fn close_if_unused(&self, view: &View) -> bool {
         let mut pages = self.pages();
-        let is_closed = is_last || pages.get(view).is_none_or(|page| page.receiver_count() == 0);
-        if is_closed {
+        let is_unused = pages.get(view).is_none_or(|page| page.receiver_count() == 0);
+        if is_unused {
             pages.remove(view);
         }
-        is_closed
+        is_unused
     }
 
     /// Renders a page again and again, as long as a browser shows it and the director runs.
@@ -214,20 +221,28 @@ impl OpenPages {
         loop {
             let status = self.api.status().await;
             let start = Instant::now();
-            let (source, shown, last) = (self.api.clone(), view.clone(), page.borrow().clone());
+            let api = self.api.clone();
+            let shown_view = view.clone();
+            let last_frame = page.borrow().clone();
             let frame = run_blocking(&FREE, move || {
-                let content = source.page(&status, &shown).map_err(internal_error);
-                last.next(&content.ok()?.body)
+                let content = api.page(&status, &shown_view).map_err(internal_error).ok()?;
+                last_frame.next(&content.body)
             });
             if let Some(frame) = frame.await.flatten() {
                 page.send_replace(Arc::new(frame));
             }
-            let has_ended = tokio::select! {
-                () = tokio::time::sleep(INTERVAL.max(start.elapsed() * MIN_PAUSE)) => false,
-                () = page.closed() => false,
-                () = self.api.ended() => true,
-            };
-            if self.close(&view, has_ended) {
+
+            let pause = INTERVAL.max(start.elapsed() * MIN_PAUSE);
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = page.closed() => {}
+                () = self.api.ended() => {
+                    self.pages().remove(&view);
+                    return;
+                }
+            }
+            let is_closed = self.close_if_unused(&view);
+            if is_closed {
                 return;
             }
         }
@@ -280,18 +295,22 @@ fn json(edits: &[Edit<'_>]) -> String {
 
 /// The line edits that turn a page's old HTML into the new. No edit shifts the line numbers of another edit.
 fn edits<'a>(old: &[String], new: &'a [String]) -> Vec<Edit<'a>> {
+    // Skip the common lines at the start and at the end.
     let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let (_, old) = old.split_at(start);
     let (_, new) = new.split_at(start);
-    let same = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-    let (old, _) = old.split_at(old.len() - same);
-    let (new, _) = new.split_at(new.len() - same);
+    let common_end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    let (old, _) = old.split_at(old.len() - common_end);
+    let (new, _) = new.split_at(new.len() - common_end);
+
     if old.len() != new.len() {
         return vec![(start, old.len(), new)];
     }
-    let lines = (start..).zip(old.iter().zip(new.chunks(1)));
-    lines
-        .filter(|(_, (old, new))| std::slice::from_ref(*old) != *new)
-        .map(|(line, (_, new))| (line, 1, new))
-        .collect()
+    let mut edits = Vec::new();
+    for (offset, (old_line, new_line)) in old.iter().zip(new).enumerate() {
+        if old_line != new_line {
+            edits.push((start + offset, 1, std::slice::from_ref(new_line)));
+        }
+    }
+    edits
 }

@@ -18,11 +18,11 @@ const MAX_EXAMINED: usize = 256 * 1024;
 
 /// Guards an action without a body, whose query has the given schema.
 pub(super) async fn refuse_ignored(
-    State(schema): State<fn(&mut SchemaGenerator) -> Schema>,
+    State(query_schema): State<fn(&mut SchemaGenerator) -> Schema>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    let schema = schema(&mut SchemaGenerator::default());
+    let schema = query_schema(&mut SchemaGenerator::default());
     let parameters = schema.get("properties").and_then(Value::as_object);
     let (head, body) = request.into_parts();
     let path = head.uri.path();
@@ -35,9 +35,10 @@ pub(super) async fn refuse_ignored(
         let query = form_fields(head.uri.query().unwrap_or_default());
         names.extend(query.into_iter().filter(|(_, value)| value != "false").map(|(name, _)| name));
     }
+
     for name in names {
         let name = canonical(&name);
-        if parameters.is_some_and(|known| known.contains_key(&name)) {
+        if parameters.is_some_and(|parameters| parameters.contains_key(&name)) {
             return Err(refusal(format!(
                 "`{name}` is in the body, but parameters belong in the URL, as in {path}?{name}=VALUE; with `curl -d`, add `-G -X POST`"
             )));
@@ -59,7 +60,7 @@ fn canonical(name: &str) -> String {
     }
 }
 
-/// Knows the parameters by which a caller may hope to limit an action that does not have them.
+/// Advice for a caller who tries to limit an action with a parameter that the action does not have.
 fn remedy_for_absent(path: &str, name: &str) -> Option<&'static str> {
     match (path, name) {
         (_, "dry_run") => Some("send the request only if the action shall happen"),
@@ -89,13 +90,14 @@ fn field_names(body: &str) -> Vec<String> {
         return object.keys().cloned().collect();
     }
     if body.starts_with("--") {
+        // A multipart form begins with its boundary.
         let parts = body.split("form-data; name=").skip(1);
         let names = parts.filter_map(|part| part.trim_start_matches('"').split(['"', ';', '\r']).next());
         return names.map(str::to_owned).collect();
     }
     if body.trim_start().starts_with('{') {
         // A shell has removed the quotes, or the text has single quotes.
-        let names = body.split(['{', ',']).filter_map(|field| Some(field.split_once(':')?.0));
+        let names = body.split(['{', ',']).filter_map(|field| field.split_once(':')).map(|(name, _)| name);
         return names.map(|name| name.trim().trim_matches(['"', '\'']).to_owned()).collect();
     }
     // A line can also be YAML, as in `dry_run: true`.

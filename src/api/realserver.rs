@@ -86,8 +86,8 @@ async fn usage(
 
 /// Parses the duration of an operator's override of a realserver.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration =
-        config::parse_duration(text).filter(|it| (Duration::from_secs(1)..=MAX_DURATION).contains(it));
+    let duration = config::parse_duration(text)
+        .filter(|duration| (Duration::from_secs(1)..=MAX_DURATION).contains(duration));
     duration.ok_or_else(|| {
         format!("{text:?} is not a time from 1s to 366d; write a whole number and a unit, such as 90m or 2h")
     })

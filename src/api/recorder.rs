@@ -33,15 +33,24 @@ fn until_next_step(now: Timestamp) -> Duration {
     Duration::from_millis((step * 3 / 2 - elapsed).unsigned_abs())
 }
 
+/// A recorded time step of the charts.
+struct Step {
+    /// The number of the status that was sampled.
+    snapshot: u64,
+    sample: Sample,
+}
+
 impl StatusApi {
     /// Loads the chart history from `path`, then samples the status and saves the history periodically until shutdown.
     pub async fn record_history(self, path: PathBuf, end: impl Future<Output = ()>) {
         tokio::pin!(end);
-        let (api, file) = (self.clone(), path.clone());
-        drop(spawn_blocking(move || api.load_history(&file)).await);
-        let (mut last_step, mut last_event) = (None, 0);
-        let (mut last_save, mut saved_status) = (Instant::now(), None);
-        let (api, (failed, mut has_failed)) = (self.clone(), watch::channel(false));
+        let api = self.clone();
+        let file = path.clone();
+        let _ = spawn_blocking(move || api.load_history(&file)).await;
+
+        let mut last_save = Instant::now();
+        let api = self.clone();
+        let (failed, mut has_failed) = watch::channel(false);
         // Save the history in the background: sampling also sends status summaries to the other directors, so it must go on while the disk
         // hangs.
         let save = move |(): &()| {
@@ -51,6 +60,10 @@ impl StatusApi {
         };
         let writer = LatestWriter::start("history", || save)
             .inspect_err(|error| tracing::warn!(%error, "the history is not saved"));
+
+        let mut last_step = None;
+        let mut last_event = 0;
+        let mut saved_snapshot = None;
         let mut is_ending = false;
         while !is_ending {
             let events = self.events.since(last_event);
@@ -60,19 +73,19 @@ impl StatusApi {
                 () = &mut end => is_ending = true,
                 () = tokio::time::sleep(until_next_step(Timestamp::now())) => {}
             }
-            let status = last_step.as_ref().map(|(number, _)| *number);
-            let interval = if status == saved_status && !*has_failed.borrow() {
-                IDLE_SAVE_INTERVAL
-            } else {
-                SAVE_INTERVAL
-            };
+
+            let snapshot = last_step.as_ref().map(|step| step.snapshot);
+            let is_saved = snapshot == saved_snapshot && !*has_failed.borrow();
+            let interval = if is_saved { IDLE_SAVE_INTERVAL } else { SAVE_INTERVAL };
             if let Ok(writer) = &writer
                 && (is_ending || last_save.elapsed() >= interval)
             {
-                (last_save, saved_status) = (Instant::now(), status);
+                last_save = Instant::now();
+                saved_snapshot = snapshot;
                 writer.write(());
             }
         }
+
         drop(writer);
         // The channel closes when the writer thread has finished.
         while has_failed.changed().await.is_ok() {}
@@ -83,35 +96,38 @@ impl StatusApi {
     fn save_history(&self, path: &Path, failed: &watch::Sender<bool>) {
         let bytes = self.history.read().encode();
         let result = write_atomically(path, &bytes);
-        if !failed.send_replace(result.is_err())
-            && let Err(error) = result
-        {
+        let had_failed = failed.send_replace(result.is_err());
+        if !had_failed && let Err(error) = result {
             let what = format!("cannot write {}: {error}; its charts end with the daemon", path.display());
             self.events.record(Kind::StateError, CAUSE, what, CAUSE);
         }
     }
 
-    /// Samples the status for the charts, and returns its snapshot number and the sample. An idle director builds no status, so the
-    /// previous sample is repeated.
-    async fn record_step(&self, last: Option<(u64, Sample)>, events: Vec<Event>) -> Option<(u64, Sample)> {
+    /// Samples the status for the charts. An idle director builds no status, so the previous sample is repeated.
+    async fn record_step(&self, last: Option<Step>, events: Vec<Event>) -> Option<Step> {
         let history = self.history.clone();
-        let recorded = if let Some((since, sample)) = last
+        let recorded = if let Some(last) = last
             && events.is_empty()
-            && self.ask(|reply| Request::IsIdle { since, reply }).await == Some(true)
+            && self.is_idle_since(last.snapshot).await
         {
             spawn_blocking(move || {
-                history.write().repeat(&sample, Timestamp::now());
-                (since, sample)
+                history.write().repeat(&last.sample, Timestamp::now());
+                last
             })
         } else {
             let status = self.status().await;
             spawn_blocking(move || {
                 let mut history = history.write();
                 history.annotate(&events);
-                (status.snapshot, history.record(&status))
+                let sample = history.record(&status);
+                Step { snapshot: status.snapshot, sample }
             })
         };
         recorded.await.ok()
+    }
+
+    async fn is_idle_since(&self, snapshot: u64) -> bool {
+        self.ask(|reply| Request::IsIdle { since: snapshot, reply }).await == Some(true)
     }
 
     fn load_history(&self, path: &Path) {

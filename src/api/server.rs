@@ -54,11 +54,6 @@ pub(super) enum StreamKind {
 pub(super) struct StreamFlag(Arc<Mutex<Option<StreamKind>>>);
 
 impl StreamFlag {
-    /// Marks an event stream.
-    pub(super) fn set(&self) {
-        self.set_kind(StreamKind::Events);
-    }
-
     pub(super) fn set_kind(&self, kind: StreamKind) {
         *lock(&self.0) = Some(kind);
     }
@@ -70,15 +65,20 @@ impl StreamFlag {
 
 /// Closes the oldest connections of each kind that exceeds its limit, and leaves room for a new request. The newest is at the front.
 fn make_room(connections: &mut VecDeque<(AbortHandle, StreamFlag)>, limits: Limits) {
-    let mut requests = limits.connections.saturating_sub(1);
-    let [mut events, mut unverified, mut actions] = [limits.streams; 3];
+    let mut free_requests = limits.connections.saturating_sub(1);
+    let mut free_events = limits.streams;
+    let mut free_unverified = limits.streams;
+    let mut free_actions = limits.streams;
+
     connections.retain(|(connection, flag)| {
+        if connection.is_finished() {
+            return false;
+        }
         let free = match flag.kind() {
-            _ if connection.is_finished() => return false,
-            None => &mut requests,
-            Some(StreamKind::Events) => &mut events,
-            Some(StreamKind::Unverified) => &mut unverified,
-            Some(StreamKind::Action) => &mut actions,
+            None => &mut free_requests,
+            Some(StreamKind::Events) => &mut free_events,
+            Some(StreamKind::Unverified) => &mut free_unverified,
+            Some(StreamKind::Action) => &mut free_actions,
         };
         if *free == 0 {
             connection.abort();
@@ -104,44 +104,54 @@ pub(super) async fn serve<L: Listener<Io: Connection>>(
     let mut tasks = JoinSet::new();
     let graceful = GracefulShutdown::new();
     tokio::pin!(end);
+
     loop {
         let (stream, _) = tokio::select! {
             () = &mut end => break,
             accepted = listener.accept() => accepted,
         };
+        // Reap the tasks of closed connections.
         while tasks.try_join_next().is_some() {}
         make_room(&mut connections, limits);
-        let is_stream = StreamFlag::default();
-        let extensions = (Extension(is_stream.clone()), Extension(stream.caller()));
+
+        let flag = StreamFlag::default();
+        let extensions = (Extension(flag.clone()), Extension(stream.caller()));
         let service = TowerToHyperService::new(router.clone().layer(extensions));
-        let (mut http, watcher) = (http.clone(), graceful.watcher());
+        let mut http = http.clone();
+        let watcher = graceful.watcher();
         let acceptor = certificate.as_ref().map(Certificate::acceptor);
         // Errors of a connection concern only its client.
         let connection = async move {
             let Some(acceptor) = acceptor else {
-                return drop(watcher.watch(http.serve_connection(TokioIo::new(stream), service)).await);
+                let _ = watcher.watch(http.serve_connection(TokioIo::new(stream), service)).await;
+                return;
             };
             let acceptor = acceptor.await;
             let start = Instant::now();
             if let Ok(Ok(stream)) = timeout(limits.head, acceptor.accept(stream)).await {
+                // The TLS handshake and the request headers share one timeout.
                 http.header_read_timeout(limits.head.saturating_sub(start.elapsed()));
-                drop(watcher.watch(http.serve_connection(TokioIo::new(stream), service)).await);
+                let _ = watcher.watch(http.serve_connection(TokioIo::new(stream), service)).await;
             }
         };
-        let whole = limits.whole.unwrap_or(Duration::MAX);
-        let flag = is_stream.clone();
-        let task = tasks.spawn(async move {
-            tokio::pin!(connection);
-            if timeout(whole, &mut connection).await.is_err() && flag.kind().is_some() {
-                connection.await;
-            }
-        });
-        connections.push_front((task, is_stream));
+        let task = tasks.spawn(limit_duration(connection, limits, flag.clone()));
+        connections.push_front((task, flag));
+
         // Without this, a burst of connections would evict requests that have had no turn yet.
         tokio::task::yield_now().await;
     }
+
     drop(listener);
     graceful.shutdown().await;
+}
+
+/// Closes a connection after [`Limits::whole`], unless it has become a stream by then.
+async fn limit_duration(connection: impl Future<Output = ()>, limits: Limits, flag: StreamFlag) {
+    tokio::pin!(connection);
+    let has_timed_out = timeout(limits.whole.unwrap_or(Duration::MAX), &mut connection).await.is_err();
+    if has_timed_out && flag.kind().is_some() {
+        connection.await;
+    }
 }
 
 /// Renders an HTTP response in another thread. With thousands of realservers this takes too long for the async runtime.

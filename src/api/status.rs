@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Query, State};
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
@@ -84,9 +84,10 @@ pub struct StatusApi {
 impl StatusApi {
     #[must_use]
     pub fn new(status: watch::Receiver<Arc<Status>>, events: Events, watchdog: Watchdog) -> Self {
+        let (_, versions) = watch::channel(Vec::new());
         Self {
             status,
-            versions: watch::channel(Vec::new()).1,
+            versions,
             events,
             director: None,
             tokens: None,
@@ -126,7 +127,7 @@ impl StatusApi {
 
     /// The read-only routes other than the pages. `waiting` limits the number of concurrent long polls for events.
     pub(super) fn routes(self, waiting: usize) -> ApiRouter {
-        let others = Router::new()
+        let probes = Router::new()
             .route(ALIVE, get(async |State(api): State<Self>| api.unless_hung("alive\n")))
             .route(READY, get(async |State(api): State<Self>| api.unless_hung("ready\n")));
         ApiRouter::new()
@@ -142,19 +143,19 @@ impl StatusApi {
                 get(show_alerts),
             )
             .get::<MetricsQuery, String>("/metrics", "Returns the metrics for Prometheus", get(show_metrics))
-            .merge(others)
+            .merge(probes)
             .with_state(self)
     }
 
     /// Answers 503 if the watchdog reports a hung thread, since the status may be outdated then.
     fn unless_hung(&self, answer: &str) -> (StatusCode, String) {
-        match self.watchdog.hung() {
-            None => (StatusCode::OK, answer.to_owned()),
-            Some(component) => {
-                let answer = format!("CRITICAL - the component {component} makes no progress\n");
-                (StatusCode::SERVICE_UNAVAILABLE, answer)
-            }
-        }
+        self.hang_response().unwrap_or_else(|| (StatusCode::OK, answer.to_owned()))
+    }
+
+    fn hang_response(&self) -> Option<(StatusCode, String)> {
+        let component = self.watchdog.hung()?;
+        let answer = format!("CRITICAL - the component {component} makes no progress\n");
+        Some((StatusCode::SERVICE_UNAVAILABLE, answer))
     }
 
     pub(super) async fn status(&self) -> Arc<Status> {
@@ -180,23 +181,18 @@ impl StatusApi {
 }
 
 pub(super) async fn add_headers(mut response: Response) -> Response {
-    const HEADERS: [(HeaderName, &str); 3] = [
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::REFERRER_POLICY, "no-referrer"),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
     if response.status() == StatusCode::UNAUTHORIZED {
         response
             .headers_mut()
             .entry(header::WWW_AUTHENTICATE)
             .or_insert(HeaderValue::from_static("Bearer realm=\"lvsd\""));
     }
+
     let headers = response.headers_mut();
-    for (name, value) in HEADERS {
-        if name != header::REFERRER_POLICY || !headers.contains_key(&name) {
-            headers.insert(name, HeaderValue::from_static(value));
-        }
-    }
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    // The forms of actions set their own referrer policy.
+    headers.entry(header::REFERRER_POLICY).or_insert(HeaderValue::from_static("no-referrer"));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers
         .entry(header::CONTENT_SECURITY_POLICY)
         .or_insert(HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'"));
@@ -216,9 +212,9 @@ async fn show_status(State(api): State<StatusApi>) -> Response {
 /// Renders each chunk when the client can take it. A slow client therefore keeps its status in memory, but neither the text nor a thread.
 async fn show_metrics(State(api): State<StatusApi>, Query(query): Query<MetricsQuery>) -> Response {
     let status = api.status().await;
-    let of_tokens = api.tokens.map(|tokens| metrics::wrong_tokens(&status, tokens.wrong_total()));
+    let token_metrics = api.tokens.map(|tokens| metrics::wrong_tokens(&status, tokens.wrong_total()));
     let chunks = metrics::Chunks::new(status, api.events.totals(), query.realservers.unwrap_or(true));
-    let chunks = stream::iter(chunks.chain(of_tokens)).then(|chunk| async {
+    let chunks = stream::iter(chunks.chain(token_metrics)).then(|chunk| async {
         // A fast client must not keep other requests waiting.
         tokio::task::yield_now().await;
         chunk
@@ -228,9 +224,10 @@ async fn show_metrics(State(api): State<StatusApi>, Query(query): Query<MetricsQ
 
 /// One line for monitoring systems, with an error status if an operator has to act.
 async fn show_alerts(State(api): State<StatusApi>) -> (StatusCode, String) {
-    if let hung @ (StatusCode::SERVICE_UNAVAILABLE, _) = api.unless_hung("") {
-        return hung;
+    if let Some(response) = api.hang_response() {
+        return response;
     }
+
     let status = api.status().await;
     let code = match status.health {
         Health::Ok => StatusCode::OK,
@@ -256,12 +253,13 @@ async fn list_events(
     if !wait || !events.is_empty() {
         return Json(events).into_response();
     }
+
     let Ok(_permit) = waiting.try_acquire() else {
         let message = "too many clients wait for events; try again later, or ask without `wait`".to_owned();
         let retry_after = [(header::RETRY_AFTER, LONG_POLL.as_secs().to_string())];
         let reply = Json(Reply { done: false, message });
         return (StatusCode::SERVICE_UNAVAILABLE, retry_after, reply).into_response();
     };
-    drop(tokio::time::timeout(LONG_POLL, api.events.wait_after(since)).await);
+    let _ = tokio::time::timeout(LONG_POLL, api.events.wait_after(since)).await;
     Json(api.events.since(since)).into_response()
 }

@@ -159,8 +159,10 @@ async fn all_formats_have_the_same_numbers() {
     let mut expected = Vec::new();
     for service in &mut status.services {
         for it in &mut service.realservers {
-            (it.active, it.inactive) = (numbers.next().unwrap(), numbers.next().unwrap());
-            (it.active_everywhere, it.inactive_everywhere) = (it.active, it.inactive);
+            it.active = numbers.next().unwrap();
+            it.inactive = numbers.next().unwrap();
+            it.active_everywhere = it.active;
+            it.inactive_everywhere = it.inactive;
             let labels = format!("service=\"{}\",realserver=\"{}\"", service.name, it.name);
             expected.push((labels, it.active, it.inactive));
         }
@@ -172,7 +174,8 @@ async fn all_formats_have_the_same_numbers() {
         request.send().await.unwrap().text().await.unwrap()
     };
     assert_eq!(serde_json::from_str::<Status>(&get("/v1/status", "*/*").await).unwrap(), status);
-    let (page, text) = (get("/", "text/html").await, get("/", "text/plain").await);
+    let page = get("/", "text/html").await;
+    let text = get("/", "text/plain").await;
     let metrics = get("/metrics", "*/*").await;
     let (without_realservers, _) = metrics.split_once("# HELP lvsd_realserver_").unwrap();
     assert_eq!(get("/metrics?realservers=false&unknown=1", "*/*").await, without_realservers);

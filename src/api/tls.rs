@@ -55,30 +55,33 @@ impl Certificate {
 
     /// Returns the TLS acceptor for a new connection, after reloading the certificate if its files have changed.
     pub fn acceptor(&self) -> impl Future<Output = TlsAcceptor> + use<> {
-        let (files, known, config) = (self.files.clone(), Arc::clone(&self.versions), self.config.clone());
+        let files = self.files.clone();
+        let seen_versions = Arc::clone(&self.versions);
+        let config = self.config.clone();
         let current = config.subscribe();
         let end_entity = self.end_entity.clone();
+
         let renew = async move {
-            let mut known = known.lock_owned().await;
+            let mut seen_versions = seen_versions.lock_owned().await;
             spawn_blocking(move || {
                 let versions = versions(&files);
-                if std::mem::replace(&mut *known, versions) != versions {
-                    match files.read() {
-                        Ok(new) => {
-                            config.send_replace(Arc::new(new));
-                            end_entity.send_replace(read_end_entity(&files));
-                        }
-                        // The program that renews the certificate may not have written the key yet.
-                        Err(error) => {
-                            tracing::warn!("the status page keeps its previous certificate: {error:#}")
-                        }
+                if *seen_versions == versions {
+                    return;
+                }
+                *seen_versions = versions;
+                match files.read() {
+                    Ok(new) => {
+                        config.send_replace(Arc::new(new));
+                        end_entity.send_replace(read_end_entity(&files));
                     }
+                    // The program that renews the certificate may not have written the key yet.
+                    Err(error) => tracing::warn!("the status page keeps its previous certificate: {error:#}"),
                 }
             })
             .await
         };
         async move {
-            drop(timeout(DISK_TIMEOUT, renew).await);
+            let _ = timeout(DISK_TIMEOUT, renew).await;
             Arc::clone(&current.borrow()).into()
         }
     }

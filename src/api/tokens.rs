@@ -23,7 +23,7 @@ pub(super) struct Tokens {
     file: PathBuf,
     events: Events,
     wrong: AtomicU64,
-    /// The current fault of the file, which has had its event.
+    /// Why the token file is unusable. Only a change of this text is recorded as an event.
     fault: Mutex<Option<String>>,
 }
 
@@ -50,15 +50,19 @@ impl Tokens {
         digest: TokenDigest,
         connection: &StreamFlag,
     ) -> Result<Token, Failure> {
-        if let Some(token) = self.read().await?.into_iter().find(|it| it.digest == digest) {
+        let tokens = self.read().await?;
+        if let Some(token) = tokens.into_iter().find(|token| token.digest == digest) {
             return Ok(token);
         }
+
         let total = self.wrong.fetch_add(1, Ordering::Relaxed) + 1;
         // An event for each wrong token would displace all other events.
-        if total == 10_u64.pow(total.ilog10()) {
+        let is_power_of_ten = total == 10_u64.pow(total.ilog10());
+        if is_power_of_ten {
             let what = format!("the status page got a wrong token ({total} since the start)");
             self.events.record(Kind::Warned, "status", what, Cause::Operator);
         }
+
         // Delayed answers must not use up the connections for other requests.
         connection.set_kind(StreamKind::Unverified);
         sleep(DELAY).await;
@@ -72,7 +76,8 @@ impl Tokens {
         // Neither a flood nor a disk that hangs may occupy more than one thread.
         static FREE: Semaphore = Semaphore::const_new(1);
         let file = self.file.clone();
-        let fault = match timeout(DISK_TIMEOUT, run_blocking(&FREE, move || read_tokens(&file))).await {
+        let reading = run_blocking(&FREE, move || read_tokens(&file));
+        let fault = match timeout(DISK_TIMEOUT, reading).await {
             Ok(Some(Ok(tokens))) => {
                 *lock(&self.fault) = None;
                 return Ok(tokens);
@@ -80,7 +85,9 @@ impl Tokens {
             Ok(Some(Err(fault))) => fault.to_string(),
             _ => format!("{} was not read within {DISK_TIMEOUT:?}: its disk may hang", self.file.display()),
         };
-        if lock(&self.fault).replace(fault.clone()).as_ref() != Some(&fault) {
+
+        let previous_fault = lock(&self.fault).replace(fault.clone());
+        if previous_fault.as_ref() != Some(&fault) {
             self.events.record(Kind::Warned, "status", fault, Cause::Operator);
         }
         Err(failure(

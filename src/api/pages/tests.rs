@@ -45,7 +45,8 @@ proptest! {
 
 /// Receives events until `part` is on the page.
 async fn receive_until(answer: &mut Answer, lines: &mut Vec<String>, part: &str) -> usize {
-    let (mut received, mut events) = (String::new(), 0);
+    let mut received = String::new();
+    let mut events = 0;
     while !lines.iter().any(|line| line.contains(part)) {
         let chunk = answer.chunk().await.unwrap().expect("the stream continues");
         write!(received, "{}", String::from_utf8_lossy(&chunk)).unwrap();
@@ -62,7 +63,8 @@ async fn receive_until(answer: &mut Answer, lines: &mut Vec<String>, part: &str)
 
 fn with_realserver_down(mut status: Status) -> Status {
     let apache = &mut status.services[0].realservers[0];
-    (apache.state, apache.reason) = (RealserverState::Down, "its disk burns".into());
+    apache.state = RealserverState::Down;
+    apache.reason = "its disk burns".into();
     status
 }
 

@@ -65,7 +65,8 @@ impl Server {
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
-        let (events, (director, inbox)) = (Events::default(), mpsc::channel(1));
+        let events = Events::default();
+        let (director, inbox) = mpsc::channel(1);
         tokio::spawn(serve_status(
             listener,
             access,
@@ -135,7 +136,8 @@ async fn send(request: RequestBuilder) -> (u16, String) {
     let answer = request.send().await.unwrap();
     assert!(answer.headers()["content-security-policy"].to_str().unwrap().contains("frame-ancestors 'none'"));
     assert_eq!(answer.status() == 401, answer.headers().contains_key("www-authenticate"));
-    let (status, text) = (answer.status().as_u16(), answer.text().await.unwrap());
+    let status = answer.status().as_u16();
+    let text = answer.text().await.unwrap();
     assert!(!text.contains("MARKER"), "{text}");
     (status, text)
 }
@@ -158,11 +160,13 @@ fn queries(path: &str) -> &'static [(&'static str, usize)] {
 
 async fn check_every_route(has_password: bool, has_tokens: bool) {
     let reads = ["/", "/vip/web", "/v1/openapi.json", "/metrics", "/v1/alerts", "/v1/events", "/v1/status"];
-    let (server, description) = (Server::start(has_password, has_tokens).await, description());
+    let server = Server::start(has_password, has_tokens).await;
+    let description = description();
     let paths = description["paths"].as_object().unwrap().iter();
     let routes =
         paths.flat_map(|(path, it)| it.as_object().unwrap().keys().map(move |method| (&**method, &**path)));
-    let (mut cases, mut commands) = (Vec::new(), 0);
+    let mut cases = Vec::new();
+    let mut commands = 0;
     for (method, path) in routes.chain(reads.map(|it| ("get", it))).chain([("get", FORM)]) {
         for (rank, caller) in CALLERS.into_iter().enumerate() {
             if has_tokens && !queries(path).is_empty() {

@@ -59,7 +59,9 @@ impl Daemon {
                 let state = cluster_state(TEXT, change);
                 let (_, report) = watch::channel(Arc::clone(&state.report));
                 let events = Events::default();
-                let (names, timing, proposer) = (names.clone(), timing.clone(), proposer.clone());
+                let names = names.clone();
+                let timing = timing.clone();
+                let proposer = proposer.clone();
                 let session = CibSession { state, names, timing, proposer, report, events };
                 assert!(reply.send(Ok(session)).is_ok());
             }
@@ -69,7 +71,8 @@ impl Daemon {
 
     async fn get(&self, path: &str) -> (StatusCode, Vec<u8>) {
         let answer = self.socket.client.get(format!("http://lvsd{path}")).send().await.unwrap();
-        let (status, body) = (answer.status(), answer.bytes().await.unwrap().to_vec());
+        let status = answer.status();
+        let body = answer.bytes().await.unwrap().to_vec();
         if status.is_success() {
             self.check("get", path, &body).await;
         }
@@ -79,7 +82,8 @@ impl Daemon {
     async fn replace(&self, query: &str, text: String) -> (StatusCode, Replaced) {
         let path = format!("/v1/cib{query}");
         let answer = self.socket.client.post(format!("http://lvsd{path}")).body(text).send().await.unwrap();
-        let (status, body) = (answer.status(), answer.bytes().await.unwrap());
+        let status = answer.status();
+        let body = answer.bytes().await.unwrap();
         self.check("post", &path, &body).await;
         (status, serde_json::from_slice(&body).unwrap())
     }

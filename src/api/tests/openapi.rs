@@ -20,7 +20,8 @@ pub(super) fn check(description: &Value, method: &str, path: &str, answer: &[u8]
     schema["components"] = description["components"].clone();
     forbid_more_properties(&mut schema);
     let answer: Value = serde_json::from_slice(answer).unwrap();
-    let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
+    let mut compiler = boon::Compiler::new();
+    let mut schemas = boon::Schemas::new();
     compiler.add_resource("urn:lvsd:answer", schema).unwrap();
     let index = compiler.compile("urn:lvsd:answer", &mut schemas).unwrap();
     if let Err(error) = schemas.validate(&answer, index) {
@@ -46,7 +47,8 @@ async fn the_description_matches_all_answers() {
     let events = Events::default();
     events.record(Kind::Applied, "f", "w", "start");
     let (address, _end) = listen_with(rich(), &events, REMOTE).await;
-    let (client, server) = (client(|it| it), format!("http://{address}"));
+    let client = client(|it| it);
+    let server = format!("http://{address}");
     let description = description(&client, &server).await;
     let text = description.to_string();
     assert!(!text.contains("`None`") && !text.contains("[`"), "the description has terms of Rust: {text}");

@@ -112,7 +112,8 @@ impl Prometheus {
         let data = self.get("rules", &[]).await;
         let rules =
             data["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap());
-        let (mut all, mut active) = (BTreeSet::new(), BTreeSet::new());
+        let mut all = BTreeSet::new();
+        let mut active = BTreeSet::new();
         for rule in rules {
             all.insert(text(&rule["name"]));
             assert_ne!(rule["health"], "err", "{rule}");

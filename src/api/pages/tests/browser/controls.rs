@@ -12,7 +12,8 @@ const COMMAND: &str = "lvsd explain realserver api/api3";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn an_operator_can_follow_a_failure_and_act() {
-    let (browser, mut site) = (Browser::start().await, Site::start(Scenario::Healthy).await);
+    let browser = Browser::start().await;
+    let mut site = Site::start(Scenario::Healthy).await;
     browser.open(&site.url("/")).await;
     site.status.send_replace(Arc::new(Scenario::RealserverDown.status()));
     browser.wait_for_text("h1", "1 realserver is down").await;
@@ -27,7 +28,8 @@ async fn an_operator_can_follow_a_failure_and_act() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn the_anchor_of_an_omitted_service_leads_to_its_page() {
-    let (browser, site) = (Browser::start().await, Site::start(Scenario::Healthy).await);
+    let browser = Browser::start().await;
+    let site = Site::start(Scenario::Healthy).await;
     site.status.send_replace(Arc::new(many(60, 60, RealserverState::Up)));
     browser.open(&site.url("/#service/service-58")).await;
     browser.wait_for_text("h1", "service service-58").await;

@@ -15,7 +15,8 @@ use crate::status::sample::Scenario;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn another_origin_can_neither_drain_nor_frame() {
-    let (browser, mut site) = (Browser::start().await, Site::start(Scenario::Healthy).await);
+    let browser = Browser::start().await;
+    let mut site = Site::start(Scenario::Healthy).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(serve(
@@ -28,14 +29,10 @@ async fn another_origin_can_neither_drain_nor_frame() {
     let call =
         async |call: &str| browser.run(&format!("{}\nreturn {call}", include_str!("origins.js"))).await;
 
-    let (form, route) = (
-        site.url("/action/realserver/api/api1"),
-        site.url("/v1/realserver?service=api&realserver=api2&override=drain"),
-    );
-    let (submit, predict) = (
-        format!("post('{route}', '{SECRET}')"),
-        format!("submit('{form}', {{ action: 'drain', token: '{SECRET}' }})"),
-    );
+    let form = site.url("/action/realserver/api/api1");
+    let route = site.url("/v1/realserver?service=api&realserver=api2&override=drain");
+    let submit = format!("post('{route}', '{SECRET}')");
+    let predict = format!("submit('{form}', {{ action: 'drain', token: '{SECRET}' }})");
     browser.open(&form).await;
     call(&predict).await;
     browser.wait_for_text("main", EFFECT).await;

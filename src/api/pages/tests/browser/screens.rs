@@ -44,9 +44,11 @@ fn story(scenario: Scenario) -> (&'static str, &'static [&'static str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn the_first_screen_tells_each_scenario() {
-    let (browser, mut faults) = (Browser::start().await, Vec::new());
+    let browser = Browser::start().await;
+    let mut faults = Vec::new();
     for scenario in Scenario::ALL {
-        let (site, (name, parts)) = (Site::start(scenario).await, story(scenario));
+        let site = Site::start(scenario).await;
+        let (name, parts) = story(scenario);
         browser.open(&site.url("/")).await;
         browser.wait_for("lines.length > 0").await;
         faults.extend(browser.audit(name).await);
@@ -75,7 +77,8 @@ async fn the_first_screen_tells_each_scenario() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn pages_are_accessible_on_all_screens() {
-    let (browser, mut faults) = (Browser::start().await, Vec::new());
+    let browser = Browser::start().await;
+    let mut faults = Vec::new();
     let site = Site::start(Scenario::RealserverDown).await;
     site.status.send_replace(Arc::new(rich()));
     let paths = [

@@ -30,12 +30,14 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(scenario: Scenario) -> Self {
-        let (status, events) = (scenario.status(), scenario.events());
+        let status = scenario.status();
+        let events = scenario.events();
         let history = quarter_hour(&status, &events);
         let keys = vec!["service api: changed scheduler".into()];
         let versions = vec![PublicVersion { name: "7".into(), at: status.config.loaded_at, keys }];
         let (status, published) = watch::channel(Arc::new(status));
-        let ((director, requests), (recorder, overrides)) = (mpsc::channel(1), mpsc::unbounded_channel());
+        let (director, requests) = mpsc::channel(1);
+        let (recorder, overrides) = mpsc::unbounded_channel();
         tokio::spawn(answer(requests, recorder));
         let mut api = StatusApi::new(published, Events::from_latest(events), Watchdog::default())
             .with_config_history(watch::channel(versions).1)
