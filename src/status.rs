@@ -383,7 +383,7 @@ impl Service {
 
     /// Parses a service's `address` into socket addresses, for clients of the API. A range gives its first port, and `fwmark` nothing.
     pub fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
-        self.address.split(", ").filter_map(|it| it.split('-').next()?.parse().ok())
+        self.address.split(", ").filter_map(|address| address.split('-').next()?.parse().ok())
     }
 
     pub fn protocols(&self) -> impl Iterator<Item = &str> {
@@ -398,7 +398,7 @@ impl Service {
     /// Whether any realserver answers through the VIP.
     #[must_use]
     pub fn has_working_path(&self) -> bool {
-        self.realservers.iter().any(|it| it.path.as_ref().is_some_and(|path| path.works))
+        self.realservers.iter().any(|realserver| realserver.path.as_ref().is_some_and(|path| path.works))
     }
 
     /// The service's traffic, summed over all directors.
@@ -481,8 +481,10 @@ impl Realserver {
 
     /// The last check if it has failed, directly or else through the VIP.
     fn failed_check(&self) -> Option<&Check> {
-        let mut checks = self.check.as_deref().into_iter().chain(self.broken_path().map(|it| &it.check));
-        checks.find(|check| check.request.is_some())
+        let direct = self.check.as_deref();
+        let through_vip = self.broken_path().map(|path| &path.check);
+        // Only a failed check has a `request`.
+        direct.into_iter().chain(through_vip).find(|check| check.request.is_some())
     }
 
     /// The result of checking the realserver through the VIP, if that check fails.

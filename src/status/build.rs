@@ -36,17 +36,19 @@ pub(crate) fn build(
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());
     let summaries: Vec<_> = summaries.collect();
     summary::add_up(&mut services, &vips, &summaries);
-    let traffic = services.iter().map(|service| service.traffic).sum();
-    let cluster = snapshot.cluster.as_ref().zip(snapshot.config.cluster.as_ref());
+    let peer_counter_times = summaries.iter().filter_map(|summary| summary.local_counters_at());
+    let oldest_counters_at = peer_counter_times.chain([snapshot.counters_at]).min();
+
+    let local_traffic = services.iter().map(|service| service.traffic).sum();
+    let cluster = match (&snapshot.cluster, &snapshot.config.cluster) {
+        (Some(cluster_snapshot), Some(config)) => Some(cluster_snapshot.cluster(config, local_traffic)),
+        _ => None,
+    };
     let status = Status {
         snapshot: snapshot.number,
         generated_at: snapshot.now,
         counters_at: Some(snapshot.counters_at),
-        counters_everywhere_at: summaries
-            .iter()
-            .filter_map(|it| it.local_counters_at())
-            .chain([snapshot.counters_at])
-            .min(),
+        counters_everywhere_at: oldest_counters_at,
         node: snapshot.node.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Health::Ok,
@@ -56,12 +58,14 @@ pub(crate) fn build(
             error: snapshot.rejected.map(|(_, why)| why.clone()),
             ..snapshot.file.clone()
         },
-        cluster: cluster.map(|(snapshot, config)| snapshot.cluster(config, traffic)),
+        cluster,
         vips,
         routed_vips: snapshot.routed_vips(),
         services,
         checks: services::check_counters(snapshot.checks),
     };
+
+    // The problems and the findings are derived from the rest of the status.
     let (problems, starts) = problems::find(snapshot, &status, starts);
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
     let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);

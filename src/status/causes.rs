@@ -60,28 +60,40 @@ pub fn causes<'a>(
     max: usize,
     is_selected: impl Fn(&[&Finding], &dyn Fn() -> String) -> bool,
 ) -> (Vec<Cause<'a>>, usize) {
-    let (roots, effects) = (LazyCell::new(|| Roots::new(status)), LazyCell::new(|| Effects::new(status)));
-    let mut changes: Vec<_> = events.iter().filter(|it| is_change(it)).collect();
+    let roots = LazyCell::new(|| Roots::new(status));
+    let effects = LazyCell::new(|| Effects::new(status));
+    let mut changes: Vec<_> = events.iter().filter(|event| is_change(event)).collect();
     changes.sort_by_key(|event| Reverse(event.at));
     changes.truncate(MAX_CHANGES);
+
     let mut groups = if status.problems.is_empty() { Vec::new() } else { roots.groups() };
     groups.retain(|(root, symptoms)| {
-        is_selected(symptoms, &|| fault_title(status, *root, symptoms, &roots).unwrap_or_default())
+        let title = || fault_title(status, *root, symptoms, &roots).unwrap_or_default();
+        is_selected(symptoms, &title)
     });
-    groups.sort_by_cached_key(|(_, symptoms)| Reverse(symptoms.iter().map(|it| it.severity).max()));
-    let planned = [RealserverState::Draining, RealserverState::Disabled]
-        .map(|it| maintenance(status, it, now).filter(|it| is_selected(&[], &|| it.title.clone())));
-    let more = (groups.len() + planned.iter().flatten().count()).saturating_sub(max);
+    groups.sort_by_cached_key(|(_, symptoms)| Reverse(symptoms.iter().map(|symptom| symptom.severity).max()));
+
+    let mut planned = Vec::new();
+    for state in [RealserverState::Draining, RealserverState::Disabled] {
+        if let Some(cause) = maintenance(status, state, now)
+            && is_selected(&[], &|| cause.title.clone())
+        {
+            planned.push(cause);
+        }
+    }
+
+    let omitted = (groups.len() + planned.len()).saturating_sub(max);
     let faults = groups.into_iter().filter_map(|(root, symptoms)| {
         let cause = fault(status, root, symptoms, &roots, &effects)?;
         Some(Cause { change: change_before(&cause, &changes), ..cause })
     });
-    (faults.chain(planned.into_iter().flatten()).take(max).collect(), more)
+    let described = faults.chain(planned).take(max).collect();
+    (described, omitted)
 }
 
 /// The symptom from which the others follow.
 fn main_symptom<'a>(symptoms: &[&'a Finding]) -> Option<&'a Finding> {
-    symptoms.iter().copied().min_by_key(|it| it.topic)
+    symptoms.iter().copied().min_by_key(|symptom| symptom.topic)
 }
 
 fn fault_title<'a>(
@@ -94,7 +106,8 @@ fn fault_title<'a>(
         (Root::Quorum, Some(cluster)) => Some(format!("No quorum: {}", quorum_reason(cluster))),
         (Root::Node(name), _) => Some(format!("{} is silent on all links", names(&[name]))),
         (Root::Hosts(_), _) => title(&roots.members(symptoms), ["fails its checks", "fail their checks"]),
-        _ => main_symptom(symptoms).map(|it| truncated(&format!("{}: {}", it.object, it.what), MAX_TEXT)),
+        _ => main_symptom(symptoms)
+            .map(|symptom| truncated(&format!("{}: {}", symptom.object, symptom.what), MAX_TEXT)),
     }
 }
 
@@ -112,12 +125,13 @@ fn fault<'a>(
         (Root::Hosts(_), _) => effects.of_failed(&roots.members(&symptoms)),
         _ => effects.of_problem(main),
     };
+    let main_symptoms = symptoms.iter().filter(|symptom| symptom.topic == main.topic);
     Some(Cause {
-        severity: symptoms.iter().map(|it| it.severity.level()).max()?,
+        severity: symptoms.iter().map(|symptom| symptom.severity.level()).max()?,
         title: fault_title(status, root, &symptoms, roots)?,
         subject: Subject::of(&main.object),
         effect,
-        since: symptoms.iter().filter(|it| it.topic == main.topic).map(|it| it.since).min()?,
+        since: main_symptoms.map(|symptom| symptom.since).min()?,
         request: roots.member(main).and_then(request),
         change: None,
         command: main.command.clone(),
@@ -128,8 +142,9 @@ fn fault<'a>(
 
 /// One entry for all realservers that are in a state on purpose.
 fn maintenance(status: &Status, state: RealserverState, now: Timestamp) -> Option<Cause<'_>> {
-    let members: Vec<_> = roots::members(status).filter(|(_, it)| it.state == state).collect();
-    let (service, first) = members.iter().min_by_key(|(_, it)| it.since)?;
+    let members: Vec<_> = roots::members(status).filter(|member| member.realserver.state == state).collect();
+    let Member { service, realserver: first } =
+        members.iter().min_by_key(|member| member.realserver.since)?;
     let subject = Subject::of(&Object::realserver(&service.name, &first.name))?;
     let word = state.into_str();
     Some(Cause {
@@ -148,16 +163,16 @@ fn maintenance(status: &Status, state: RealserverState, now: Timestamp) -> Optio
 
 /// Such as `web3 is draining in http and https`.
 fn title(members: &[Member<'_>], predicate: [&str; 2]) -> Option<String> {
-    let (mut services, mut realservers): (Vec<_>, Vec<_>) =
-        members.iter().map(|(service, it)| (&*service.name, &*it.name)).unzip();
+    let mut services: Vec<_> = members.iter().map(|member| member.service.name.as_str()).collect();
     services.dedup();
+    let mut realservers: Vec<_> = members.iter().map(|member| member.realserver.name.as_str()).collect();
     realservers.sort_unstable();
     realservers.dedup();
     Some(format!("{} in {}", clause(&realservers, predicate)?, names(&services)))
 }
 
-fn request((_, realserver): Member<'_>) -> Option<String> {
-    let check = realserver.failed_check()?;
+fn request(member: Member<'_>) -> Option<String> {
+    let check = member.realserver.failed_check()?;
     Some(truncated(
         &format!("{} \u{2192} {} {}", check.request.as_ref()?, check.code, check.detail),
         MAX_TEXT,

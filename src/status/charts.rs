@@ -36,15 +36,18 @@ pub(super) const CHECKS: Metric = Metric { title: "duration of checks", unit: Un
 /// The metrics that the history has under a name, in the order of the values of `open_and_availability`, `realserver` or `traffic`.
 #[must_use]
 pub fn metrics(name: &str) -> &'static [Metric] {
-    match name.find('/') {
-        Some(0) => &[OPEN, AVAILABILITY],
-        Some(_) => &[CONNECTIONS, CHECKS],
-        None => &[NEW, BYTES_IN, BYTES_OUT],
+    if name.starts_with('/') {
+        &[OPEN, AVAILABILITY]
+    } else if name.contains('/') {
+        &[CONNECTIONS, CHECKS]
+    } else {
+        &[NEW, BYTES_IN, BYTES_OUT]
     }
 }
 
 pub(super) fn open_and_availability(service: &Service, delivery: Delivery) -> [f64; 2] {
-    let availability = match delivery.shown(service).0 {
+    let (level, ..) = delivery.shown(service);
+    let availability = match level {
         Level::Good | Level::Note => 1.0,
         Level::Warn => 0.5,
         Level::Bad => 0.0,
@@ -67,14 +70,17 @@ pub(super) fn connections(realserver: &Realserver) -> f64 {
 /// The established connections of a service at all directors. With UDP, these include the inactive ones: IPVS counts no flow as active.
 pub(super) fn open_connections(service: &Service) -> f64 {
     let has_udp = service.protocol.contains("udp");
-    let open = |it: &Realserver| if has_udp { connections(it) } else { it.active_everywhere.into() };
+    let open = |realserver: &Realserver| {
+        if has_udp { connections(realserver) } else { realserver.active_everywhere.into() }
+    };
     service.realservers.iter().map(open).sum()
 }
 
 /// Formats the new connections per second of some services.
 pub(super) fn new_connections(services: &[Service]) -> String {
-    let rate = services.iter().map(|it| it.total().connections_per_second).sum();
-    estimate(rate, || services.iter().flat_map(|it| &it.realservers).any(|it| connections(it) > 0.0))
+    let rate = services.iter().map(|service| service.total().connections_per_second).sum();
+    let mut realservers = services.iter().flat_map(|service| &service.realservers);
+    estimate(rate, || realservers.any(|realserver| connections(realserver) > 0.0))
 }
 
 /// Formats the new connections per second at a node.

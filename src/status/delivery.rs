@@ -98,12 +98,15 @@ impl<'a> Deliveries<'a> {
         let routed = status.routed_vips.iter().map(|vip| (vip.name.as_str(), advertiser(status, vip)));
         let mut vips: FxHashMap<_, _> = owned.collect();
         // A standalone director keeps its addresses on an interface that is down.
-        for problem in status.problems.iter().take_while(|it| it.severity == Health::Critical) {
-            if let (None, Object::Vip(name)) = (&status.cluster, &problem.object) {
+        for problem in status.problems.iter().take_while(|problem| problem.severity == Health::Critical) {
+            if status.cluster.is_none()
+                && let Object::Vip(name) = &problem.object
+            {
                 vips.insert(name, Location::Nowhere);
             }
         }
         vips.extend(routed);
+
         let nearest = vips.values().copied().min_by_key(|location| match location {
             Location::Here => 0,
             Location::Peer(_) => 1,
@@ -119,17 +122,29 @@ impl<'a> Deliveries<'a> {
         if service.protocol.is_empty() || is_deleted {
             return Delivery::NotOffered;
         }
-        let without_vip = if service.protocol == "fwm" { &self.nearest } else { &Location::Here };
-        let at = |vip: Option<&str>| match vip.and_then(|name| self.vips.get(name)).unwrap_or(without_vip) {
+
+        let mut overall = self.at_vip(service, service.vip.as_deref());
+        for vip in &service.other_vips {
+            let delivery = self.at_vip(service, Some(vip));
+            let only_some_work = overall.is_outage() != delivery.is_outage();
+            overall = if only_some_work { Delivery::Doubtful } else { overall.max(delivery) };
+        }
+        overall
+    }
+
+    /// What the clients of a service get at one of its VIPs.
+    fn at_vip(&self, service: &Service, vip: Option<&str>) -> Delivery {
+        let location = match vip.and_then(|name| self.vips.get(name)) {
+            Some(location) => *location,
+            None if service.protocol == "fwm" => self.nearest,
+            None => Location::Here,
+        };
+        match location {
             Location::Here => here(service),
             Location::Peer(node) => at_peer(node, service),
             Location::Unknown => Delivery::Unknown,
             Location::Nowhere => Delivery::Unreachable,
-        };
-        service.other_vips.iter().fold(at(service.vip.as_deref()), |all, vip| {
-            let next = at(Some(vip.as_str()));
-            if all.is_outage() == next.is_outage() { all.max(next) } else { Delivery::Doubtful }
-        })
+        }
     }
 
     /// Whether a director answers for a VIP, whatever the state of its services.
@@ -157,9 +172,9 @@ fn here(service: &Service) -> Delivery {
 }
 
 fn at_peer(node: &Node, service: &Service) -> Delivery {
-    let is_outage = |it: &Finding| {
-        it.severity == Health::Critical
-            && matches!(&it.object, Object::Service(name) if *name == service.name)
+    let is_outage = |problem: &Finding| {
+        problem.severity == Health::Critical
+            && matches!(&problem.object, Object::Service(name) if *name == service.name)
     };
     match &node.impaired_services {
         Some(impaired) => delivery(impaired.get(&service.name).copied()),
@@ -181,19 +196,23 @@ fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
         return Location::Here;
     }
     let Some(cluster) = &status.cluster else { return Location::Nowhere };
-    let heard = |name: &String| cluster.node(name).filter(|node| node.state.is_heard()).map(Location::Peer);
-    match (&vip.unmanaged_at, &vip.owner) {
-        // An unmanaged VIP stays in the kernel without a daemon.
-        (Some(node), _) => heard(node).unwrap_or(Location::Unknown),
+    let heard_peer =
+        |name: &String| cluster.node(name).filter(|node| node.state.is_heard()).map(Location::Peer);
+
+    // An unmanaged VIP stays in the kernel without a daemon.
+    if let Some(node) = &vip.unmanaged_at {
+        return heard_peer(node).unwrap_or(Location::Unknown);
+    }
+    match &vip.owner {
         // The previous owner serves until the handover is complete.
-        (_, Some(node)) if *node == status.node => {
-            vip.previous_owner.as_ref().and_then(heard).unwrap_or(Location::Nowhere)
+        Some(node) if *node == status.node => {
+            vip.previous_owner.as_ref().and_then(heard_peer).unwrap_or(Location::Nowhere)
         }
         // The DC can hear an owner that this node does not hear.
-        (_, Some(node)) => heard(node).unwrap_or(Location::Unknown),
-        _ if possible_owners(cluster, vip).next().is_some() => Location::Unknown,
-        _ if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
-        _ => Location::Nowhere,
+        Some(node) => heard_peer(node).unwrap_or(Location::Unknown),
+        None if possible_owners(cluster, vip).next().is_some() => Location::Unknown,
+        None if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
+        None => Location::Nowhere,
     }
 }
 
@@ -208,13 +227,14 @@ pub(super) fn possible_owners<'a>(cluster: &'a Cluster, vip: &Vip) -> impl Itera
         .map(|node| &*node.name)
 }
 
-/// Whether other nodes can own VIPs while the node `own` has no quorum.
-fn others_may_serve(cluster: &Cluster, own: &str) -> bool {
-    let voters = cluster.nodes.iter().filter(|it| it.voter && it.name != own && it.state != NodeState::Left);
-    voters.count() + cluster.missing_voters.len() >= cluster.votes_needed
-        || cluster.voters == Some(0)
-        || cluster.policy != "stop"
-        || cluster.tie_break.is_some()
+/// Whether other nodes can own VIPs while `local_node` has no quorum.
+fn others_may_serve(cluster: &Cluster, local_node: &str) -> bool {
+    let voters = cluster
+        .nodes
+        .iter()
+        .filter(|node| node.voter && node.name != local_node && node.state != NodeState::Left);
+    let may_have_majority = voters.count() + cluster.missing_voters.len() >= cluster.votes_needed;
+    may_have_majority || cluster.voters == Some(0) || cluster.policy != "stop" || cluster.tie_break.is_some()
 }
 
 fn advertiser<'a>(status: &'a Status, vip: &RoutedVip) -> Location<'a> {
@@ -222,10 +242,13 @@ fn advertiser<'a>(status: &'a Status, vip: &RoutedVip) -> Location<'a> {
         return Location::Here;
     }
     let node = |name: &str| status.cluster.as_ref()?.node(name);
-    let best = vip.directors.iter().filter(|it| it.advertised == Some(true)).max_by_key(|it| it.serving);
-    match best.and_then(|it| node(&it.node)) {
-        Some(node) => Location::Peer(node),
-        None if vip.directors.iter().filter_map(|it| node(&it.node)).any(Node::is_lost) => Location::Unknown,
-        None => Location::Nowhere,
+    let advertisers = vip.directors.iter().filter(|director| director.advertised == Some(true));
+    if let Some(best) = advertisers.max_by_key(|director| director.serving)
+        && let Some(peer) = node(&best.node)
+    {
+        return Location::Peer(peer);
     }
+    let has_lost_director =
+        vip.directors.iter().filter_map(|director| node(&director.node)).any(Node::is_lost);
+    if has_lost_director { Location::Unknown } else { Location::Nowhere }
 }

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, Node};
 use super::delivery::{Deliveries, Delivery};
 use super::history::realserver_name;
 use super::summary::Traffic;
-use super::wording::{Level, joined};
+use super::wording::Level;
 use super::{Finding, Realserver, RoutedVip, Service, Status, Vip, VipMonitor};
 use crate::config::text::operand;
 use crate::support::format::{connection_count, duration, listed, rate, short_age};
@@ -100,7 +100,8 @@ pub struct Explanation<'a> {
 
 impl<'a> Explanation<'a> {
     fn new(level: Level, state: &str, since: Timestamp, reason: &str, facts: Vec<(&'a str, String)>) -> Self {
-        let (state, reason) = (state.to_owned(), reason.to_owned());
+        let state = state.to_owned();
+        let reason = reason.to_owned();
         Self {
             level,
             state,
@@ -122,9 +123,9 @@ impl Status {
         let mut explanation = match object.kind {
             SubjectKind::Service => self.service_named(name)?.explain(&Deliveries::new(self)),
             SubjectKind::Realserver => {
-                let (service, realserver) = name.split_once('/')?;
+                let (service, short_name) = name.split_once('/')?;
                 let realservers = &self.service_named(service)?.realservers;
-                realservers.iter().find(|it| it.name == realserver)?.explain(now)
+                realservers.iter().find(|realserver| realserver.name == short_name)?.explain(now)
             }
             SubjectKind::Vip => match self.vips.iter().find(|vip| vip.name == name) {
                 Some(vip) => vip.explain(self.cluster.as_ref()),
@@ -136,8 +137,10 @@ impl Status {
                 cluster.explain_node(node, self)
             }
         };
-        if matches!(object.kind, SubjectKind::Service | SubjectKind::Realserver) {
-            explanation.facts.extend(self.counters_age(now).map(|age| ("counters", age)));
+        if matches!(object.kind, SubjectKind::Service | SubjectKind::Realserver)
+            && let Some(age) = self.counters_age(now)
+        {
+            explanation.facts.push(("counters", age));
         }
         let problems = self.problems.iter().filter(|problem| object.includes(&problem.object));
         Some(Explanation { problems: problems.collect(), ..explanation })
@@ -155,7 +158,10 @@ impl Status {
             SubjectKind::Service => services.map(|service| service.name.clone()).collect(),
             SubjectKind::Realserver => services
                 .flat_map(|service| {
-                    service.realservers.iter().map(|it| realserver_name(&service.name, &it.name))
+                    service
+                        .realservers
+                        .iter()
+                        .map(|realserver| realserver_name(&service.name, &realserver.name))
                 })
                 .collect(),
             SubjectKind::Vip => {
@@ -167,12 +173,12 @@ impl Status {
             }
         };
         let kind = kind.into_str();
-        let known = if names.is_empty() {
+        let alternatives = if names.is_empty() {
             format!("there are no {kind}s")
         } else {
             format!("the {kind}s are {}", listed(&names, MAX_NAMES))
         };
-        format!("there is no {kind} {name:?}; {known}")
+        format!("there is no {kind} {name:?}; {alternatives}")
     }
 
     fn service_named(&self, name: &str) -> Option<&Service> {
@@ -188,18 +194,15 @@ impl Service {
             0 => String::new(),
             minimum => format!(", at least {minimum}"),
         };
+        let vips: Vec<_> = self.vips().collect();
+        let count_label = if delivery.overrules(self) { "ready" } else { "serving" };
+
         let Self { protocol, address, scheduler, forward, .. } = self;
         let facts = vec![
             ("address", format!("{protocol} {address}").trim_start().to_owned()),
-            (
-                "vip",
-                joined(self.vips().map(|it| Some(it.to_owned())), ", ").unwrap_or_else(|| "none".to_owned()),
-            ),
+            ("vip", if vips.is_empty() { "none".to_owned() } else { vips.join(", ") }),
             ("scheduler", format!("{scheduler}, {forward}")),
-            (
-                if delivery.overrules(self) { "ready" } else { "serving" },
-                format!("{} of {} realservers{minimum}", self.serving, self.configured().count()),
-            ),
+            (count_label, format!("{} of {} realservers{minimum}", self.serving, self.configured().count())),
             ("traffic", self.total().explain(&new_connections(std::slice::from_ref(self)))),
             ("so far at this director", connection_count(self.connections_total)),
         ];
@@ -210,25 +213,29 @@ impl Service {
 
 impl Traffic {
     fn explain(self, connections: &str) -> String {
-        let [bytes_in, bytes_out] = [self.bytes_in_per_second, self.bytes_out_per_second].map(rate);
+        let bytes_in = rate(self.bytes_in_per_second);
+        let bytes_out = rate(self.bytes_out_per_second);
         format!("{connections} conn/s, {bytes_in}B/s in, {bytes_out}B/s out")
     }
 }
 
 impl Realserver {
     fn explain(&self, now: Timestamp) -> Explanation<'_> {
-        let weight = match (self.in_kernel, self.effective_weight) {
-            (false, _) => format!("not in the kernel's table; {} in the file", self.weight),
-            (true, weight) if weight == self.weight => weight.to_string(),
-            (true, weight) => format!("{weight} instead of {}", self.weight),
+        let weight = if !self.in_kernel {
+            format!("not in the kernel's table; {} in the file", self.weight)
+        } else if self.effective_weight == self.weight {
+            self.weight.to_string()
+        } else {
+            format!("{} instead of {}", self.effective_weight, self.weight)
         };
-        let check = self.check.as_ref().map_or_else(
-            || "none".to_owned(),
-            |check| {
-                let (took, age) = (duration(check.seconds), short_age(now, check.at));
+        let check = match &self.check {
+            None => "none".to_owned(),
+            Some(check) => {
+                let took = duration(check.seconds);
+                let age = short_age(now, check.at);
                 format!("{} {} after {took}, {age} ago", check.code, check.detail)
-            },
-        );
+            }
+        };
         let total = if self.in_kernel {
             connection_count(self.connections_total)
         } else {
@@ -252,33 +259,47 @@ impl Vip {
     fn explain<'a>(&'a self, cluster: Option<&'a Cluster>) -> Explanation<'a> {
         let (level, state) = self.location();
         let mut facts = vec![("addresses", self.addresses.join(", ")), ("interface", self.interface.clone())];
-        facts.extend(self.lease_remaining_seconds.map(|left| ("lease", format!("{left:.1}s left"))));
-        facts.extend(self.with.clone().map(|leader| ("stays with", leader)));
-        facts.extend(
-            self.monitors
-                .iter()
-                .map(|it| (if it.required { "required monitor" } else { "monitor" }, it.explain())),
-        );
+        if let Some(left) = self.lease_remaining_seconds {
+            facts.push(("lease", format!("{left:.1}s left")));
+        }
+        if let Some(leader) = &self.with {
+            facts.push(("stays with", leader.clone()));
+        }
+        for monitor in &self.monitors {
+            let label = if monitor.required { "required monitor" } else { "monitor" };
+            facts.push((label, monitor.explain()));
+        }
+
         let directors = cluster.into_iter().flat_map(Cluster::directors);
         let others = directors.filter(|node| self.owner.as_ref() != Some(&node.name));
-        facts.extend(others.map(|node| {
-            let obstacle = self.obstacles.get(&node.name).map(|why| format!("cannot take it over: {why}"));
-            let fails = self.monitors.iter().any(|it| it.fails_on.contains(&node.name));
-            let caveat = if fails { ", but directors with fewer failing monitors come first" } else { "" };
-            (node.name.as_str(), obstacle.unwrap_or_else(|| format!("can take it over{caveat}")))
-        }));
+        for node in others {
+            let fails_monitor = self.monitors.iter().any(|monitor| monitor.fails_on.contains(&node.name));
+            let takeover = match self.obstacles.get(&node.name) {
+                Some(why) => format!("cannot take it over: {why}"),
+                None if fails_monitor => {
+                    "can take it over, but directors with fewer failing monitors come first".to_owned()
+                }
+                None => "can take it over".to_owned(),
+            };
+            facts.push((node.name.as_str(), takeover));
+        }
         Explanation::new(level, &state, self.since, &self.remark(), facts)
     }
 }
 
 impl VipMonitor {
     fn explain(&self) -> String {
-        let on =
-            |verb, nodes: &[String]| (!nodes.is_empty()).then(|| format!("{verb} on {}", nodes.join(", ")));
-        let last = self.last_check.as_ref().map(|it| format!("last check here: {it}"));
-        let parts =
-            [Some(self.name.clone()), on("passes", &self.passes_on), on("fails", &self.fails_on), last];
-        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+        let mut parts = vec![self.name.clone()];
+        if !self.passes_on.is_empty() {
+            parts.push(format!("passes on {}", self.passes_on.join(", ")));
+        }
+        if !self.fails_on.is_empty() {
+            parts.push(format!("fails on {}", self.fails_on.join(", ")));
+        }
+        if let Some(check) = &self.last_check {
+            parts.push(format!("last check here: {check}"));
+        }
+        parts.join("; ")
     }
 }
 
@@ -300,11 +321,11 @@ impl RoutedVip {
 impl Cluster {
     fn explain_node<'a>(&'a self, node: &'a Node, status: &Status) -> Explanation<'a> {
         let owned = status.vips.iter().filter(|vip| vip.owner.as_ref() == Some(&node.name));
-        let owned = owned.map(|vip| vip.name.as_str()).collect::<Vec<_>>().join(", ");
+        let vip_names = owned.map(|vip| vip.name.as_str()).collect::<Vec<_>>().join(", ");
         let mut facts = vec![
             ("role", node.role.clone()),
             ("heard", node.heard()),
-            ("owns", if owned.is_empty() { "no vip".to_owned() } else { owned }),
+            ("owns", if vip_names.is_empty() { "no vip".to_owned() } else { vip_names }),
             ("traffic", node.traffic.explain(&new_connections_at(status, node))),
         ];
         facts.extend(node.links.iter().map(|link| {

@@ -3,16 +3,18 @@
 use super::Finding;
 
 /// A case-insensitive filter that matches texts containing all of its words.
-pub(crate) struct Filter(Vec<String>);
+pub(crate) struct Filter {
+    words: Vec<String>,
+}
 
 impl Filter {
     pub(crate) fn new(words: &str) -> Self {
-        Self(words.split_whitespace().map(str::to_lowercase).collect())
+        Self { words: words.split_whitespace().map(str::to_lowercase).collect() }
     }
 
     /// Whether the filter has no words, and so matches everything.
     pub(crate) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.words.is_empty()
     }
 
     pub(crate) fn matches_problem(&self, problem: &Finding) -> bool {
@@ -24,6 +26,6 @@ impl Filter {
             return true;
         }
         let text = texts.join(" ").to_lowercase();
-        self.0.iter().all(|word| text.contains(word))
+        self.words.iter().all(|word| text.contains(word))
     }
 }

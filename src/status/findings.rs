@@ -47,10 +47,13 @@ pub(crate) fn edit(config: &Config) -> String {
 
 /// The command that switches on a key of `[host]` and reloads. It opens the editor unless the change is certain to leave a valid file.
 pub(crate) fn enable_host_key(config: &Config, key: &str) -> String {
-    let (text, file) = (String::from_utf8_lossy(config.text.expose()), file(config));
-    let lines: Vec<_> = text.lines().filter_map(|line| line.split('#').next()).map(str::trim).collect();
+    let text = String::from_utf8_lossy(config.text.expose());
+    let file = file(config);
+    let without_comments = text.lines().filter_map(|line| line.split('#').next());
+    let lines: Vec<_> = without_comments.map(str::trim).collect();
     let defines_host =
         |line: &&str| line.trim_start_matches(['\u{feff}', '[', ' ', '"', '\'']).starts_with("host");
+
     if lines.iter().any(|line| line.contains(key) || line.contains('\0')) {
         edit(config)
     } else if lines.iter().filter(|line| **line == "[host]").count() == 1 {

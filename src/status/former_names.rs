@@ -5,23 +5,28 @@ use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-/// A field's current name, its former name, and the current and former names of its values if any value was renamed.
-type FormerName = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
+/// A field that was renamed.
+struct FormerName {
+    name: &'static str,
+    former: &'static str,
+    /// The current and the former name of each value. Empty unless a value was renamed.
+    values: &'static [(&'static str, &'static str)],
+}
 
 const FORMER_NAMES: [FormerName; 9] = [
-    (
-        "lease",
-        "here",
-        &[("none", "none"), ("requested", "asking"), ("held", "held"), ("releasing", "yielding")],
-    ),
-    ("moved_to", "pinned_to", &[]),
-    ("unknown_senders", "strangers", &[]),
-    ("storage_error", "unwritten", &[]),
-    ("age_seconds", "told_seconds", &[]),
-    ("not_ready", "unfit", &[]),
-    ("peers_heard", "hears", &[]),
-    ("connectivity", "reach", &[]),
-    ("faults", "barred", &[]),
+    FormerName {
+        name: "lease",
+        former: "here",
+        values: &[("none", "none"), ("requested", "asking"), ("held", "held"), ("releasing", "yielding")],
+    },
+    FormerName { name: "moved_to", former: "pinned_to", values: &[] },
+    FormerName { name: "unknown_senders", former: "strangers", values: &[] },
+    FormerName { name: "storage_error", former: "unwritten", values: &[] },
+    FormerName { name: "age_seconds", former: "told_seconds", values: &[] },
+    FormerName { name: "not_ready", former: "unfit", values: &[] },
+    FormerName { name: "peers_heard", former: "hears", values: &[] },
+    FormerName { name: "connectivity", former: "reach", values: &[] },
+    FormerName { name: "faults", former: "barred", values: &[] },
 ];
 
 /// Serialises an object or a list of objects. Fields with a former name are written under both.
@@ -36,7 +41,7 @@ pub(super) fn serialize<T: Serialize, S: Serializer>(value: &T, serializer: S) -
 }
 
 fn add_former(object: &mut Map<String, Value>) {
-    for (name, former, values) in FORMER_NAMES {
+    for FormerName { name, former, values } in FORMER_NAMES {
         let Some(value) = object.get(name) else { continue };
         let renamed = values.iter().find(|(now, _)| value == now);
         let value = renamed.map_or_else(|| value.clone(), |(_, before)| json!(before));
@@ -47,7 +52,7 @@ fn add_former(object: &mut Map<String, Value>) {
 /// Adds the former names of renamed fields to an object's JSON schema, marked as deprecated.
 pub(super) fn describe(schema: &mut Schema) {
     let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
-    for (name, former, values) in FORMER_NAMES {
+    for FormerName { name, former, values } in FORMER_NAMES {
         let Some(mut described) = properties.get(name).and_then(Value::as_object).cloned() else { continue };
         if !values.is_empty() {
             let values = values.iter().map(|(_, before)| *before).collect();

@@ -85,19 +85,22 @@ impl Handshakes {
         }
         let elapsed = now.saturating_duration_since(self.updated.unwrap_or(now));
         let is_paused = self.sampled_for_burst.is_some_and(|sampled| now < sampled + BURST_PAUSE);
+
         let sample = LazyCell::new(sample);
-        let windows = mem::take(&mut self.windows);
-        let bursts = mem::take(&mut self.bursts);
+        // Both maps are filled anew, which drops the services that no longer exist.
+        let previous_windows = mem::take(&mut self.windows);
+        let previous_bursts = mem::take(&mut self.bursts);
         let services: BTreeMap<_, _> = services.collect();
-        let unclaimed = LazyCell::new(|| without_known_ports(&sample, &services));
+        let fwmark_sample = LazyCell::new(|| without_known_ports(&sample, &services));
+
         for (&id, ports) in &services {
             let Some(totals) = counters.get(&id).map(Totals::of) else { continue };
-            let mut burst = bursts.get(&id).copied().unwrap_or_default();
+            let mut burst = previous_bursts.get(&id).copied().unwrap_or_default();
             burst.observe(totals, elapsed);
             if burst.needs_sample() && !is_paused {
                 match ports {
                     Some(ports) => burst.judge(&sample, |endpoint| ports.contains(Protocol::Tcp, endpoint)),
-                    None => burst.judge(&unclaimed, |endpoint| endpoint.family() == id.family()),
+                    None => burst.judge(&fwmark_sample, |endpoint| endpoint.family() == id.family()),
                 }
                 self.sampled_for_burst = Some(now);
             }
@@ -105,7 +108,7 @@ impl Handshakes {
 
             let Some(ports) = ports else { continue };
             let Some(endpoint) = ports.starts().next().and_then(tcp_endpoint) else { continue };
-            let window = match windows.get(&id) {
+            let window = match previous_windows.get(&id) {
                 None => Window { start: now, at_start: totals, is_failing: false },
                 // Together with the packets of real clients, a burst looks like repeated SYNs all the time.
                 Some(window) if is_paused && burst.half_open.is_some() && !window.is_failing => *window,
@@ -135,13 +138,17 @@ impl Window {
         sample: impl FnOnce() -> Option<SampledConnections>,
     ) -> Self {
         let length = now.saturating_duration_since(self.start).min(MAX_WINDOW);
-        let is_failing = match (self.is_failing, totals.since(&self.at_start)) {
-            (true, _) | (_, Packets::LikeRepeatedSyns) => sample().is_some_and(|sampled| {
-                sampled.half_open >= MIN_CONNECTIONS && sampled.idle.is_none_or(|idle| idle > length)
-            }),
-            (_, Packets::TooFew) if length < MAX_WINDOW => return self,
-            _ => false,
+        let is_suspected = match totals.since(&self.at_start) {
+            Packets::LikeRepeatedSyns => true,
+            Packets::TooFew if !self.is_failing && length < MAX_WINDOW => return self,
+            Packets::TooFew | Packets::NotOnlySyns => self.is_failing,
         };
+
+        let mut is_failing = false;
+        if is_suspected && let Some(sampled) = sample() {
+            let has_recent_client = sampled.idle.is_some_and(|idle| idle <= length);
+            is_failing = sampled.half_open >= MIN_CONNECTIONS && !has_recent_client;
+        }
         Self { start: now, at_start: totals, is_failing }
     }
 }
@@ -173,23 +180,23 @@ impl Totals {
             packets_in: statistics.packets_in,
             packets_out: statistics.packets_out,
             bytes_in: statistics.bytes_in,
-            active: destinations.values().map(|it| u64::from(it.active)).sum(),
-            inactive: destinations.values().map(|it| u64::from(it.inactive)).sum(),
+            active: destinations.values().map(|destination| u64::from(destination.active)).sum(),
+            inactive: destinations.values().map(|destination| u64::from(destination.inactive)).sum(),
         }
     }
 
     fn since(&self, start: &Self) -> Packets {
-        let new = |counter: fn(&Self) -> u64| counter(self).saturating_sub(counter(start));
-        let (connections, packets) = (new(|it| it.connections), new(|it| it.packets_in));
+        let growth = |counter: fn(&Self) -> u64| counter(self).saturating_sub(counter(start));
+        let connections = growth(|totals| totals.connections);
+        let packets = growth(|totals| totals.packets_in);
         let some_have_closed = self.inactive > start.inactive || self.active < connections;
-        if some_have_closed
-            || packets > MAX_SYNS * connections
-            || new(|it| it.bytes_in) > MAX_SYN_BYTES * packets
-        {
+        let bytes = growth(|totals| totals.bytes_in);
+        if some_have_closed || packets > MAX_SYNS * connections || bytes > MAX_SYN_BYTES * packets {
             return Packets::NotOnlySyns;
         }
+
         // A scanner answers a SYN-ACK with a reset, after which a connection with NAT stays half-open.
-        let resets = new(|it| it.packets_out).min(connections);
+        let resets = growth(|totals| totals.packets_out).min(connections);
         let repetitions = packets.saturating_sub(connections + resets);
         if connections >= MIN_CONNECTIONS && 2 * repetitions >= connections {
             Packets::LikeRepeatedSyns

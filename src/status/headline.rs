@@ -32,19 +32,19 @@ impl Headline {
     #[must_use]
     pub fn of(status: &Status, now: Timestamp) -> Self {
         let deliveries = Deliveries::new(status);
-        let services = by_delivery(status.services.iter().map(|it| (deliveries.of(it), &*it.name)));
-        let vips =
-            status.vips.iter().map(|it| &*it.name).chain(status.routed_vips.iter().map(|it| &*it.name));
-        let vips = by_delivery(vips.map(|name| (deliveries.of_vip(name), name)));
-        let own = status.cluster.as_ref().and_then(|cluster| cluster.node(&status.node));
-        let is_witness = own.is_some_and(|node| node.role == "witness");
+        let services =
+            by_delivery(status.services.iter().map(|service| (deliveries.of(service), &*service.name)));
+        let vip_names =
+            status.vips.iter().map(|vip| &*vip.name).chain(status.routed_vips.iter().map(|vip| &*vip.name));
+        let vips = by_delivery(vip_names.map(|name| (deliveries.of_vip(name), name)));
+        let local_node = status.cluster.as_ref().and_then(|cluster| cluster.node(&status.node));
+        let is_witness = local_node.is_some_and(|node| node.role == "witness");
 
         let mut sentences = if services.is_empty() {
             describe(&vips, "VIP", vip_predicate)
         } else {
             describe(&services, "service", predicate)
         };
-        let worst = services.keys().last().or_else(|| vips.keys().last());
         if is_witness {
             sentences.push("This witness does not know the state of services.".to_owned());
         } else if sentences.is_empty() {
@@ -52,19 +52,30 @@ impl Headline {
                 if status.snapshot == 0 { "lvsd is starting." } else { "No service is offered to clients." };
             sentences.push(text.to_owned());
         }
-        if let Some(cluster) = status.cluster.as_ref().filter(|it| !it.quorate) {
+
+        if let Some(cluster) = &status.cluster
+            && !cluster.quorate
+        {
             sentences.push(format!("There is no quorum: {}.", quorum_reason(cluster)));
             sentences.extend(quorum_effect(status, cluster, &deliveries));
         } else {
-            let unowned = vips.get(&Delivery::Unreachable).filter(|_| !services.is_empty());
-            sentences.extend(unowned.map(|vips| format!("No director answers for {}.", names(vips))));
+            // Without services, the first sentences are already about the VIPs.
+            if !services.is_empty()
+                && let Some(unowned) = vips.get(&Delivery::Unreachable)
+            {
+                sentences.push(format!("No director answers for {}.", names(unowned)));
+            }
             sentences.extend(foreign_vips(status));
-            sentences.extend(status.cluster.iter().flat_map(|it| failures_and_moves(status, it, now)));
+            if let Some(cluster) = &status.cluster {
+                sentences.extend(failures_and_moves(status, cluster, now));
+            }
         }
         sentences.extend(realservers(status));
+
+        let worst = services.keys().last().or_else(|| vips.keys().last());
         let mut sentences = sentences.into_iter();
         Self {
-            level: worst.map_or(Level::Note, |it| it.level()),
+            level: worst.map_or(Level::Note, |delivery| delivery.level()),
             clients: sentences.next().unwrap_or_default(),
             details: sentences.take(MAX_DETAILS).collect(),
         }
@@ -112,31 +123,43 @@ const fn vip_predicate(delivery: Delivery) -> [&'static str; 2] {
 /// One sentence for each group, the worst first. Served objects are mentioned only if there are no others.
 fn describe(groups: &Groups<'_>, noun: &str, predicate: fn(Delivery) -> [&'static str; 2]) -> Vec<String> {
     let total: usize = groups.values().map(Vec::len).sum();
-    let notable = groups.iter().rev().filter(|(it, _)| groups.len() == 1 || **it != Delivery::Served);
-    let sentence = |(delivery, group): (&Delivery, &Vec<&str>)| {
-        let [one, several] = predicate(*delivery);
-        match (group.len(), one.strip_prefix("is not ")) {
-            _ if total == 1 => format!("The {noun} {} {one}.", names(group)),
-            (1, _) => format!("1 of {total} {noun}s {one}: {}.", names(group)),
-            (count, _) if count < total => format!("{count} of {total} {noun}s {several}: {}.", names(group)),
-            (_, Some(negated)) => format!("No {noun} is {negated}."),
-            (2, _) => format!("Both {noun}s {several}."),
-            _ => format!("All {total} {noun}s {several}."),
+    let mut sentences = Vec::new();
+    for (&delivery, group) in groups.iter().rev() {
+        if delivery == Delivery::Served && groups.len() > 1 {
+            continue;
         }
-    };
-    notable.map(sentence).collect()
+        let [singular, plural] = predicate(delivery);
+        let count = group.len();
+        let sentence = if total == 1 {
+            format!("The {noun} {} {singular}.", names(group))
+        } else if count == 1 {
+            format!("1 of {total} {noun}s {singular}: {}.", names(group))
+        } else if count < total {
+            format!("{count} of {total} {noun}s {plural}: {}.", names(group))
+        } else if let Some(negated) = singular.strip_prefix("is not ") {
+            format!("No {noun} is {negated}.")
+        } else if count == 2 {
+            format!("Both {noun}s {plural}.")
+        } else {
+            format!("All {total} {noun}s {plural}.")
+        };
+        sentences.push(sentence);
+    }
+    sentences
 }
 
-fn nodes(cluster: &Cluster, test: impl Fn(&Node) -> bool) -> Vec<&str> {
+fn node_names(cluster: &Cluster, test: impl Fn(&Node) -> bool) -> Vec<&str> {
     cluster.nodes.iter().filter(|node| test(node)).map(|node| &*node.name).collect()
 }
 
 /// Why there is no quorum. A minority cannot tell dead nodes from a broken network.
 pub(super) fn quorum_reason(cluster: &Cluster) -> String {
-    let mut silent = nodes(cluster, |node| node.voter && !node.state.is_heard());
+    if cluster.voters == Some(0) {
+        return "this node does not know the voters yet".to_owned();
+    }
+    let mut silent = node_names(cluster, |node| node.voter && !node.state.is_heard());
     silent.extend(cluster.missing_voters.iter().map(String::as_str));
     match clause(&silent, ["is not heard", "are not heard"]) {
-        _ if cluster.voters == Some(0) => "this node does not know the voters yet".to_owned(),
         Some(silent) if cluster.votes < cluster.votes_needed => silent,
         _ => "the nodes have not elected a DC yet".to_owned(),
     }
@@ -148,24 +171,19 @@ pub(super) fn quorum_effect(
     cluster: &Cluster,
     deliveries: &Deliveries<'_>,
 ) -> Option<String> {
+    if cluster.policy != "stop" {
+        let owns_vips = status.vips.iter().any(|vip| vip.mine);
+        return owns_vips.then(|| "Another director may answer for the same VIPs.".to_owned());
+    }
+
     let is_unknown =
         |vip: &&Vip| vip.unmanaged_at.is_none() && deliveries.of_vip(&vip.name) == Delivery::Unknown;
     let unknown: Vec<_> = status.vips.iter().filter(is_unknown).map(|vip| &*vip.name).collect();
-    if cluster.policy == "stop" {
-        (!unknown.is_empty() && cluster.votes < cluster.votes_needed).then(|| {
-            let noun = if unknown.len() == 1 { "VIP" } else { "VIPs" };
-            format!(
-                "Unless other nodes still have a quorum, no client reaches the {noun} {}.",
-                names(&unknown)
-            )
-        })
-    } else {
-        status
-            .vips
-            .iter()
-            .any(|vip| vip.mine)
-            .then(|| "Another director may answer for the same VIPs.".to_owned())
+    if unknown.is_empty() || cluster.votes >= cluster.votes_needed {
+        return None;
     }
+    let noun = if unknown.len() == 1 { "VIP" } else { "VIPs" };
+    Some(format!("Unless other nodes still have a quorum, no client reaches the {noun} {}.", names(&unknown)))
 }
 
 /// Names the directors that may have the VIPs which have no owner in the cluster.
@@ -173,38 +191,60 @@ fn foreign_vips(status: &Status) -> Option<String> {
     let cluster = status.cluster.as_ref()?;
     let vips = || status.vips.iter().filter(|vip| possible_owners(cluster, vip).next().is_some());
     let directors: Vec<_> = possible_owners(cluster, vips().next()?).collect();
-    let vips: Vec<_> = vips().map(|vip| &*vip.name).collect();
-    Some(format!("{} may still answer for {}.", names(&directors), names(&vips)))
+    let vip_names: Vec<_> = vips().map(|vip| &*vip.name).collect();
+    Some(format!("{} may still answer for {}.", names(&directors), names(&vip_names)))
 }
 
 /// Sentences about failing monitors, absent nodes, moved VIPs and the remaining redundancy.
 fn failures_and_moves(status: &Status, cluster: &Cluster, now: Timestamp) -> impl Iterator<Item = String> {
-    let in_state = |state, predicate| clause(&nodes(cluster, |node| node.state == state), predicate);
-    let dead = || cluster.nodes.iter().filter(|node| node.state == NodeState::Dead);
-    let (failed_over, others): (Vec<_>, Vec<_>) =
-        status.vips.iter().partition(|vip| dead().any(|node| vip.failed_over_from(node)));
-    let deaths = dead().map(|node| node.since).max().and_then(|at| {
-        let died = in_state(NodeState::Dead, ["died", "died, the last"])?;
-        let moved = moves(&failed_over).map(|it| format!(", and {it}")).unwrap_or_default();
-        Some(format!("{died} {} ago{moved}", short_age(now, at)))
-    });
-    let is_recent = |vip: &&Vip| vip.has_moved() && now.duration_since(vip.since) < RECENT;
-    let mut recent: Vec<_> = others.into_iter().filter(is_recent).collect();
-    let latest = recent.iter().map(|vip| vip.since).max();
-    recent.retain(|vip| latest.is_some_and(|at| at.duration_since(vip.since) < SAME_MOVE));
-    let moved = moves(&recent).zip(latest);
-    let fails =
-        |vip: &&Vip| vip.monitors.iter().any(|it| vip.owner.iter().any(|node| it.fails_on.contains(node)));
-    let failing: Vec<_> = status.vips.iter().filter(fails).map(|vip| &*vip.name).collect();
-    let absent = [
+    let in_state = |state, predicate| clause(&node_names(cluster, |node| node.state == state), predicate);
+    let has_failed_over = |vip: &&Vip| {
+        cluster.nodes.iter().any(|node| node.state == NodeState::Dead && vip.failed_over_from(node))
+    };
+    let (failed_over, other_vips): (Vec<_>, Vec<_>) = status.vips.iter().partition(has_failed_over);
+    let absences_and_moves = [
         in_state(NodeState::Unknown, ["is not heard", "are not heard"]),
         in_state(NodeState::Left, ["was stopped", "were stopped"]),
         in_state(NodeState::Standby, ["is in standby", "are in standby"]),
-        moved.map(|(moved, at)| format!("{moved} {} ago", short_age(now, at))),
+        latest_move(other_vips, now),
     ];
-    let failing = clause(&failing, ["fails a monitor on its owner", "fail monitors on their owners"]);
-    let sentences = [failing, deaths, joined(absent, "; "), margin(status, cluster).map(str::to_owned)];
-    sentences.into_iter().flatten().map(|it| it + ".")
+    let sentences = [
+        failing_monitors(status),
+        deaths(cluster, &failed_over, now),
+        joined(absences_and_moves, "; "),
+        redundancy_warning(status, cluster).map(str::to_owned),
+    ];
+    sentences.into_iter().flatten().map(|sentence| sentence + ".")
+}
+
+/// Names the VIPs with a monitor that fails on their owner.
+fn failing_monitors(status: &Status) -> Option<String> {
+    let mut failing = Vec::new();
+    for vip in &status.vips {
+        if let Some(owner) = &vip.owner
+            && vip.monitors.iter().any(|monitor| monitor.fails_on.contains(owner))
+        {
+            failing.push(vip.name.as_str());
+        }
+    }
+    clause(&failing, ["fails a monitor on its owner", "fail monitors on their owners"])
+}
+
+/// Says which nodes have died, and where their VIPs have moved.
+fn deaths(cluster: &Cluster, failed_over: &[&Vip], now: Timestamp) -> Option<String> {
+    let is_dead = |node: &Node| node.state == NodeState::Dead;
+    let last_death = cluster.nodes.iter().filter(|node| is_dead(node)).map(|node| node.since).max()?;
+    let died = clause(&node_names(cluster, is_dead), ["died", "died, the last"])?;
+    let moved = moves(failed_over).map(|moves| format!(", and {moves}")).unwrap_or_default();
+    Some(format!("{died} {} ago{moved}", short_age(now, last_death)))
+}
+
+/// Describes the latest move among these VIPs, if it is recent.
+fn latest_move(mut vips: Vec<&Vip>, now: Timestamp) -> Option<String> {
+    vips.retain(|vip| vip.has_moved() && now.duration_since(vip.since) < RECENT);
+    let latest = vips.iter().map(|vip| vip.since).max()?;
+    vips.retain(|vip| latest.duration_since(vip.since) < SAME_MOVE);
+    Some(format!("{} {} ago", moves(&vips)?, short_age(now, latest)))
 }
 
 /// Says where VIPs have moved. `None` without VIPs.
@@ -215,33 +255,40 @@ pub(super) fn moves(vips: &[&Vip]) -> Option<String> {
 }
 
 /// Warns if a cluster with a quorum has used up its redundancy.
-fn margin(status: &Status, cluster: &Cluster) -> Option<&'static str> {
+fn redundancy_warning(status: &Status, cluster: &Cluster) -> Option<&'static str> {
     if status.vips.iter().all(|vip| vip.owner.is_none()) {
         return None;
     }
-    let lacks_voter =
-        !cluster.missing_voters.is_empty() || cluster.nodes.iter().any(|it| it.voter && !it.state.is_heard());
+    let lacks_voter = !cluster.missing_voters.is_empty()
+        || cluster.nodes.iter().any(|node| node.voter && !node.state.is_heard());
     let has_spare = cluster.nodes.iter().any(|node| !node.voter && node.state.is_heard());
-    let all_stop = cluster.policy == "stop"
+    let all_vips_need_quorum = cluster.policy == "stop"
         && cluster.tie_break.is_none()
         && status.routed_vips.is_empty()
         && status.vips.iter().all(|vip| vip.unmanaged_at.is_none());
-    let active = cluster.directors().filter(|it| matches!(it.state, NodeState::Online | NodeState::Suspect));
-    match cluster.votes.checked_sub(cluster.votes_needed) {
-        None if cluster.tie_break.is_some() || cluster.policy == "ignore" => {
-            Some("Without a majority, another director may answer for the same VIPs")
-        }
-        Some(0) if lacks_voter && all_stop && !has_spare => Some("One more failure stops all VIPs"),
-        Some(0) if lacks_voter => Some("One more failure of a voter ends the majority"),
-        _ if active.count() == 1 && cluster.directors().count() > 1 => {
-            Some("No other director can take over")
-        }
-        _ => None,
+    let active =
+        cluster.directors().filter(|node| matches!(node.state, NodeState::Online | NodeState::Suspect));
+    let is_last_director = active.count() == 1 && cluster.directors().count() > 1;
+    let can_own_without_majority = cluster.tie_break.is_some() || cluster.policy == "ignore";
+    let needs_every_vote = lacks_voter && cluster.votes == cluster.votes_needed;
+
+    if cluster.votes < cluster.votes_needed && can_own_without_majority {
+        Some("Without a majority, another director may answer for the same VIPs")
+    } else if needs_every_vote && all_vips_need_quorum && !has_spare {
+        Some("One more failure stops all VIPs")
+    } else if needs_every_vote {
+        Some("One more failure of a voter ends the majority")
+    } else if is_last_director {
+        Some("No other director can take over")
+    } else {
+        None
     }
 }
 
 fn realservers(status: &Status) -> Option<String> {
-    let (mut down, mut draining, mut disabled) = (0, 0, 0);
+    let mut down = 0;
+    let mut draining = 0;
+    let mut disabled = 0;
     for realserver in status.services.iter().flat_map(|service| &service.realservers) {
         match realserver.state {
             _ if realserver.has_failed() => down += 1,
@@ -250,13 +297,14 @@ fn realservers(status: &Status) -> Option<String> {
             _ => {}
         }
     }
-    let count = |count: usize, predicate| match count {
+
+    let phrase = |count: usize, predicate| match count {
         0 => None,
         1 => Some(format!("1 realserver is {predicate}")),
         _ => Some(format!("{count} realservers are {predicate}")),
     };
-    joined([count(down, "down"), count(draining, "draining"), count(disabled, "disabled")], "; ")
-        .map(|it| it + ".")
+    let phrases = [phrase(down, "down"), phrase(draining, "draining"), phrase(disabled, "disabled")];
+    joined(phrases, "; ").map(|sentence| sentence + ".")
 }
 
 #[cfg(test)]

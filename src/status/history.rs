@@ -197,13 +197,16 @@ impl History {
             columns.push((node_name(&node.name).into(), values.len()));
             values.extend(charts::traffic(node.traffic).map(Value::new));
         }
-        if columns.len() != self.columns.len()
-            || columns.iter().any(|(name, first)| self.columns.get(name) != Some(first))
-        {
+
+        let has_same_columns = columns.len() == self.columns.len()
+            && columns.iter().all(|(name, first)| self.columns.get(name) == Some(first));
+        if !has_same_columns {
             self.set_columns(columns.into_iter().collect(), values.len());
         }
-        let last = self.tables.first().and_then(VecDeque::back).map(|row| Arc::clone(&row.values));
-        let sample = Sample(share(values, &mut last.unwrap_or_default()));
+
+        let last_row = self.tables.first().and_then(VecDeque::back);
+        let mut last_values = last_row.map(|row| Arc::clone(&row.values)).unwrap_or_default();
+        let sample = Sample(share(values, &mut last_values));
         self.repeat(&sample, status.generated_at);
         sample
     }
@@ -211,6 +214,7 @@ impl History {
     /// Adds the previous sample to the chart history again, at the current time.
     pub fn repeat(&mut self, sample: &Sample, now: Timestamp) {
         let now = now.as_second();
+        // The first table gets the sample itself. Each further table gets the mean of the table before it.
         let mut finer: Option<&VecDeque<Row>> = None;
         for (range, table) in zip(Range::VARIANTS, &mut self.tables) {
             let start = now.div_euclid(range.step()) * range.step();
@@ -219,6 +223,7 @@ impl History {
                 None => Arc::clone(&sample.0),
                 Some(finer) => mean(finer.iter().filter(|row| step.contains(&row.start)), self.width),
             };
+
             let place = table.partition_point(|row| row.start < start);
             match table.get_mut(place).filter(|row| row.start == start) {
                 Some(row) => row.values = values,
@@ -226,7 +231,9 @@ impl History {
             }
             if table.len() > range.rows().into() {
                 // Evict a history row from the future before the oldest row. Such a row exists if the clock was wrong, or is wrong now.
-                table.remove(if place + 1 < table.len() { place + 1 } else { 0 });
+                let has_future_row = place + 1 < table.len();
+                let evicted = if has_future_row { place + 1 } else { 0 };
+                table.remove(evicted);
             }
             finer = Some(&*table);
         }
@@ -240,27 +247,39 @@ impl History {
             kind: *kind,
             object: object.clone(),
         }));
-        self.annotations.drain(..self.annotations.len().saturating_sub(MAX_ANNOTATIONS));
+        let excess = self.annotations.len().saturating_sub(MAX_ANNOTATIONS);
+        self.annotations.drain(..excess);
     }
 
     /// Changes the column layout of the chart history, keeping the values of objects that still exist.
     fn set_columns(&mut self, columns: FxHashMap<CompactString, usize>, width: usize) {
-        let moved: Vec<(usize, usize, usize)> = columns
-            .iter()
-            .filter_map(|(name, new)| Some((*self.columns.get(name)?, *new, metrics(name).len())))
-            .collect();
+        /// The consecutive columns of one object, by the old and the new index of the first one.
+        struct Move {
+            from: usize,
+            to: usize,
+            count: usize,
+        }
+
+        let mut moves = Vec::new();
+        for (name, &to) in &columns {
+            if let Some(&from) = self.columns.get(name) {
+                moves.push(Move { from, to, count: metrics(name).len() });
+            }
+        }
+
         let mut last = Arc::default();
         for row in self.tables.iter_mut().flatten() {
             let mut values = vec![Value::NONE; width];
-            for (old, new, count) in &moved {
-                for (new, old) in zip(values.iter_mut().skip(*new), row.values.iter().skip(*old)).take(*count)
-                {
+            for &Move { from, to, count } in &moves {
+                let old_values = row.values.iter().skip(from).take(count);
+                for (new, old) in zip(values.iter_mut().skip(to), old_values) {
                     *new = *old;
                 }
             }
             row.values = share(values, &mut last);
         }
-        (self.columns, self.width) = (columns, width);
+        self.columns = columns;
+        self.width = width;
     }
 
     /// The metrics of a service (`http`), a realserver (`http/web1`) or a node (`node lb1`) until `now`.
@@ -283,9 +302,12 @@ fn share(values: Vec<Value>, last: &mut Arc<[Value]>) -> Arc<[Value]> {
 /// The mean of each time series over some history rows, ignoring missing values.
 fn mean<'a>(rows: impl Iterator<Item = &'a Row>, width: usize) -> Arc<[Value]> {
     let rows: Vec<_> = rows.map(|row| &row.values).collect();
-    if let Some(first) = rows.first().filter(|first| rows.iter().all(|row| Arc::ptr_eq(row, first))) {
+    if let Some(first) = rows.first()
+        && rows.iter().all(|row| Arc::ptr_eq(row, first))
+    {
         return Arc::clone(first);
     }
+
     let mut sums = vec![(0.0, 0.0); width];
     for row in rows {
         for ((sum, count), value) in zip(&mut sums, row.iter()) {
@@ -295,5 +317,6 @@ fn mean<'a>(rows: impl Iterator<Item = &'a Row>, width: usize) -> Arc<[Value]> {
             }
         }
     }
+    // A series without values yields NaN, which marks a missing value.
     sums.into_iter().map(|(sum, count)| Value::new(sum / count)).collect()
 }

@@ -21,11 +21,11 @@ pub enum Impairment {
 
 impl Impairment {
     pub(super) fn of(service: &Service) -> Option<Self> {
-        let serving = || service.realservers.iter().filter(|it| it.effective_weight > 0);
+        let serving = || service.realservers.iter().filter(|realserver| realserver.effective_weight > 0);
         match service.state {
             ServiceState::Down => Some(Self::Down),
             ServiceState::Fallback => Some(Self::Fallback),
-            ServiceState::Panic if serving().all(|it| it.state == RealserverState::Held) => {
+            ServiceState::Panic if serving().all(|realserver| realserver.state == RealserverState::Held) => {
                 Some(Self::Doubtful)
             }
             _ => service.handshakes_fail.then_some(Self::Doubtful),
@@ -36,7 +36,7 @@ impl Impairment {
     pub(super) fn of_all(services: &[Service]) -> BTreeMap<String, Self> {
         services
             .iter()
-            .filter_map(|it| Self::of(it).map(|impairment| (it.name.clone(), impairment)))
+            .filter_map(|service| Self::of(service).map(|impairment| (service.name.clone(), impairment)))
             .collect()
     }
 }

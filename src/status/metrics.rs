@@ -65,9 +65,13 @@ const DAEMON: [Metric<Status>; 5] = [
 
 const EVENTS: [Metric<BTreeMap<Kind, u64>>; 1] =
     [(Counter, "lvsd_events_total", "Events since the daemon started", |out, events, _| {
-        let names = |kind: &Kind| [Some(kind.into_str()), kind.former_name()].into_iter().flatten();
-        let mut totals = events.iter().flat_map(|(kind, total)| names(kind).map(move |name| (name, total)));
-        totals.try_for_each(|(name, total)| out.add(&[("kind", name)], total))
+        for (kind, total) in events {
+            out.add(&[("kind", kind.into_str())], total)?;
+            if let Some(former_name) = kind.former_name() {
+                out.add(&[("kind", former_name)], total)?;
+            }
+        }
+        Ok(())
     })];
 
 const TOKENS: [Metric<u64>; 1] =
@@ -256,10 +260,12 @@ const ROUTED_VIP: [Metric<RoutedVip>; 2] = [
         "lvsd_routed_vip_selection_match",
         "Whether a node selects the same realservers as this one",
         |out, vip, _| {
-            vip.directors.iter().try_for_each(|director| {
-                let matches = director.selection_match.map(u32::from);
-                matches.map_or(Ok(()), |matches| out.add(&[("node", &director.node)], matches))
-            })
+            for director in &vip.directors {
+                if let Some(matches) = director.selection_match {
+                    out.add(&[("node", &director.node)], u32::from(matches))?;
+                }
+            }
+            Ok(())
         },
     ),
 ];
@@ -399,11 +405,11 @@ pub(crate) struct Chunks {
     /// The number of events of each kind since the daemon started. `None` after the first chunk.
     events: Option<BTreeMap<Kind, u64>>,
     /// The metrics that are not complete yet.
-    of_services: &'static [Metric<Service>],
-    of_realservers: &'static [Metric<Realserver>],
+    service_metrics: &'static [Metric<Service>],
+    realserver_metrics: &'static [Metric<Realserver>],
     /// The positions of the service and of its realserver at which the current metric continues.
-    service: usize,
-    realserver: usize,
+    service_index: usize,
+    realserver_index: usize,
 }
 
 impl Chunks {
@@ -411,14 +417,14 @@ impl Chunks {
     const SIZE: usize = 32 * 1024;
 
     pub(crate) fn new(status: Arc<Status>, events: BTreeMap<Kind, u64>, with_realservers: bool) -> Self {
-        let of_realservers: &[_] = if with_realservers { &REALSERVER } else { &[] };
+        let realserver_metrics: &[_] = if with_realservers { &REALSERVER } else { &[] };
         Self {
             status,
             events: Some(events),
-            of_services: &SERVICE,
-            of_realservers,
-            service: 0,
-            realserver: 0,
+            service_metrics: &SERVICE,
+            realserver_metrics,
+            service_index: 0,
+            realserver_index: 0,
         }
     }
 
@@ -428,39 +434,52 @@ impl Chunks {
         if let Some(events) = self.events.take() {
             write_director(&mut text, &events)?;
         }
-        while text.text.len() < Self::SIZE && self.write_next(&mut text)? {}
+        while text.text.len() < Self::SIZE {
+            if let Some(metric) = self.service_metrics.first() {
+                self.write_next_service(metric, &mut text)?;
+            } else if let Some(metric) = self.realserver_metrics.first() {
+                self.write_next_realserver(metric, &mut text)?;
+            } else {
+                break;
+            }
+        }
         Ok(text.text)
     }
 
-    /// Writes the current metric for the next service or realserver. Returns `false` after the last metric.
-    fn write_next(&mut self, text: &mut Text<'_>) -> Result<bool, fmt::Error> {
-        let is_first = (self.service, self.realserver) == (0, 0);
-        let service = self.status.services.get(self.service);
-        if let [metric, rest @ ..] = self.of_services {
-            if is_first {
-                text.header(metric)?;
-            }
-            if let Some(service) = service {
-                text.samples(metric, &[("service", &service.name)], service)?;
-                self.service += 1;
-            } else {
-                (self.of_services, self.service) = (rest, 0);
-            }
-            return Ok(true);
-        }
-        let [metric, rest @ ..] = self.of_realservers else { return Ok(false) };
-        if is_first {
+    /// Writes the current metric for the next service. After the last service, advances to the next metric.
+    fn write_next_service(&mut self, metric: &Metric<Service>, text: &mut Text<'_>) -> fmt::Result {
+        if self.service_index == 0 {
             text.header(metric)?;
         }
-        match service.map(|service| (&service.name, service.realservers.get(self.realserver))) {
-            Some((service, Some(it))) => {
-                text.samples(metric, &[("service", service), ("realserver", &it.name)], it)?;
-                self.realserver += 1;
-            }
-            Some((_, None)) => (self.service, self.realserver) = (self.service + 1, 0),
-            None => (self.of_realservers, self.service) = (rest, 0),
+        if let Some(service) = self.status.services.get(self.service_index) {
+            text.samples(metric, &[("service", &service.name)], service)?;
+            self.service_index += 1;
+        } else {
+            self.service_metrics.split_off_first();
+            self.service_index = 0;
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Writes the current metric for the next realserver, or else advances to the next service or the next metric.
+    fn write_next_realserver(&mut self, metric: &Metric<Realserver>, text: &mut Text<'_>) -> fmt::Result {
+        if self.service_index == 0 && self.realserver_index == 0 {
+            text.header(metric)?;
+        }
+        let Some(service) = self.status.services.get(self.service_index) else {
+            self.realserver_metrics.split_off_first();
+            self.service_index = 0;
+            return Ok(());
+        };
+        if let Some(realserver) = service.realservers.get(self.realserver_index) {
+            let labels = [("service", service.name.as_str()), ("realserver", &realserver.name)];
+            text.samples(metric, &labels, realserver)?;
+            self.realserver_index += 1;
+        } else {
+            self.service_index += 1;
+            self.realserver_index = 0;
+        }
+        Ok(())
     }
 }
 
@@ -468,7 +487,10 @@ impl Iterator for Chunks {
     type Item = Result<String, fmt::Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.chunk()).filter(|chunk| !chunk.as_ref().is_ok_and(String::is_empty))
+        match self.chunk() {
+            Ok(chunk) if chunk.is_empty() => None,
+            result => Some(result),
+        }
     }
 }
 
@@ -480,7 +502,7 @@ pub(crate) fn render(status: &Status, events: &BTreeMap<Kind, u64>) -> Result<St
 /// The metric that only a status page with tokens has.
 pub(crate) fn wrong_tokens(status: &Status, total: u64) -> Result<String, fmt::Error> {
     let mut text = Text { status, text: String::new() };
-    text.write(&TOKENS, || [([], &total)])?;
+    text.write_unlabelled(&TOKENS, &total)?;
     Ok(text.text)
 }
 
@@ -488,17 +510,17 @@ pub(crate) fn wrong_tokens(status: &Status, total: u64) -> Result<String, fmt::E
 fn write_director(text: &mut Text<'_>, events: &BTreeMap<Kind, u64>) -> fmt::Result {
     let status = text.status;
     let vips = || status.vips.iter().map(|vip| ([("vip", vip.name.as_str())], vip));
-    text.write(&DAEMON, || [([], status)])?;
-    text.write(&EVENTS, || [([], events)])?;
+    text.write_unlabelled(&DAEMON, status)?;
+    text.write_unlabelled(&EVENTS, events)?;
     if let Some(cluster) = &status.cluster {
         let nodes = || cluster.nodes.iter().map(|node| ([("node", node.name.as_str())], node));
         let links = || {
-            nodes().flat_map(|([node], it)| {
-                it.links.iter().map(move |link| ([node, ("address", link.address.as_str())], link))
+            nodes().flat_map(|([node_label], node)| {
+                node.links.iter().map(move |link| ([node_label, ("address", link.address.as_str())], link))
             })
         };
         let syncs = || nodes().filter_map(|(labels, node)| Some((labels, node.sync.as_ref()?)));
-        text.write(&CLUSTER, || [([], cluster)])?;
+        text.write_unlabelled(&CLUSTER, cluster)?;
         text.write(&NODE, nodes)?;
         text.write(&SYNC, syncs)?;
         text.write(&LINK, links)?;
@@ -506,7 +528,7 @@ fn write_director(text: &mut Text<'_>, events: &BTreeMap<Kind, u64>) -> fmt::Res
     }
     text.write(&VIP, vips)?;
     text.write(&ROUTED_VIP, || status.routed_vips.iter().map(|vip| ([("vip", vip.name.as_str())], vip)))?;
-    text.write(&CHECKS, || [([], status)])
+    text.write_unlabelled(&CHECKS, status)
 }
 
 type Label<'a> = (&'static str, &'a str);
@@ -530,6 +552,11 @@ impl Text<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Writes the metrics of an object that exists only once, and so needs no label.
+    fn write_unlabelled<T>(&mut self, metrics: &[Metric<T>], object: &T) -> fmt::Result {
+        self.write(metrics, || [([], object)])
     }
 
     fn header<T>(&mut self, (kind, name, help, _): &Metric<T>) -> fmt::Result {
@@ -586,15 +613,16 @@ impl Samples<'_> {
         text.push_str(name);
         text.push_str(suffix);
         let mut separator = '{';
-        for (label, value) in self.labels.iter().chain(labels) {
+        for (label, label_value) in self.labels.iter().chain(labels) {
             text.push(separator);
             text.push_str(label);
             text.push_str("=\"");
-            push_escaped(text, value);
+            push_escaped(text, label_value);
             text.push('"');
             separator = ',';
         }
-        text.push_str(if separator == ',' { "} " } else { " " });
+        let has_labels = !self.labels.is_empty() || !labels.is_empty();
+        text.push_str(if has_labels { "} " } else { " " });
         writeln!(text, "{value}")
     }
 }

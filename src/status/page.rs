@@ -72,30 +72,32 @@ pub(crate) fn content(cx: &Context<'_>, view: &View) -> askama::Result<Content> 
     match view {
         View::Overview { filter, range } => {
             let main = Overview::new(cx, filter, *range).render()?;
-            Frame { path: "/", filter: Some(filter), ..frame(&health) }.around(&main, true)
+            Frame { path: "/", filter: Some(filter), ..frame(&health) }.around(&main)
         }
         View::Services { filter } => {
             let main = ServicesPage::new(cx, filter).render()?;
-            Frame { filter: Some(filter), ..section("Services", "/services") }.around(&main, true)
+            Frame { filter: Some(filter), ..section("Services", "/services") }.around(&main)
         }
         View::Events { filter } => {
             let main = EventsPage::new(cx, filter).render()?;
-            Frame { filter: Some(filter), ..section("Events", "/events") }.around(&main, true)
+            Frame { filter: Some(filter), ..section("Events", "/events") }.around(&main)
         }
         View::Cluster { range } => {
-            section("Cluster", "/cluster").around(&ClusterPage::new(cx, *range).render()?, true)
+            section("Cluster", "/cluster").around(&ClusterPage::new(cx, *range).render()?)
         }
-        View::Versions => section("History", "/history").around(&VersionsPage { cx }.render()?, true),
+        View::Versions => section("History", "/history").around(&VersionsPage { cx }.render()?),
         View::Runbook { name } => {
             let runbook = runbooks::find(name);
             let title = runbook.map_or("There is no such runbook", runbooks::Runbook::title);
-            frame(title).around(&RunbookPage { title, runbook }.render()?, runbook.is_some())
+            let main = RunbookPage { title, runbook }.render()?;
+            Ok(Content { is_found: runbook.is_some(), ..frame(title).around(&main)? })
         }
         View::Object { object, range } => {
             let page = ObjectPage::new(cx, object, *range);
-            let state = page.explanation.as_ref().map(|it| it.state.as_str());
-            frame(&format!("{object}: {}", state.unwrap_or("unknown")))
-                .around(&page.render()?, state.is_some())
+            let state = page.explanation.as_ref().map(|explanation| explanation.state.as_str());
+            let title = format!("{object}: {}", state.unwrap_or("unknown"));
+            let main = page.render()?;
+            Ok(Content { is_found: state.is_some(), ..frame(&title).around(&main)? })
         }
     }
 }

@@ -74,11 +74,17 @@ impl RoutedVip {
     /// The reason for the VIP's state, followed by the directors that do not advertise it or select other realservers.
     #[must_use]
     pub fn remark(&self) -> String {
-        let others =
-            self.directors.iter().filter(|it| it.advertised != Some(true) && it.reason != self.reason);
-        let others = others.map(|it| format!("not advertised by {}: {}", it.node, it.reason));
-        let differing = self.directors.iter().filter(|it| it.selection_match == Some(false));
-        let differing = differing.map(|it| format!("{} selects other realservers", it.node));
-        std::iter::once(self.reason.clone()).chain(others).chain(differing).collect::<Vec<_>>().join("; ")
+        let mut remarks = vec![self.reason.clone()];
+        for director in &self.directors {
+            if director.advertised != Some(true) && director.reason != self.reason {
+                remarks.push(format!("not advertised by {}: {}", director.node, director.reason));
+            }
+        }
+        for director in &self.directors {
+            if director.selection_match == Some(false) {
+                remarks.push(format!("{} selects other realservers", director.node));
+            }
+        }
+        remarks.join("; ")
     }
 }

@@ -61,33 +61,42 @@ impl Runbook {
     /// is not served, so its links become the names of files.
     #[must_use]
     pub fn html(&self) -> String {
-        let body = self.markdown.split_once('\n').unwrap_or_default().1;
-        let mut link_end = Vec::new();
-        let events = Parser::new_ext(body, Options::ENABLE_TABLES).into_offset_iter();
-        let events = events.flat_map(|(mut event, range)| {
+        let (_title, body) = self.markdown.split_once('\n').unwrap_or_default();
+        let mut events = Vec::new();
+        // The path that follows the text of the current link, if its target is not served.
+        let mut link_suffix = Vec::new();
+        for (mut event, range) in Parser::new_ext(body, Options::ENABLE_TABLES).into_offset_iter() {
             match &mut event {
-                Event::Html(text) | Event::InlineHtml(text) => return vec![Event::Text(text.clone())],
-                Event::Start(Tag::Image { .. }) | Event::End(TagEnd::Image) => return Vec::new(),
-                Event::Start(Tag::Heading { id, .. }) => *id = body.get(range).map(|it| anchor(it).into()),
-                Event::Start(Tag::Link { dest_url, .. }) => {
-                    let file = dest_url.split('#').next().unwrap_or_default();
-                    if !file.is_empty() && file.strip_suffix(".md").and_then(find).is_none() {
-                        let file = Event::Code(dest_url.replacen("../", "docs/", 1).into());
-                        link_end = vec![Event::Text(" (".into()), file, Event::Text(")".into())];
-                        return Vec::new();
-                    }
-                    *dest_url = dest_url.replacen(".md", "", 1).into();
+                Event::Html(text) | Event::InlineHtml(text) => events.push(Event::Text(text.clone())),
+                Event::Start(Tag::Image { .. }) | Event::End(TagEnd::Image) => {}
+                Event::Start(Tag::Heading { id, .. }) => {
+                    *id = body.get(range).map(|heading| anchor(heading).into());
+                    events.push(event);
                 }
-                Event::End(TagEnd::Link) if !link_end.is_empty() => return std::mem::take(&mut link_end),
-                _ => {}
+                Event::Start(Tag::Link { dest_url, .. }) if is_served(dest_url) => {
+                    *dest_url = dest_url.replacen(".md", "", 1).into();
+                    events.push(event);
+                }
+                Event::Start(Tag::Link { dest_url, .. }) => {
+                    let path = Event::Code(dest_url.replacen("../", "docs/", 1).into());
+                    link_suffix = vec![Event::Text(" (".into()), path, Event::Text(")".into())];
+                }
+                Event::End(TagEnd::Link) if !link_suffix.is_empty() => events.append(&mut link_suffix),
+                _ => events.push(event),
             }
-            vec![event]
-        });
+        }
+
         let mut text = String::new();
-        html::push_html(&mut text, events);
+        html::push_html(&mut text, events.into_iter());
         // Long commands scroll sideways, which must work by keyboard.
         text.replace("<pre>", "<pre tabindex=\"0\">")
     }
+}
+
+/// Whether a link leads to a place in the same runbook, or to another runbook.
+fn is_served(url: &str) -> bool {
+    let file = url.split('#').next().unwrap_or_default();
+    file.is_empty() || file.strip_suffix(".md").and_then(find).is_some()
 }
 
 /// The anchor that GitHub gives a heading.

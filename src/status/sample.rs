@@ -385,7 +385,8 @@ pub(crate) fn rich() -> Status {
 /// A test fixture: a status without problems.
 pub(crate) fn healthy() -> Status {
     let mut status = rich();
-    (status.health, status.problems) = (Health::Ok, Vec::new());
+    status.health = Health::Ok;
+    status.problems = Vec::new();
     status.services.retain(|service| service.state == ServiceState::Up);
     status.vips.retain(|vip| vip.mine);
     if let Some(cluster) = &mut status.cluster {
@@ -411,7 +412,8 @@ pub(crate) fn hostile() -> Status {
         it.command.clone_from(&text);
     }
     if let Some(cluster) = &mut status.cluster {
-        (cluster.dc, cluster.tie_break) = (Some(text.clone()), Some(text.clone()));
+        cluster.dc = Some(text.clone());
+        cluster.tie_break = Some(text.clone());
         cluster.policy.clone_from(&text);
         cluster.risks = vec![text.clone()];
         cluster.rejected = [(text.clone(), 1)].into();
@@ -445,7 +447,8 @@ pub(crate) fn hostile() -> Status {
             field.clone_from(&text);
         }
         for it in &mut it.directors {
-            (it.node, it.reason) = (text.clone(), text.clone());
+            it.node = text.clone();
+            it.reason = text.clone();
         }
     }
     for it in &mut status.services {

@@ -18,7 +18,7 @@ use crate::kernel::nat::ServiceSource;
 use crate::kernel::nat::conntrack::ports::{FINE_STEP, PORTS, PortPool, SharedSources};
 use crate::kernel::{Counters, KernelState, connections};
 
-/// Fewer IPVS entries are reported instead of a sample.
+/// A realserver with fewer IPVS entries is not sampled: the number of its entries is reported instead.
 const MIN_ENTRIES: u32 = 1024;
 /// The shortest time between two samples of a realserver.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -87,6 +87,7 @@ impl SourcePorts {
         }
         self.samples
             .retain(|server, _| self.loads.get(server).is_some_and(|load| load.entries >= MIN_ENTRIES));
+
         let mut due = Vec::new();
         for (server, load) in self.loads.iter().filter(|(_, load)| load.entries >= MIN_ENTRIES) {
             if !self.samples.get(server).is_some_and(|sample| sample.is_current(now, load)) {
@@ -96,6 +97,8 @@ impl SourcePorts {
         if due.is_empty() {
             return;
         }
+
+        // Realservers without a sample come first, then those with the oldest one.
         due.sort_by_key(|(server, _)| self.samples.get(server).map(|sample| sample.at));
         due.truncate(MAX_REALSERVERS);
         self.task = Some(runtime.spawn_blocking(move || take_samples(due)));
@@ -125,19 +128,19 @@ pub(crate) fn loads(
     kernel: &KernelState,
     counters: &Counters,
 ) -> BTreeMap<Endpoint, Load> {
-    let sources = SharedSources::new(sources);
+    let shared_sources = SharedSources::new(sources);
     let mut loads = BTreeMap::<Endpoint, Load>::new();
     for service in config.services.iter().filter(|service| service.source_nat) {
         for id in &service.ids {
-            let Some(counters) = counters.get(id) else { continue };
+            let Some(service_counters) = counters.get(id) else { continue };
             let group = PortGroup::of(*id, &service.marks);
             if group.as_ref().is_some_and(|group| kernel.is_standby_for(config, group.address)) {
                 continue;
             }
-            for (destination, counters) in &counters.destinations {
-                let Some(sources) = sources.towards(*id, destination.address()) else { continue };
+            for (destination, counts) in &service_counters.destinations {
+                let Some(sources) = shared_sources.towards(*id, destination.address()) else { continue };
                 let load = loads.entry(service.server(*id, *destination)).or_default();
-                load.entries = load.entries.saturating_add(counters.active).saturating_add(counters.inactive);
+                load.entries = load.entries.saturating_add(counts.active).saturating_add(counts.inactive);
                 load.add_pools(*destination, group.as_ref(), &sources);
             }
         }
@@ -168,9 +171,9 @@ impl Load {
         }
         let mut counts = BTreeMap::<SocketAddr, u32>::new();
         for flow in flows.iter().filter(|flow| flow.server.address() == pool.server.ip()) {
-            if self.groups.is_empty()
-                || self.groups.iter().any(|group| group.contains(pool.protocol, flow.service))
-            {
+            let is_of_service = self.groups.is_empty()
+                || self.groups.iter().any(|group| group.contains(pool.protocol, flow.service));
+            if is_of_service {
                 *counts.entry(flow.server.into()).or_default() += 1;
             }
         }

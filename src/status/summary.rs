@@ -98,39 +98,36 @@ pub struct ServiceSummary {
 impl Summary {
     #[must_use]
     pub fn of(status: &Status) -> Self {
-        let problem = |problem: &Finding| Finding {
-            object: truncated(&problem.object.to_string(), MAX_TEXT).into(),
-            what: truncated(&problem.what, MAX_TEXT),
-            command: truncated(&problem.command, MAX_TEXT),
-            ..problem.clone()
-        };
         let serves = serves(&status.vips);
-        let service = |service: &Service| {
-            let realservers = if serves(service) { service.realservers.as_slice() } else { &[] };
-            let realservers = realservers.iter().filter(|it| it.active > 0 || it.inactive > 0);
-            ServiceSummary {
-                traffic: service.traffic,
-                realservers: realservers.map(|it| (it.name.to_string(), (it.active, it.inactive))).collect(),
+        let mut services = BTreeMap::new();
+        for service in &status.services {
+            let realservers =
+                if serves(service) { connections_by_realserver(service) } else { BTreeMap::new() };
+            let summary = ServiceSummary { traffic: service.traffic, realservers };
+            if summary != ServiceSummary::default() {
+                services.insert(service.name.clone(), summary);
             }
-        };
+        }
+
         let nodes = || status.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let distrusts = nodes().filter_map(|node| {
             let left = node.distrusted_until?.duration_since(status.generated_at).as_secs();
             Some((node.name.clone(), u64::try_from(left).ok()?))
         });
-        let own = nodes().find(|node| node.name == status.node);
-        let services = status.services.iter().map(|it| (it.name.clone(), service(it)));
+        let local_node = nodes().find(|node| node.name == status.node);
+        let not_ready = local_node.and_then(|node| node.not_ready.as_ref());
+
         Self {
             version: status.version.clone(),
             generated_at: Some(status.generated_at),
             counters_at: status.counters_at,
             received_at: None,
-            problems: status.problems.iter().take(MAX_PROBLEMS).map(problem).collect(),
+            problems: status.problems.iter().take(MAX_PROBLEMS).map(truncated_problem).collect(),
             impaired_services: Some(Impairment::of_all(&status.services)),
-            not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
+            not_ready: not_ready.map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
             missing_connections: BTreeMap::new(),
-            services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
+            services,
             report: PeerReport::default(),
         }
     }
@@ -155,6 +152,25 @@ impl Summary {
     }
 }
 
+fn truncated_problem(problem: &Finding) -> Finding {
+    Finding {
+        object: truncated(&problem.object.to_string(), MAX_TEXT).into(),
+        what: truncated(&problem.what, MAX_TEXT),
+        command: truncated(&problem.command, MAX_TEXT),
+        ..problem.clone()
+    }
+}
+
+/// The active and the inactive connections of the realservers that have some.
+fn connections_by_realserver(service: &Service) -> BTreeMap<String, (u32, u32)> {
+    service
+        .realservers
+        .iter()
+        .filter(|realserver| realserver.active > 0 || realserver.inactive > 0)
+        .map(|realserver| (realserver.name.to_string(), (realserver.active, realserver.inactive)))
+        .collect()
+}
+
 /// Tests whether this director's connections of a service count. Otherwise they are synchronised copies.
 fn serves(vips: &[Vip]) -> impl Fn(&Service) -> bool {
     let elsewhere: FxHashSet<_> = vips.iter().filter(|vip| !vip.mine).map(|vip| &*vip.name).collect();
@@ -169,21 +185,25 @@ fn serves(vips: &[Vip]) -> impl Fn(&Service) -> bool {
 }
 
 /// Adds up the traffic and the connections of this director and its peers.
-pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], others: &[Arc<Summary>]) {
+pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Summary>]) {
     let serves = serves(vips);
     for service in services {
         let is_served = serves(service);
-        let others: Vec<&ServiceSummary> =
-            others.iter().filter_map(|summary| summary.services.get(&service.name)).collect();
-        service.elsewhere = others.iter().map(|other| other.traffic).sum();
+        let at_peers: Vec<&ServiceSummary> =
+            summaries.iter().filter_map(|summary| summary.services.get(&service.name)).collect();
+        service.elsewhere = at_peers.iter().map(|peer| peer.traffic).sum();
+
         for realserver in &mut service.realservers {
-            let mut all = if is_served { (realserver.active, realserver.inactive) } else { (0, 0) };
-            for (active, inactive) in
-                others.iter().filter_map(|other| other.realservers.get(&*realserver.name))
-            {
-                all = (all.0.saturating_add(*active), all.1.saturating_add(*inactive));
+            let mut active = if is_served { realserver.active } else { 0 };
+            let mut inactive = if is_served { realserver.inactive } else { 0 };
+            for peer in &at_peers {
+                if let Some(&(peer_active, peer_inactive)) = peer.realservers.get(&*realserver.name) {
+                    active = active.saturating_add(peer_active);
+                    inactive = inactive.saturating_add(peer_inactive);
+                }
             }
-            (realserver.active_everywhere, realserver.inactive_everywhere) = all;
+            realserver.active_everywhere = active;
+            realserver.inactive_everywhere = inactive;
         }
     }
 }

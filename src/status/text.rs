@@ -41,7 +41,8 @@ const REALSERVER: [Column<Realserver>; 10] = [
     ("check", Align::Left, |realserver, now| match &realserver.check {
         None => Cell::new("none"),
         Some(check) => {
-            let (took, age) = (duration(check.seconds), age(now, check.at));
+            let took = duration(check.seconds);
+            let age = age(now, check.at);
             Cell::new(format!("{} {} {took}, {age} ago", check.code, check.detail))
         }
     }),
@@ -57,6 +58,7 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
         let error = format!("the current file was refused: {error}");
         writer.line(&[Cell::coloured(Level::Warn, error)]);
     }
+
     if !status.problems.is_empty() {
         writer.title("problems");
         for problem in &status.problems {
@@ -71,8 +73,11 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     }
     if !status.findings.is_empty() {
         writer.title("findings");
-        status.findings.iter().for_each(|finding| write_finding(&mut writer, finding));
+        for finding in &status.findings {
+            write_finding(&mut writer, finding);
+        }
     }
+
     if let Some(cluster) = &status.cluster {
         writer.title("cluster");
         write_cluster(&mut writer, cluster, now);
@@ -85,11 +90,12 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
         writer.title("routed vips");
         writer.table(&status.routed_vips.iter().map(|vip| routed_vip_row(vip, now)).collect::<Vec<_>>());
     }
+
     if !status.services.is_empty() {
         writer.title("services");
         let deliveries = Deliveries::new(status);
         let services: Vec<_> =
-            status.services_by_state().into_iter().map(|it| (it, deliveries.of(it))).collect();
+            status.services_by_state().into_iter().map(|service| (service, deliveries.of(service))).collect();
         write_services(&mut writer, &services, now);
         if let Some(age) = status.counters_age(now) {
             writer.line(&[Cell::new(""), Cell::new(format!("counters: {age}"))]);
@@ -127,6 +133,7 @@ pub fn render_explanation(
     }
     let facts = facts.into_iter().map(|(name, value)| vec![Cell::new(""), Cell::new(name), Cell::new(value)]);
     writer.table(&facts.collect::<Vec<_>>());
+
     if !problems.is_empty() {
         writer.title("problems");
         for problem in problems {
@@ -137,6 +144,7 @@ pub fn render_explanation(
         writer.title("realservers");
         write_services(&mut writer, &[(service, delivery)], now);
     }
+
     let events: Vec<&Event> = events.iter().filter(|event| object.includes(&event.object)).collect();
     if !events.is_empty() {
         writer.title("events");
@@ -160,7 +168,8 @@ pub fn explain_routed_vip(vip: &RoutedVip) -> String {
     let advertisers = if advertisers.is_empty() { "no director".to_owned() } else { advertisers.join(", ") };
     let mut writer = StyledWriter { style: Style::default(), text: String::new() };
     writer.line(&[Cell::new(format!("{} is advertised by {advertisers}", vip.name))]);
-    let answer = |answer: Option<bool>, yes, no| match answer {
+
+    let answer = |value: Option<bool>, yes, no| match value {
         None => "unknown",
         Some(true) => yes,
         Some(false) => no,
@@ -184,7 +193,8 @@ pub fn explain_routed_vip(vip: &RoutedVip) -> String {
 
 fn summary(status: &Status, now: Timestamp) -> [Cell; 4] {
     let config = &status.config;
-    let (digest, loaded_at) = (short_digest(&config.sha256), instant(config.loaded_at));
+    let digest = short_digest(&config.sha256);
+    let loaded_at = instant(config.loaded_at);
     let age = age(now, config.loaded_at);
     [
         Cell::coloured(status.health.level(), status.summary()),
@@ -214,15 +224,17 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
 pub fn diagnosis(Diagnosis { findings, skipped, notes, .. }: &Diagnosis, colour: bool) -> String {
     // Set no terminal width: a suggested command that is cut off could do harm.
     let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
-    writer.line(&[match findings.len() {
+    let count = match findings.len() {
         0 => Cell::coloured(Level::Good, "no findings"),
         1 => Cell::coloured(Level::Warn, "1 finding"),
         count => Cell::coloured(Level::Warn, format!("{count} findings")),
-    }]);
+    };
+    writer.line(&[count]);
     for finding in findings {
         writer.text.push('\n');
         write_finding(&mut writer, finding);
     }
+
     for (title, lines) in [("not examined", skipped), ("notes", notes)] {
         if !lines.is_empty() {
             writer.title(title);
@@ -246,8 +258,10 @@ fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect
 
 fn write_cluster(writer: &mut StyledWriter, cluster: &Cluster, now: Timestamp) {
     let (level, quorum) = cluster.quorum();
-    let quorum = [Cell::new(""), Cell::coloured(level, quorum), Cell::new(age(now, cluster.since))];
-    writer.table(&[quorum.into_iter().chain(cluster.facts().iter().map(Cell::new)).collect()]);
+    let mut quorum_row =
+        vec![Cell::new(""), Cell::coloured(level, quorum), Cell::new(age(now, cluster.since))];
+    quorum_row.extend(cluster.facts().iter().map(Cell::new));
+    writer.table(&[quorum_row]);
     for risk in &cluster.risks {
         writer.table(&[vec![Cell::new(""), Cell::coloured(Level::Warn, "unsafe"), Cell::new(risk)]]);
     }
@@ -313,12 +327,14 @@ fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], 
         let cells = REALSERVER.map(|(_, align, cell)| Cell { align, ..cell(realserver, now) });
         indent().chain(cells).collect()
     };
+
     let service_rows: Vec<_> =
         services.iter().map(|(service, delivery)| service_row(service, *delivery, now)).collect();
     let realserver_rows: Vec<Vec<_>> = services
         .iter()
         .map(|(service, _)| service.realservers_by_level().into_iter().map(realserver_row).collect())
         .collect();
+
     let service_widths = widths(&service_rows);
     let realserver_widths = widths(realserver_rows.iter().flatten().chain([&titles]));
     for (service, realservers) in service_rows.iter().zip(&realserver_rows) {
@@ -412,7 +428,9 @@ impl StyledWriter {
     /// Writes a line of styled text outside any table, without wrapping it.
     fn line(&mut self, cells: &[Cell]) {
         for (index, cell) in cells.iter().enumerate() {
-            self.text.push_str(if index == 0 { "" } else { Self::GAP });
+            if index > 0 {
+                self.text.push_str(Self::GAP);
+            }
             self.write(cell);
         }
         self.text.push('\n');
@@ -425,9 +443,11 @@ impl StyledWriter {
         }
     }
 
+    /// Writes a table row. A cell that would exceed the width of the terminal starts a continuation line.
     fn row(&mut self, cells: &[Cell], widths: &[usize]) {
         let end = self.style.width.unwrap_or(usize::MAX);
         let mut column = 0;
+        // Spaces are written only before text, so that no line ends with padding.
         let mut spaces = 0;
         for (cell, &width) in cells.iter().zip(widths) {
             let size = cell.text.width();
@@ -440,7 +460,8 @@ impl StyledWriter {
             if size > 0 {
                 if column > 0 && column + spaces + size > end {
                     self.text.push('\n');
-                    (column, spaces) = (0, Self::INDENT);
+                    column = 0;
+                    spaces = Self::INDENT;
                 }
                 self.text.extend(std::iter::repeat_n(' ', spaces));
                 self.write(cell);
@@ -453,8 +474,10 @@ impl StyledWriter {
     }
 
     fn write(&mut self, cell: &Cell) {
-        let Some(level) = cell.level.filter(|_| self.style.colour) else {
-            return self.text.push_str(&cell.text);
+        let level = if self.style.colour { cell.level } else { None };
+        let Some(level) = level else {
+            self.text.push_str(&cell.text);
+            return;
         };
         let colour = match level {
             Level::Good => "32",

@@ -60,13 +60,16 @@ impl Usage {
     /// director to stop still advertises the VIP.
     #[must_use]
     pub fn new(mut destinations: Vec<DestinationUsage>, silent: Vec<String>, absent: Vec<String>) -> Self {
-        let forwards = |it: &DestinationUsage| it.role != ForwardingRole::Standby;
-        let forwarded: BTreeSet<_> =
-            destinations.iter().filter(|it| forwards(it)).map(|it| it.ipvs_service.clone()).collect();
-        destinations.retain(|it| forwards(it) || !forwarded.contains(&it.ipvs_service));
+        let forwards = |answer: &DestinationUsage| answer.role != ForwardingRole::Standby;
+        let forwarded: BTreeSet<_> = destinations
+            .iter()
+            .filter(|answer| forwards(answer))
+            .map(|answer| answer.ipvs_service.clone())
+            .collect();
+        destinations.retain(|answer| forwards(answer) || !forwarded.contains(&answer.ipvs_service));
         destinations.sort_by(|a, b| a.node.cmp(&b.node));
         let mut unanswered = Vec::new();
-        if destinations.iter().any(|it| it.role != ForwardingRole::Owner) {
+        if destinations.iter().any(|answer| answer.role != ForwardingRole::Owner) {
             unanswered.extend(silent);
         }
         if !destinations.iter().all(forwards) {

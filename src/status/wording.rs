@@ -18,9 +18,12 @@ const MAX_NAME: usize = 40;
 /// Lists names in a sentence of bounded length: `a and b`, or `a, b, c and 2 more`.
 pub(super) fn names(all: &[&str]) -> String {
     let shown: Vec<_> = all.iter().take(MAX_NAMES).map(|name| truncated(name, MAX_NAME)).collect();
-    match (shown.as_slice(), all.len() - shown.len()) {
-        (_, more @ 1..) => format!("{} and {more} more", shown.join(", ")),
-        ([others @ .., last], _) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+    let more = all.len() - shown.len();
+    if more > 0 {
+        return format!("{} and {more} more", shown.join(", "));
+    }
+    match shown.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         _ => shown.concat(),
     }
 }
@@ -120,16 +123,16 @@ impl Status {
     /// The problems that only other directors report, grouped by director.
     pub fn problems_elsewhere(&self) -> impl Iterator<Item = (&str, Vec<&Finding>)> {
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
-        let mut unknown: FxHashSet<_> =
-            nodes.clone().flat_map(|it| &it.problems).map(|it| &it.object).collect();
+        let peer_problems = nodes.clone().flat_map(|node| &node.problems);
+        let mut peer_only_objects: FxHashSet<_> = peer_problems.map(|problem| &problem.object).collect();
         for problem in &self.problems {
-            if unknown.is_empty() {
+            if peer_only_objects.is_empty() {
                 break;
             }
-            unknown.remove(&problem.object);
+            peer_only_objects.remove(&problem.object);
         }
         let problems = nodes.map(move |node| {
-            let others = node.problems.iter().filter(|problem| unknown.contains(&problem.object));
+            let others = node.problems.iter().filter(|problem| peer_only_objects.contains(&problem.object));
             (node.name.as_str(), others.collect::<Vec<_>>())
         });
         problems.filter(|(_, problems)| !problems.is_empty())
@@ -207,22 +210,30 @@ impl Cluster {
         if node.retiring {
             remarks.push("is being removed".to_owned());
         }
+
         if node.config_match == Some(false) {
             remarks.push("its file differs".to_owned());
         }
-        if let Some(cib) = node.cib.as_ref().filter(|_| node.cib_match == Some(false)) {
+        if node.cib_match == Some(false)
+            && let Some(cib) = &node.cib
+        {
             remarks.push(format!("its document is {} ({})", cib.version, cib.digest));
         }
         if node.deadtime_match == Some(false) {
             remarks.push("its deadtime differs".to_owned());
         }
-        remarks.extend(node.not_ready.clone().filter(|_| node.role == "director"));
+
+        if node.role == "director"
+            && let Some(why) = &node.not_ready
+        {
+            remarks.push(why.clone());
+        }
         if let Some(until) = node.distrusted_until {
             remarks
                 .push(format!("has failed repeatedly, and is trusted again at {}", until.strftime("%T UTC")));
         }
         let unheard =
-            self.nodes.iter().filter(|it| it.state.is_heard() && !node.peers_heard.contains(&it.name));
+            self.nodes.iter().filter(|peer| peer.state.is_heard() && !node.peers_heard.contains(&peer.name));
         let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
         if node.state.is_heard() && !unheard.is_empty() {
             remarks.push(format!("does not hear {}", unheard.join(", ")));
@@ -278,7 +289,9 @@ impl Vip {
     #[must_use]
     pub fn remark(&self) -> String {
         let mut remarks = vec![self.reason.clone()];
-        remarks.extend(self.with.iter().map(|leader| format!("stays with {leader}")));
+        if let Some(leader) = &self.with {
+            remarks.push(format!("stays with {leader}"));
+        }
         if let Some(node) = &self.moved_to {
             let effect = if self.owner.as_ref() == Some(node) {
                 "stays".into()
@@ -293,14 +306,18 @@ impl Vip {
         if let Some(node) = &self.unmanaged_at {
             remarks.push(format!("stays on {node} until `lvsd vip manage {}`", operand(&self.name)));
         }
+
         if let Some(announced) = &self.announced {
             remarks.push(format!("announced {} times", announced.times));
             if !announced.asked.is_empty() {
-                let (confirmed, asked) = (announced.confirmed.len(), announced.asked.len());
+                let confirmed = announced.confirmed.len();
+                let asked = announced.asked.len();
                 remarks.push(format!("confirmed by {confirmed} of {asked} neighbours"));
             }
         }
-        if let Some(snat) = self.snat.as_ref().filter(|snat| self.mine || snat.active) {
+        if let Some(snat) = &self.snat
+            && (self.mine || snat.active)
+        {
             let rules = if snat.rules.len() == 1 { "rule" } else { "rules" };
             let state = if snat.active { "active" } else { "not active" };
             remarks.push(format!("{} NAT {rules} {state}", snat.rules.len()));

@@ -42,16 +42,25 @@ impl ClusterSnapshot<'_> {
     /// Builds the cluster's status. `traffic` is this director's own traffic.
     pub(super) fn cluster(&self, cluster: &config::Cluster, traffic: Traffic) -> Cluster {
         let view = &self.report.view;
-        // After a change of members, the cluster thread's report lags behind the configuration for a moment.
-        let nodes = cluster.slots().filter_map(|(id, node)| {
-            Some(self.node(id, node, view.node(id).filter(|it| it.member == node.id)?, traffic))
-        });
-        let nodes: Vec<Node> = nodes.collect();
+        let mut nodes = Vec::new();
+        for (id, configured) in cluster.slots() {
+            // After a change of members, the cluster thread's report lags behind the configuration for a moment.
+            if let Some(node_view) = view.node(id)
+                && node_view.member == configured.id
+            {
+                nodes.push(self.node(id, configured, node_view, traffic));
+            }
+        }
+
         let voters = &view.latest_document().cib().voters;
-        let missing = voters
-            .iter()
-            .flat_map(|it| &it.nodes)
-            .filter(|(id, name)| cluster.node(name).is_none_or(|it| it.id != **id));
+        let mut missing_voters = Vec::new();
+        for (id, name) in voters.iter().flat_map(|voters| &voters.nodes) {
+            let is_configured = cluster.node(name).is_some_and(|node| node.id == *id);
+            if !is_configured {
+                missing_voters.push(name.clone());
+            }
+        }
+
         let rejected = self.report.rejections.iter();
         Cluster {
             quorate: view.quorate,
@@ -59,10 +68,10 @@ impl ClusterSnapshot<'_> {
             dc: view.leader.map(|leader| self.names.node(leader)),
             term: view.term.0,
             policy: cluster.policy.name().to_owned(),
-            tie_break: cluster.tie_break.map(|it| <&str>::from(it).to_owned()),
+            tie_break: cluster.tie_break.map(|tie_break| <&str>::from(tie_break).to_owned()),
             risks: cluster.risks(),
             voters: (cluster.has_ids || voters.is_some()).then_some(view.voters),
-            missing_voters: missing.map(|(_, name)| name.clone()).collect(),
+            missing_voters,
             votes: nodes.iter().filter(|node| node.voter && node.state.is_heard()).count(),
             votes_needed: view.needed,
             cib: Cib { committed: true, ..cib(view.document.id(), view.document.digest()) },
@@ -79,54 +88,72 @@ impl ClusterSnapshot<'_> {
     pub(super) fn vip(&self, vip: &config::Vip) -> Vip {
         let id = VipId::of(vip.name.as_str());
         let view = &self.report.view;
-        let seen = view.vip(id);
-        let (lease, remaining) = match seen.map(|seen| seen.lease) {
-            None | Some(core::LeaseState::None) => (LeaseState::None, None),
-            Some(core::LeaseState::Requested) => (LeaseState::Requested, None),
-            Some(core::LeaseState::Held { until, .. }) => {
-                let ends = until < BootTime::MAX;
-                (LeaseState::Held, ends.then(|| until.since(self.moment)))
-            }
-            Some(core::LeaseState::Releasing) => (LeaseState::Releasing, None),
-        };
+        let vip_view = view.vip(id);
+        let (lease, remaining) = self.lease(vip_view);
         let mine = lease == LeaseState::Held;
-        // Without a quorum, this node does not know the decisions of the majority.
-        let owner = if mine { Some(self.me) } else { seen.and_then(|it| it.owner).filter(|_| view.quorate) };
-        let announced = self.report.announced.iter().find(|(announced, _)| *announced == id && mine);
-        let reserved_for = seen.and_then(|seen| seen.reserved_for).map(|node| self.names.node(node));
-        let is_reached = self.report.is_network_reached(id);
+        let owner = if mine {
+            Some(self.me)
+        } else if view.quorate {
+            vip_view.and_then(|vip| vip.owner)
+        } else {
+            // Without a quorum, this node does not know the decisions of the majority.
+            None
+        };
+
+        let previous_owner = self.history.previous_owner(id).filter(|node| view.node(*node).is_some());
+        let reserved_for = vip_view.and_then(|vip| vip.reserved_for).map(|node| self.names.node(node));
+        let is_unmanaged = vip_view.is_some_and(|vip| vip.unmanaged);
+        let is_network_reached = self.report.is_network_reached(id);
+        let owner_view = owner.and_then(|owner| view.node(owner));
+        let lacks_assignment =
+            |node: &NodeView| node.status.reachability.of(id).assignment != Assignment::Holds;
+
         Vip {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
             interface: vip.interface.to_string(),
             owner: owner.map(|owner| self.names.node(owner)),
-            previous_owner: self
-                .history
-                .previous_owner(id)
-                .filter(|it| view.node(*it).is_some())
-                .map(|it| self.names.node(it)),
+            previous_owner: previous_owner.map(|node| self.names.node(node)),
             mine,
             since: self.history.since(Subject::Vip(id)),
-            reason: self.reason(seen, mine),
+            reason: self.reason(vip_view, mine),
             lease,
             lease_remaining_seconds: remaining.map(|left| left.as_secs_f64()),
-            moved_to: seen.and_then(|seen| seen.moved_to).map(|node| self.names.node(node)),
+            moved_to: vip_view.and_then(|vip| vip.moved_to).map(|node| self.names.node(node)),
             reserved_for: reserved_for.clone(),
-            unmanaged_at: reserved_for.filter(|_| seen.is_some_and(|seen| seen.unmanaged)),
+            unmanaged_at: if is_unmanaged { reserved_for } else { None },
             obstacles: self.obstacles(vip, owner),
             awaits: self.awaits(vip),
-            announced: announced.map(|(_, announced)| self::announced(announced)),
+            announced: if mine { self.announcements(id) } else { None },
             moves_total: self.history.changes(Subject::Vip(id)),
             last_move: self.last_move(id),
             with: vip.with.as_ref().map(ToString::to_string),
             monitors: self.monitors(id, vip),
-            isolated: self.directors_with(id, |it| it.network.is_isolated(is_reached)),
-            pending: owner
-                .and_then(|owner| view.node(owner))
-                .is_some_and(|owner| owner.status.reachability.of(id).assignment != Assignment::Holds),
-            assignment_failed: self.directors_with(id, |it| it.assignment == Assignment::Failed),
+            isolated: self
+                .directors_with(id, |reachability| reachability.network.is_isolated(is_network_reached)),
+            pending: owner_view.is_some_and(lacks_assignment),
+            assignment_failed: self
+                .directors_with(id, |reachability| reachability.assignment == Assignment::Failed),
             ..Vip::default()
         }
+    }
+
+    /// The state of this node's lease on a VIP, and the remaining time if the lease can expire.
+    fn lease(&self, vip: Option<&VipView>) -> (LeaseState, Option<Duration>) {
+        match vip.map(|vip| vip.lease) {
+            None | Some(core::LeaseState::None) => (LeaseState::None, None),
+            Some(core::LeaseState::Requested) => (LeaseState::Requested, None),
+            Some(core::LeaseState::Held { until, .. }) => {
+                let expires = until < BootTime::MAX;
+                (LeaseState::Held, expires.then(|| until.since(self.moment)))
+            }
+            Some(core::LeaseState::Releasing) => (LeaseState::Releasing, None),
+        }
+    }
+
+    fn announcements(&self, vip: VipId) -> Option<Announced> {
+        let (_, announcements) = self.report.announced.iter().find(|(id, _)| *id == vip)?;
+        Some(announced(announcements))
     }
 
     /// The names of the heard directors on which a VIP has a matching reachability.
@@ -136,34 +163,42 @@ impl ClusterSnapshot<'_> {
     }
 
     fn monitors(&self, id: VipId, vip: &config::Vip) -> Vec<VipMonitor> {
-        let view = &self.report.view;
-        let file = |node: &NodeView| file_digest(node.status.config_digest);
-        let nodes = |position, set: fn(&Verdicts) -> u8| {
-            // In another file, the same position can belong to another monitor.
-            let alike = view
-                .nodes
-                .iter()
-                .filter(|node| node.state.is_heard() && view.node(self.me).map(file) == Some(file(node)));
-            let is_listed =
-                |it: &Verdicts| it.vip == id && Verdicts::positions(set(it)).any(|it| it == position);
-            alike
-                .filter(|node| node.status.verdicts.iter().any(is_listed))
-                .map(|node| node.name.clone())
-                .collect()
-        };
-        let monitors = vip.monitors.iter().enumerate().map(|(position, it)| VipMonitor {
-            name: it.name(),
-            required: it.required,
-            passes_on: nodes(position, |it| !(it.failing | it.unknown)),
-            fails_on: nodes(position, |it| it.failing),
+        let passing = |verdicts: &Verdicts| !(verdicts.failing | verdicts.unknown);
+        let failing = |verdicts: &Verdicts| verdicts.failing;
+        let monitors = vip.monitors.iter().enumerate().map(|(position, monitor)| VipMonitor {
+            name: monitor.name(),
+            required: monitor.required,
+            passes_on: self.nodes_with_verdict(id, position, passing),
+            fails_on: self.nodes_with_verdict(id, position, failing),
             last_check: None,
         });
         monitors.collect()
     }
 
+    /// The heard nodes on which the VIP's monitor at `position` is in the bit set that `select` takes from their verdicts.
+    fn nodes_with_verdict(&self, vip: VipId, position: usize, select: fn(&Verdicts) -> u8) -> Vec<String> {
+        let view = &self.report.view;
+        let local_digest = view.node(self.me).map(|node| file_digest(node.status.config_digest));
+        let includes_monitor = |verdicts: &Verdicts| {
+            verdicts.vip == vip && Verdicts::positions(select(verdicts)).any(|selected| selected == position)
+        };
+
+        let mut names = Vec::new();
+        for node in view.nodes.iter().filter(|node| node.state.is_heard()) {
+            // In another file, the same position can belong to another monitor.
+            let has_same_file = local_digest == Some(file_digest(node.status.config_digest));
+            if has_same_file && node.status.verdicts.iter().any(includes_monitor) {
+                names.push(node.name.clone());
+            }
+        }
+        names
+    }
+
     fn last_move(&self, vip: VipId) -> Option<PlannedMove> {
-        let moved =
-            self.sync.moved.get(&vip).filter(|_| self.report.view.format_level >= sync::COMPARE_LEVEL)?;
+        if self.report.view.format_level < sync::COMPARE_LEVEL {
+            return None;
+        }
+        let moved = self.sync.moved.get(&vip)?;
         Some(PlannedMove {
             at: self.ago(moved.at.elapsed()),
             to: self.names.node(moved.to),
@@ -175,35 +210,46 @@ impl ClusterSnapshot<'_> {
 
     /// How many connections a node lacks, according to the directors that forward them.
     fn missing_connections(&self, node: &str) -> u64 {
-        let own = self.sync.missing();
-        let all = self.summaries.values().map(|summary| &summary.missing_connections).chain([&own]);
-        all.filter_map(|missing| missing.get(node).copied()).fold(0, u64::saturating_add)
+        let local_report = self.sync.missing();
+        let reports =
+            self.summaries.values().map(|summary| &summary.missing_connections).chain([&local_report]);
+        reports.filter_map(|missing| missing.get(node).copied()).fold(0, u64::saturating_add)
     }
 
     /// The node that will own a VIP when it is ready, or when `preempt_delay` has passed.
     fn awaits(&self, vip: &config::Vip) -> Option<Awaited> {
-        let placement = self.placements.iter().find(|it| it.vip == vip.name.as_str())?;
-        placement.now?;
-        if placement.then != placement.now {
-            let node = placement.candidate(placement.then?)?.name.clone();
-            let delay = Time(vip.preempt_delay);
-            return (!vip.preempt_delay.is_zero())
-                .then(|| Awaited { node, why: format!("preempt_delay is {delay}") });
+        let placement = self.placements.iter().find(|placement| placement.vip == vip.name.as_str())?;
+        let owner = placement.now?;
+        if placement.then != Some(owner) {
+            if vip.preempt_delay.is_zero() {
+                return None;
+            }
+            let next_owner = placement.candidate(placement.then?)?;
+            let why = format!("preempt_delay is {}", Time(vip.preempt_delay));
+            return Some(Awaited { node: next_owner.name.clone(), why });
         }
-        let (awaited, why) = placement.awaited()?;
+
+        let (awaited, mut why) = placement.awaited()?;
         let id = awaited.priority.node.0;
-        let detail = self.report.view.node(id).and_then(|node| self.not_ready(id, node));
-        let why = detail.filter(|_| awaited.priority.readiness == Readiness::Checks).unwrap_or(why);
+        if awaited.priority.readiness == Readiness::Checks
+            && let Some(node) = self.report.view.node(id)
+            && let Some(detail) = self.not_ready(id, node)
+        {
+            why = detail;
+        }
         Some(Awaited { node: awaited.name.clone(), why })
     }
 
     /// Why a node is not ready to take over VIPs. Heartbeats tell only the kind of reason.
     fn not_ready(&self, id: NodeId, node: &NodeView) -> Option<String> {
         let kind = Readiness::of(Some(node.status.not_ready?), true);
-        let detail = match self.summaries.get(&id) {
-            _ if kind != Readiness::Checks => None,
-            _ if id == self.me => self.missing(),
-            summary => summary.and_then(|summary| summary.not_ready.clone()),
+        if kind != Readiness::Checks {
+            return Some(kind.to_string());
+        }
+        let detail = if id == self.me {
+            self.missing()
+        } else {
+            self.summaries.get(&id).and_then(|summary| summary.not_ready.clone())
         };
         Some(detail.unwrap_or_else(|| kind.to_string()))
     }
@@ -215,112 +261,131 @@ impl ClusterSnapshot<'_> {
         let copies: Vec<_> =
             connections.iter().filter_map(|node| self.sync.peers.get(&node)?.receiving.progress()).collect();
         let progress = if copies.is_empty() { String::new() } else { format!(" ({})", copies.join("; ")) };
-        let missing = [
-            (!names.is_empty()).then(|| {
-                format!("it does not have the connections of {} yet{progress}", names.join(" and "))
-            }),
-            checks.then(|| "its checks have not been repeated since it returned".to_owned()),
-            packets.then(|| "no host has answered since its interface has a carrier".to_owned()),
-        ];
-        let missing: Vec<_> = missing.into_iter().flatten().collect();
+
+        let mut missing = Vec::new();
+        if !names.is_empty() {
+            let names = names.join(" and ");
+            missing.push(format!("it does not have the connections of {names} yet{progress}"));
+        }
+        if checks {
+            missing.push("its checks have not been repeated since it returned".to_owned());
+        }
+        if packets {
+            missing.push("no host has answered since its interface has a carrier".to_owned());
+        }
         (!missing.is_empty()).then(|| missing.join(", "))
     }
 
     /// Why the other nodes cannot take over a VIP from its owner.
     fn obstacles(&self, vip: &config::Vip, owner: Option<NodeId>) -> BTreeMap<String, String> {
-        let nodes = self.report.view.nodes().map(|(id, _)| id);
         // The prediction for a follower excludes all nodes but the next owner of its leader, although others could take the group over.
-        let deciding = vip.with.as_ref().filter(|_| owner.is_some()).unwrap_or(&vip.name);
-        let takeover = self.takeovers.iter().find(|takeover| takeover.vip == deciding.as_str());
-        let id = VipId::of(vip.name.as_str());
-        let fault = |node| {
-            let mut faults = self.report.view.node(node).filter(|_| vip.with.is_some())?.status.faults.iter();
-            faults.find(|(vip, _)| *vip == id).map(|(_, fault)| fault.to_string())
+        let deciding_vip = match &vip.with {
+            Some(leader) if owner.is_some() => leader,
+            _ => &vip.name,
         };
-        let obstacle = |node| match takeover {
-            Some(takeover) if takeover.now == Some(node) => None,
-            Some(takeover) => Some(takeover.candidate(node)?.move_error.as_ref()?.why.clone()),
-            None => Some("the active document does not declare it".to_owned()),
-        };
-        let others = nodes.filter(|node| Some(*node) != owner);
-        others
-            .filter_map(|node| Some((self.names.node(node), obstacle(node).or_else(|| fault(node))?)))
-            .collect()
+        let takeover = self.takeovers.iter().find(|takeover| takeover.vip == deciding_vip.as_str());
+
+        let mut obstacles = BTreeMap::new();
+        for (node, _) in self.report.view.nodes() {
+            if Some(node) == owner {
+                continue;
+            }
+            let mut obstacle = takeover_obstacle(takeover, node);
+            if obstacle.is_none() && vip.with.is_some() {
+                obstacle = self.fault(node, VipId::of(vip.name.as_str()));
+            }
+            if let Some(obstacle) = obstacle {
+                obstacles.insert(self.names.node(node), obstacle);
+            }
+        }
+        obstacles
     }
 
-    fn reason(&self, seen: Option<&VipView>, mine: bool) -> String {
-        match seen.and_then(|seen| Some((seen.id, seen.reason?))) {
-            _ if !self.report.view.quorate && !mine => "no quorum, so the owner is unknown".to_owned(),
-            None => "not placed yet".to_owned(),
-            Some((vip, cause)) => self.names.reason(vip, cause, Tense::Past),
+    /// The fault that a node reports for a VIP.
+    fn fault(&self, node: NodeId, vip: VipId) -> Option<String> {
+        let faults = &self.report.view.node(node)?.status.faults;
+        faults.iter().find(|(id, _)| *id == vip).map(|(_, fault)| fault.to_string())
+    }
+
+    fn reason(&self, vip: Option<&VipView>, mine: bool) -> String {
+        if !self.report.view.quorate && !mine {
+            "no quorum, so the owner is unknown".to_owned()
+        } else if let Some(vip) = vip
+            && let Some(cause) = vip.reason
+        {
+            self.names.reason(vip.id, cause, Tense::Past)
+        } else {
+            "not placed yet".to_owned()
         }
     }
 
-    fn node(&self, id: NodeId, node: &config::Node, seen: &NodeView, own_traffic: Traffic) -> Node {
-        let own = self.report.view.node(self.me);
-        let own_config = own.and_then(NodeView::config_digest);
-        let state = seen.state;
-        let heard = match seen.silence {
-            _ if id == self.me => Some(Duration::ZERO),
-            silence => silence.map(|silence| silence + self.moment.since(self.report.at)),
+    fn node(&self, id: NodeId, node: &config::Node, node_view: &NodeView, local_traffic: Traffic) -> Node {
+        let local_node = self.report.view.node(self.me);
+        let local_digest = local_node.and_then(NodeView::config_digest);
+        let digest = node_view.config_digest();
+        let both_are_directors =
+            node_view.role == Role::Director && local_node.is_none_or(|local| local.role == Role::Director);
+
+        let state = node_view.state;
+        let report_age = self.moment.since(self.report.at);
+        let silence = if id == self.me {
+            Some(Duration::ZERO)
+        } else {
+            node_view.silence.map(|silence| silence + report_age)
         };
-        let links = (0..).map(LinkId).zip(&node.links).zip(&seen.links);
-        let faults = seen.status.faults.iter();
+
+        let peers_heard =
+            node_view.status.peers_heard.iter().filter(|peer| self.report.view.node(*peer).is_some());
+        let faults = node_view.status.faults.iter();
         let summary = self.summaries.get(&id);
         let voters = self.report.view.latest_document().cib().voters.as_ref();
         Node {
             name: node.name.to_string(),
             role: node.role.name().to_owned(),
-            voter: seen.is_voter,
-            retiring: voters.is_some_and(|it| it.retiring.contains(&node.id)),
+            voter: node_view.is_voter,
+            retiring: voters.is_some_and(|voters| voters.retiring.contains(&node.id)),
             state,
             since: match state {
-                NodeState::Suspect | NodeState::Dead | NodeState::Left => self.ago(heard.unwrap_or_default()),
+                NodeState::Suspect | NodeState::Dead | NodeState::Left => {
+                    self.ago(silence.unwrap_or_default())
+                }
                 _ => self.history.since(Subject::Node(id)),
             },
-            last_heard_seconds: heard.map(|heard| heard.as_secs_f64()),
-            late: seen.late,
-            config_match: seen
-                .config_digest()
-                .map(|digest| own_config.map(file_digest) == Some(file_digest(digest))),
-            realservers_match: seen
-                .config_digest()
-                .filter(|_| own.into_iter().chain([seen]).all(|node| node.role == Role::Director))
-                .map(|digest| own_config == Some(digest)),
-            cib: seen.document.map(|it| Cib { committed: it.committed, ..cib(it.id, it.digest) }),
-            cib_match: seen.document.map(|it| it.digest == self.report.view.document.digest()),
-            deadtime_match: seen.lease.map(|lease| own.is_some_and(|own| own.lease == Some(lease))),
-            not_ready: self.not_ready(id, seen),
-            distrusted_until: seen.distrusted_until.and_then(|until| {
+            last_heard_seconds: silence.map(|silence| silence.as_secs_f64()),
+            late: node_view.late,
+            config_match: digest.map(|digest| local_digest.map(file_digest) == Some(file_digest(digest))),
+            realservers_match: if both_are_directors {
+                digest.map(|digest| local_digest == Some(digest))
+            } else {
+                None
+            },
+            cib: node_view
+                .document
+                .map(|document| Cib { committed: document.committed, ..cib(document.id, document.digest) }),
+            cib_match: node_view
+                .document
+                .map(|document| document.digest == self.report.view.document.digest()),
+            deadtime_match: node_view
+                .lease
+                .map(|lease| local_node.is_some_and(|local| local.lease == Some(lease))),
+            not_ready: self.not_ready(id, node_view),
+            distrusted_until: node_view.distrusted_until.and_then(|until| {
                 let left = SignedDuration::try_from(until.since(self.moment)).ok()?;
                 self.now.checked_add(left).ok()
             }),
-            peers_heard: seen
-                .status
-                .peers_heard
-                .iter()
-                .filter(|it| self.report.view.node(*it).is_some())
-                .map(|it| self.names.node(it))
-                .collect(),
-            connectivity: seen.status.connectivity,
+            peers_heard: peers_heard.map(|peer| self.names.node(peer)).collect(),
+            connectivity: node_view.status.connectivity,
             faults: faults.map(|(vip, fault)| (self.names.vip(*vip), fault.to_string())).collect(),
-            links: links
-                .map(|((link, address), seen)| Link {
-                    address: address.to_string(),
-                    state: if seen.up { LinkState::Up } else { LinkState::Down },
-                    since: self.history.since(Subject::Link(id, link)),
-                    received: seen.received,
-                    lost: seen.lost,
-                })
-                .collect(),
+            links: self.links(id, node, node_view),
             sync: self.sync.peers.get(&id).map(|peer| Sync {
                 sent: self.sync_direction(&peer.sending),
                 received: self.sync_direction(&peer.receiving),
             }),
             missing_connections: self.missing_connections(node.name.as_str()),
-            traffic: match summary {
-                _ if id == self.me => own_traffic,
-                summary => summary.map(|summary| summary.traffic()).unwrap_or_default(),
+            traffic: if id == self.me {
+                local_traffic
+            } else {
+                summary.map(|summary| summary.traffic()).unwrap_or_default()
             },
             problems: summary.map(|summary| summary.problems.clone()).unwrap_or_default(),
             impaired_services: summary.and_then(|summary| summary.impaired_services.clone()),
@@ -329,6 +394,20 @@ impl ClusterSnapshot<'_> {
                 Some(summary.generated_at?.duration_since(summary.received_at?).as_secs_f64())
             }),
         }
+    }
+
+    fn links(&self, id: NodeId, node: &config::Node, node_view: &NodeView) -> Vec<Link> {
+        let mut links = Vec::new();
+        for (number, (address, link)) in (0..).zip(node.links.iter().zip(&node_view.links)) {
+            links.push(Link {
+                address: address.to_string(),
+                state: if link.up { LinkState::Up } else { LinkState::Down },
+                since: self.history.since(Subject::Link(id, LinkId(number))),
+                received: link.received,
+                lost: link.lost,
+            });
+        }
+        links
     }
 
     fn sync_direction(&self, direction: &sync::Direction) -> SyncDirection {
@@ -354,9 +433,20 @@ impl ClusterSnapshot<'_> {
     }
 }
 
+/// Why a node cannot get a VIP, according to the prediction for a failure of its owner.
+fn takeover_obstacle(takeover: Option<&PredictedPlacement>, node: NodeId) -> Option<String> {
+    let Some(takeover) = takeover else {
+        return Some("the active document does not declare it".to_owned());
+    };
+    if takeover.now == Some(node) {
+        return None;
+    }
+    let error = takeover.candidate(node)?.move_error.as_ref()?;
+    Some(error.why.clone())
+}
+
 fn cib(id: DocumentId, digest: Digest) -> Cib {
-    let (version, term) = (id.version.to_string(), id.term.0);
-    Cib { version, term, digest: digest.to_string(), committed: false }
+    Cib { version: id.version.to_string(), term: id.term.0, digest: digest.to_string(), committed: false }
 }
 
 fn announced(announced: &thread::Announced) -> Announced {

@@ -88,7 +88,9 @@ impl Kind {
 
 /// When the current problems were first detected, by kind and object.
 #[derive(Debug, Default)]
-pub(crate) struct ProblemStarts(FxHashMap<(Kind, Object), Timestamp>);
+pub(crate) struct ProblemStarts {
+    times: FxHashMap<(Kind, Object), Timestamp>,
+}
 
 /// Returns the problems, most severe first, and their start times. A problem that is not in `before` starts now.
 pub(super) fn find(
@@ -96,7 +98,7 @@ pub(super) fn find(
     status: &Status,
     before: &ProblemStarts,
 ) -> (Vec<Finding>, ProblemStarts) {
-    let mut list = List::new(before, snapshot.now);
+    let mut list = ProblemList::new(before, snapshot.now);
     // List cluster problems first, since they often cause the other problems.
     if let Some(cluster) = &snapshot.cluster {
         list.duplicates(cluster);
@@ -109,6 +111,7 @@ pub(super) fn find(
     list.overflows(snapshot);
     list.shortage(snapshot);
     list.routing_problems(snapshot.routing_problems);
+
     let context = RoutedVipContext {
         node: snapshot.node,
         standby: snapshot.standby,
@@ -120,15 +123,19 @@ pub(super) fn find(
         },
     };
     list.routed_vips(&status.routed_vips, &context);
+
     list.services(&status.services);
     list.handshakes(snapshot);
     list.source_ports(snapshot, &status.services);
     list.ftp(snapshot);
     list.services_at_owners(status);
     if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {
-        status.services.iter().for_each(|service| list.paths(service));
+        for service in &status.services {
+            list.paths(service);
+        }
     }
     list.components(snapshot);
+
     list.problems.sort_by_key(|problem| Reverse(problem.severity));
     (list.problems, list.starts)
 }
@@ -137,7 +144,7 @@ pub(super) fn find(
 #[cfg(test)]
 pub(crate) fn sample_problems(status: &Status) -> Vec<Finding> {
     let before = ProblemStarts::default();
-    let mut list = List::new(&before, status.generated_at);
+    let mut list = ProblemList::new(&before, status.generated_at);
     if let Some(cluster) = &status.cluster {
         list.cluster(cluster, &status.vips, false, &status.config.path);
     }
@@ -146,14 +153,15 @@ pub(crate) fn sample_problems(status: &Status) -> Vec<Finding> {
     list.problems
 }
 
-struct List<'a> {
+/// Collects the problems of one status. `before` has the start times from the previous status.
+struct ProblemList<'a> {
     problems: Vec<Finding>,
     starts: ProblemStarts,
     before: &'a ProblemStarts,
     now: Timestamp,
 }
 
-impl<'a> List<'a> {
+impl<'a> ProblemList<'a> {
     fn new(before: &'a ProblemStarts, now: Timestamp) -> Self {
         Self { problems: Vec::new(), starts: ProblemStarts::default(), before, now }
     }
@@ -177,7 +185,7 @@ impl<'a> List<'a> {
     }
 
     /// Adds a problem, using the time of its first detection as its start time.
-    fn discover(
+    fn add_detected(
         &mut self,
         kind: Kind,
         severity: Health,
@@ -185,21 +193,28 @@ impl<'a> List<'a> {
         what: String,
         command: impl Into<String>,
     ) {
-        let (topic, since) = (kind.topic(), self.start(kind, &object));
+        let topic = kind.topic();
+        let since = self.record_start(kind, &object);
         self.add(topic, severity, object, what, command, since);
     }
 
     /// Returns when a problem was first detected, and remembers that time for the next status.
-    fn start(&mut self, kind: Kind, object: &Object) -> Timestamp {
+    fn record_start(&mut self, kind: Kind, object: &Object) -> Timestamp {
         let key = (kind, object.clone());
-        let since = self.before.0.get(&key).copied().unwrap_or(self.now);
-        self.starts.0.insert(key, since);
+        let since = self.before.times.get(&key).copied().unwrap_or(self.now);
+        self.starts.times.insert(key, since);
         since
     }
 
     /// Adds a problem with the severity `Degraded`, using the time of its first detection as its start time.
     fn degraded(&mut self, kind: Kind, object: Object, what: impl Into<String>, command: impl Into<String>) {
-        self.discover(kind, Health::Degraded, object, what.into(), command);
+        self.add_detected(kind, Health::Degraded, object, what.into(), command);
+    }
+
+    /// Adds a finding that has its own code as a problem with the severity `Degraded`.
+    fn degraded_finding(&mut self, kind: Kind, finding: Finding) {
+        let since = self.record_start(kind, &finding.object);
+        self.problems.push(finding.into_problem(Health::Degraded, since));
     }
 
     fn conflicts(&mut self, vip: &Vip) {

@@ -48,34 +48,35 @@ pub(super) fn routed_vip(
     cluster: Option<ClusterView<'_>>,
 ) -> RoutedVip {
     let id = VipId::of(vip.name.as_str());
-    let own = own_report(id, route, cluster);
+    let local_report = own_report(id, route, cluster);
     let candidates = match cluster {
-        Some(cluster) => candidates(id, own, route, cluster),
+        Some(cluster) => candidates(id, local_report, route, cluster),
         None => vec![Candidate {
             node: node.to_owned(),
             state: if route.standby { NodeState::Standby } else { NodeState::Online },
-            report: Some(own),
+            report: Some(local_report),
             is_ready: route.serving.is_some(),
         }],
     };
+
     let director = |candidate: &Candidate| RoutedVipDirector {
         node: candidate.node.clone(),
         advertised: candidate.report.map(|report| report.advertised),
-        serving: candidate.report.filter(|_| candidate.is_ready).map(|report| report.serving),
-        selection_match: candidate.report.map(|report| report.selection == own.selection),
+        serving: if candidate.is_ready { candidate.report.map(|report| report.serving) } else { None },
+        selection_match: candidate.report.map(|report| report.selection == local_report.selection),
         reason: match &route.error {
             Some(error) if candidate.node == node => error.clone(),
             _ => reason(candidate, &candidates, services),
         },
     };
     let directors: Vec<_> = candidates.iter().map(director).collect();
-    let own = directors.iter().find(|director| director.node == node);
+    let local_director = directors.iter().find(|director| director.node == node);
     RoutedVip {
         name: vip.name.to_string(),
         addresses: vip.addresses.iter().map(ToString::to_string).collect(),
         state: route.state,
         since: route.since,
-        reason: own.map(|own| own.reason.clone()).unwrap_or_default(),
+        reason: local_director.map(|director| director.reason.clone()).unwrap_or_default(),
         services,
         directors,
     }
@@ -84,7 +85,7 @@ pub(super) fn routed_vip(
 /// This director's heartbeat entry for a routed VIP, including changes that are not sent yet.
 fn own_report(vip: VipId, route: &Route, cluster: Option<ClusterView<'_>>) -> cluster::RoutedVip {
     let node = cluster.and_then(|cluster| cluster.view.node(cluster.me));
-    let reported = node.and_then(|node| node.status.routed_vips.iter().find(|known| known.vip == vip));
+    let reported = node.and_then(|node| node.status.routed_vips.iter().find(|report| report.vip == vip));
     cluster::RoutedVip {
         vip,
         advertised: route.state == RouteState::Advertised,
@@ -95,27 +96,24 @@ fn own_report(vip: VipId, route: &Route, cluster: Option<ClusterView<'_>>) -> cl
 
 fn candidates(
     vip: VipId,
-    own: cluster::RoutedVip,
+    local_report: cluster::RoutedVip,
     route: &Route,
     ClusterView { me, names, view }: ClusterView<'_>,
 ) -> Vec<Candidate> {
-    let nodes = view.nodes();
-    let directors = nodes.filter(|(_, node)| node.role == Role::Director);
-    let candidate = |(id, node): (NodeId, &cluster::core::NodeView)| {
-        let is_me = id == me;
-        let reported = node.status.routed_vips.iter().find(|known| known.vip == vip).copied();
-        Candidate {
-            node: names.node(id),
-            state: node.state,
-            report: if is_me { Some(own) } else { reported.filter(|_| node.state.is_heard()) },
-            is_ready: if is_me {
-                route.serving.is_some()
-            } else {
-                node.status.not_ready != Some(NotReady::Checks)
-            },
-        }
-    };
-    directors.map(candidate).collect()
+    let mut candidates = Vec::new();
+    for (id, node) in view.nodes().filter(|(_, node)| node.role == Role::Director) {
+        let report = if id == me {
+            Some(local_report)
+        } else if node.state.is_heard() {
+            node.status.routed_vips.iter().find(|report| report.vip == vip).copied()
+        } else {
+            None
+        };
+        let is_ready =
+            if id == me { route.serving.is_some() } else { node.status.not_ready != Some(NotReady::Checks) };
+        candidates.push(Candidate { node: names.node(id), state: node.state, report, is_ready });
+    }
+    candidates
 }
 
 /// Why a director does or does not advertise a VIP.
@@ -127,27 +125,37 @@ fn reason(candidate: &Candidate, all: &[Candidate], services: usize) -> String {
             "is not heard".to_owned()
         };
     };
+    if report.advertised {
+        return if services == 0 {
+            "no service uses it".to_owned()
+        } else if !candidate.is_ready {
+            "its checks have not finished".to_owned()
+        } else if report.serving == 0 {
+            "no director that advertises it can serve it, so clients are refused at once".to_owned()
+        } else {
+            format!("can serve {} of {services} services", report.serving)
+        };
+    }
+    match candidate.state {
+        NodeState::Standby => return "is in standby".to_owned(),
+        NodeState::Leaving => return "stops".to_owned(),
+        _ => {}
+    }
+    if !candidate.is_ready {
+        return "its first checks have not finished".to_owned();
+    }
+
     let others = all.iter().filter(|other| other.node != candidate.node);
     let others = others.filter_map(|other| Some((&other.node, other.report?)));
     // Among equally good directors, choose the first in the configuration.
-    let best = others.filter(|(_, other)| other.advertised).min_by_key(|(_, other)| Reverse(other.serving));
-    match (report.advertised, candidate.state, best) {
-        (true, ..) if services == 0 => "no service uses it".to_owned(),
-        (true, ..) if !candidate.is_ready => "its checks have not finished".to_owned(),
-        (true, ..) if report.serving == 0 => {
-            "no director that advertises it can serve it, so clients are refused at once".to_owned()
-        }
-        (true, ..) => format!("can serve {} of {services} services", report.serving),
-        (false, NodeState::Standby, _) => "is in standby".to_owned(),
-        (false, NodeState::Leaving, _) => "stops".to_owned(),
-        _ if !candidate.is_ready => "its first checks have not finished".to_owned(),
-        (false, _, Some((node, other))) if other.serving > report.serving => format!(
+    let best_advertiser =
+        others.filter(|(_, other)| other.advertised).min_by_key(|(_, other)| Reverse(other.serving));
+    match best_advertiser {
+        Some((node, other)) if other.serving > report.serving => format!(
             "{node} can serve {} of {services} services, and {} only {}",
             other.serving, candidate.node, report.serving
         ),
-        (false, _, Some((node, other)))
-            if other.serving == report.serving && other.selection != report.selection =>
-        {
+        Some((node, other)) if other.serving == report.serving && other.selection != report.selection => {
             format!("lacks realservers that serve at {node}")
         }
         _ => "is about to advertise it".to_owned(),

@@ -23,8 +23,13 @@ use crate::support::format::span;
 /// The number of services and realservers whose status is built without a break. That takes a few milliseconds.
 const SLICE: usize = 2000;
 
-/// An IPVS service, its destination for a removed realserver, and the remaining drain time, or `None` if the realserver still serves.
-type LeavingEntry = (ServiceId, Endpoint, Option<Duration>);
+/// The destination of a removed realserver in one IPVS service.
+struct LeavingEntry {
+    service: ServiceId,
+    endpoint: Endpoint,
+    /// The remaining drain time. `None` if the realserver still serves.
+    drain_left: Option<Duration>,
+}
 
 impl Snapshot<'_> {
     /// Appends the next configured services to `services`, with about [`SLICE`] realservers. Returns whether further services remain.
@@ -46,16 +51,19 @@ impl Snapshot<'_> {
 
     fn service(&self, service: &VirtualService) -> status::Service {
         let health = self.health.service(&service.name);
-        let realservers: Vec<_> = service.realservers.iter().map(|it| self.realserver(service, it)).collect();
-        let is_serving = |it: &&status::Realserver| {
+        let realservers: Vec<_> =
+            service.realservers.iter().map(|realserver| self.realserver(service, realserver)).collect();
+        let is_serving = |realserver: &&status::Realserver| {
             if service.ids.is_empty() {
-                it.state == RealserverState::Up
+                // lvsd only checks these realservers, so the kernel has no weights for them.
+                realserver.state == RealserverState::Up
             } else {
-                it.in_kernel && it.effective_weight > 0
+                realserver.in_kernel && realserver.effective_weight > 0
             }
         };
         let serving = realservers.iter().filter(is_serving).count();
         let decision = self.health.decisions().get(&service.name);
+
         let (state, reason, since) = match health {
             Some(health) => {
                 let reason = match self.suppressed_alerts.get(&service.name) {
@@ -69,38 +77,42 @@ impl Snapshot<'_> {
             }
             None => (ServiceState::Up, "not monitored".into(), self.file.loaded_at),
         };
+
+        let syn_bursts = service.ids.iter().filter_map(|id| self.handshakes.burst_at(*id));
+        let check_durations = self.checks.durations.get(service.name.as_str()).cloned().unwrap_or_default();
         let mut status = status::Service {
-            forward: service.realservers.first().map_or("", |it| forward(&it.destination)).to_owned(),
+            forward: service
+                .realservers
+                .first()
+                .map_or("", |realserver| forward(&realserver.destination))
+                .to_owned(),
             state,
             reason,
             since,
             handshakes_fail: service.ids.iter().any(|id| self.handshakes.fail_at(*id)),
-            syn_burst_connections: service
-                .ids
-                .iter()
-                .filter_map(|id| self.handshakes.burst_at(*id))
-                .reduce(u64::saturating_add),
-            serving: number(serving),
-            min_serving: number(decision.map_or(0, |decision| decision.min_serving)),
-            check_duration: histogram(
-                &self.checks.durations.get(service.name.as_str()).cloned().unwrap_or_default(),
-            ),
+            syn_burst_connections: syn_bursts.reduce(u64::saturating_add),
+            serving: saturating_u32(serving),
+            min_serving: saturating_u32(decision.map_or(0, |decision| decision.min_serving)),
+            check_duration: histogram(&check_durations),
             realservers,
-            ..self.traffic(service.name.as_str(), &service.ids, &service.definition)
+            ..self.addresses_and_counters(service.name.as_str(), &service.ids, &service.definition)
         };
         self.apply_thresholds(&service.ids, &mut status);
         status
     }
 
     /// Builds a service's status with its addresses and counters, leaving its state and realservers to the caller.
-    fn traffic(&self, name: &str, ids: &[ServiceId], definition: &Service) -> status::Service {
+    fn addresses_and_counters(&self, name: &str, ids: &[ServiceId], definition: &Service) -> status::Service {
         let sum = |count: fn(&Statistics) -> u64| -> u64 {
-            ids.iter().filter_map(|id| self.counters.get(id)).map(|it| count(&it.statistics)).sum()
+            ids.iter()
+                .filter_map(|id| self.counters.get(id))
+                .map(|counters| count(&counters.statistics))
+                .sum()
         };
         let mut addresses: Vec<String> = ids.iter().map(|id| self.address(*id)).collect();
         addresses.dedup();
         let groups: Vec<_> = ids.iter().filter_map(|id| self.group(*id)).collect();
-        let protocols: BTreeSet<_> = groups.iter().flat_map(|it| &it.ports.protocols).collect();
+        let protocols: BTreeSet<_> = groups.iter().flat_map(|group| &group.ports.protocols).collect();
         let mut vips = self.vips_of(&groups).into_iter().map(ToString::to_string);
         status::Service {
             name: name.to_owned(),
@@ -110,21 +122,21 @@ impl Snapshot<'_> {
             protocol: if protocols.is_empty() && !ids.is_empty() {
                 "fwm".to_owned()
             } else {
-                protocols.iter().map(|it| it.name()).collect::<Vec<_>>().join(",")
+                protocols.iter().map(|protocol| protocol.name()).collect::<Vec<_>>().join(",")
             },
             scheduler: definition.scheduler.to_string(),
 
             since: self.file.loaded_at,
 
-            connections_total: sum(|it| it.connections),
-            packets_in_total: sum(|it| it.packets_in),
-            packets_out_total: sum(|it| it.packets_out),
-            bytes_in_total: sum(|it| it.bytes_in),
-            bytes_out_total: sum(|it| it.bytes_out),
+            connections_total: sum(|stats| stats.connections),
+            packets_in_total: sum(|stats| stats.packets_in),
+            packets_out_total: sum(|stats| stats.packets_out),
+            bytes_in_total: sum(|stats| stats.bytes_in),
+            bytes_out_total: sum(|stats| stats.bytes_out),
             traffic: Traffic {
-                connections_per_second: rate(sum(|it| it.connection_rate)),
-                bytes_in_per_second: rate(sum(|it| it.byte_rate_in)),
-                bytes_out_per_second: rate(sum(|it| it.byte_rate_out)),
+                connections_per_second: rate(sum(|stats| stats.connection_rate)),
+                bytes_in_per_second: rate(sum(|stats| stats.byte_rate_in)),
+                bytes_out_per_second: rate(sum(|stats| stats.byte_rate_out)),
             },
             ..status::Service::default()
         }
@@ -136,50 +148,50 @@ impl Snapshot<'_> {
 
     /// Where clients reach an IPVS service, such as `192.0.2.1:80, 192.0.2.1:8000-8099`.
     pub(super) fn address(&self, id: ServiceId) -> String {
-        match (id, self.owned.marks.get(&id)) {
-            (_, Some(PortGroup { address, ports })) => {
-                let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
-                ports
-                    .ranges
-                    .iter()
-                    .map(|it| format!("{host}:{}", port_text(it)))
-                    .collect::<Vec<_>>()
-                    .join(", ")
-            }
-            (ServiceId::Address { endpoint, .. }, _) => endpoint.to_string(),
-            (ServiceId::Mark { mark, .. }, _) => format!("fwmark {mark}"),
+        if let Some(PortGroup { address, ports }) = self.owned.marks.get(&id) {
+            let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
+            let ranges: Vec<_> =
+                ports.ranges.iter().map(|range| format!("{host}:{}", port_text(range))).collect();
+            return ranges.join(", ");
+        }
+        match id {
+            ServiceId::Address { endpoint, .. } => endpoint.to_string(),
+            ServiceId::Mark { mark, .. } => format!("fwmark {mark}"),
         }
     }
 
     /// The VIPs with the addresses of a service.
     fn vips_of(&self, groups: &[PortGroup]) -> Vec<&Name> {
-        let has_address = |address| groups.iter().any(|it| it.address == address);
+        let has_address = |address| groups.iter().any(|group| group.address == address);
         let config = self.config;
         let owned = config.vips.iter();
         let owned = owned.filter(|vip| vip.addresses.iter().any(|net| has_address(net.addr())));
         let routed = config.routed_vips.iter();
-        let routed = routed.filter(|vip| vip.addresses.iter().any(|it| has_address(*it)));
+        let routed = routed.filter(|vip| vip.addresses.iter().any(|address| has_address(*address)));
         owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name)).collect()
     }
 
     /// Adds the realservers that left the configuration and still have connections, also those of deleted services.
     pub(super) fn add_leaving(&self, services: &mut Vec<status::Service>) {
         let mut leaving: BTreeMap<(&str, Deleted), Vec<LeavingEntry>> = BTreeMap::new();
-        for &(id, endpoint, left) in &self.leaving {
+        for &(id, endpoint, drain_left) in &self.leaving {
             if let Some(service) = self.owned.services.get(&id) {
                 let server = Deleted::new(id, endpoint);
-                leaving.entry((&service.name, server)).or_default().push((id, endpoint, left));
+                let entry = LeavingEntry { service: id, endpoint, drain_left };
+                leaving.entry((&service.name, server)).or_default().push(entry);
             }
         }
+
         let mut positions: FxHashMap<String, usize> =
             services.iter().enumerate().map(|(position, service)| (service.name.clone(), position)).collect();
         for ((name, server), entries) in leaving {
             let position = positions.get(name).copied();
-            let current = position.and_then(|it| self.config.services.get(it));
-            let former =
-                current.and_then(|it| entries.iter().map(|(id, ..)| *id).find(|id| !it.ids.contains(id)));
+            // `services` begins with the configured services, in the same order.
+            let configured = position.and_then(|position| self.config.services.get(position));
+            let mut ids = entries.iter().map(|entry| entry.service);
+            let former = configured.and_then(|service| ids.find(|id| !service.ids.contains(id)));
             let Some(realserver) = self.leaving_realserver(server, &entries, former) else { continue };
-            if let Some(service) = position.and_then(|it| services.get_mut(it)) {
+            if let Some(service) = position.and_then(|position| services.get_mut(position)) {
                 service.realservers.push(realserver);
             } else {
                 positions.insert(name.to_owned(), services.len());
@@ -205,12 +217,17 @@ impl Snapshot<'_> {
             None => (server.name().into(), "deleted from the file"),
         };
         let table = &self.kernel.table;
-        let (endpoint, destination) =
-            entries.iter().find_map(|(id, it, _)| table.get(id)?.destinations.get_key_value(it))?;
-        let seen = || entries.iter().filter_map(|(id, it, _)| self.destination(*id, *it));
+        let (endpoint, destination) = entries
+            .iter()
+            .find_map(|entry| table.get(&entry.service)?.destinations.get_key_value(&entry.endpoint))?;
+        let all_counters =
+            || entries.iter().filter_map(|entry| self.destination(entry.service, entry.endpoint));
+
         // The realserver can still serve at one address of the service while it drains at another address.
-        let left = entries.iter().map(|(.., left)| *left).collect::<Option<Vec<_>>>();
-        let (state, reason) = match left.and_then(|left| left.into_iter().max()) {
+        let still_serves = entries.iter().any(|entry| entry.drain_left.is_none());
+        let drain_left =
+            if still_serves { None } else { entries.iter().filter_map(|entry| entry.drain_left).max() };
+        let (state, reason) = match drain_left {
             None => (RealserverState::Up, format_compact!("{cause}; serves until enough others do")),
             Some(left) => {
                 let left = span(left.as_secs());
@@ -231,11 +248,11 @@ impl Snapshot<'_> {
             in_kernel: true,
             in_file: false,
             other_role: false,
-            active: seen().map(|it| it.active).fold(0, u32::saturating_add),
-            inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
+            active: all_counters().map(|counters| counters.active).fold(0, u32::saturating_add),
+            inactive: all_counters().map(|counters| counters.inactive).fold(0, u32::saturating_add),
             active_everywhere: 0,
             inactive_everywhere: 0,
-            connections_total: seen().map(|it| it.total).sum(),
+            connections_total: all_counters().map(|counters| counters.total).sum(),
             source_ports_used: None,
             check: None,
             path: None,
@@ -252,7 +269,7 @@ impl Snapshot<'_> {
             forward: realserver.forward.to_string(),
             reason: "deleted from the file; gets no new connections".to_owned(),
             realservers: vec![realserver],
-            ..self.traffic(name, &ids, &entry.service)
+            ..self.addresses_and_counters(name, &ids, &entry.service)
         })
     }
 
@@ -261,49 +278,53 @@ impl Snapshot<'_> {
         let member = self.health.realserver(&service.name, &realserver.name);
         let target = self.targets.get(&key);
         let last_check = target.and_then(|target| target.last_check.as_ref());
-        let seen =
-            || service.destinations(realserver.endpoint).filter_map(|(id, it)| self.destination(id, it));
+        let all_counters = || {
+            service
+                .destinations(realserver.endpoint)
+                .filter_map(|(id, endpoint)| self.destination(id, endpoint))
+        };
         let table = &self.kernel.table;
-        let held = service
+        let in_kernel = service
             .destinations(realserver.endpoint)
-            .find_map(|(id, it)| table.get(&id)?.destinations.get(&it));
-        let (state, reason, mut reason_kind) =
-            realserver_state(member, target, monitors(service, realserver).is_empty());
+            .find_map(|(id, endpoint)| table.get(&id)?.destinations.get(&endpoint));
         let in_force = self.overrides.get(service, realserver);
-        let set_by = in_force.notable().map(|it| {
-            let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
-            format_compact!("{it}{scope}")
-        });
-        let agent_report = self
-            .health
-            .get(&key)
-            .map(|record| record.agent_report)
-            .filter(|it| *it != AgentReport::default());
-        let agent_report = agent_report.map(|agent_report| format_compact!("it says {agent_report}"));
-        let path = target.and_then(|target| target.path_check.as_ref()).and_then(|last| {
-            let works = self.health.get(&key)?.path? == PathHealth::Works;
-            Some(Box::new(status::Path {
-                works,
-                vip: last.monitor.origin.through()?.0,
-                check: self.check(last, realserver),
-            }))
-        });
+        let path = target.and_then(|target| self.path(&key, target, realserver));
+        let is_unmonitored = monitors(service, realserver).is_empty();
+        let (state, health_reason, mut reason_kind) = realserver_state(member, target, is_unmonitored);
+
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
-        let unreached = path.as_ref().filter(|path| is_up && !path.works);
-        let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
+        let path_remark = match &path {
+            Some(path) if is_up && !path.works => {
+                Some(format_compact!("but {} {}", path.check.code, path.check.detail))
+            }
+            _ => None,
+        };
+        let is_overloaded =
+            all_counters().any(|counters| matches!(counters.overload, Overload::Reached { .. }));
+        let overload_remark = is_overloaded.then(|| "has reached upper_threshold".into());
+        let override_remarks = in_force.notable().map(|entry| self.override_remark(entry));
+        let mut remarks = path_remark
+            .into_iter()
+            .chain(overload_remark)
+            .chain(override_remarks)
+            .chain(self.agent_remark(&key))
+            .peekable();
+
         // Omit the generic reason for an overridden realserver, since the operator's name or the agent's report is more specific.
-        let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
-        let is_overloaded = seen().any(|it| matches!(it.overload, Overload::Reached { .. }));
-        let overload = is_overloaded.then(|| "has reached upper_threshold".into());
-        let mut remarks = unreached.into_iter().chain(overload).chain(set_by).chain(agent_report).peekable();
-        if reason.is_none() || reason_kind == ReasonKind::ChecksPass && remarks.peek().is_some() {
+        let is_overridden = member.is_some_and(|member| member.reason == Reason::Overridden);
+        let health_reason = if is_overridden { None } else { Some(health_reason) };
+        let has_remarks = remarks.peek().is_some();
+        if is_overridden || (reason_kind == ReasonKind::ChecksPass && has_remarks) {
             reason_kind = ReasonKind::Other;
         }
-        let reason = reason.into_iter().chain(remarks).join_compact("; ");
+        let reason = health_reason.into_iter().chain(remarks).join_compact("; ");
+
         // The time of an operator's command also survives a restart.
-        let commanded_at = in_force.state.filter(|it| it.action != Action::Enable).and_then(|it| it.at);
-        let changed_at =
-            target.map(|it| it.since).max(self.health.overridden_at(&service.name, &realserver.name));
+        let commanded_at =
+            in_force.state.filter(|entry| entry.action != Action::Enable).and_then(|entry| entry.at);
+        let overridden_at = self.health.overridden_at(&service.name, &realserver.name);
+        let changed_at = target.map(|target| target.since).max(overridden_at);
+
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
@@ -315,25 +336,43 @@ impl Snapshot<'_> {
                 .or_else(|| changed_at.map(|at| self.timestamp(at)))
                 .unwrap_or(self.file.loaded_at),
             weight: realserver.destination.weight.get(),
-            effective_weight: held.map_or(0, |destination| destination.weight.get()),
-            in_kernel: held.is_some(),
+            effective_weight: in_kernel.map_or(0, |destination| destination.weight.get()),
+            in_kernel: in_kernel.is_some(),
             in_file: true,
             other_role: state == RealserverState::Down
                 && self.health.has_other_role(&service.name, &realserver.name),
-            active: seen().map(|it| it.active).fold(0, u32::saturating_add),
-            inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
+            active: all_counters().map(|counters| counters.active).fold(0, u32::saturating_add),
+            inactive: all_counters().map(|counters| counters.inactive).fold(0, u32::saturating_add),
             active_everywhere: 0,
             inactive_everywhere: 0,
-            connections_total: seen().map(|it| it.total).sum(),
+            connections_total: all_counters().map(|counters| counters.total).sum(),
             source_ports_used: if service.source_nat {
                 self.source_ports.used(realserver.endpoint)
             } else {
                 None
             },
-            check: last_check.map(|it| Box::new(self.check(it, realserver))),
+            check: last_check.map(|check| Box::new(self.check(check, realserver))),
             path,
             overrides: in_force.notable().map(override_status).collect(),
         }
+    }
+
+    /// The result of checking a realserver through the VIP.
+    fn path(&self, key: &Key, target: &TargetHealth, realserver: &Realserver) -> Option<Box<status::Path>> {
+        let last_check = target.path_check.as_ref()?;
+        let works = self.health.get(key)?.path? == PathHealth::Works;
+        let (vip, _mark) = last_check.monitor.origin.through()?;
+        Some(Box::new(status::Path { works, vip, check: self.check(last_check, realserver) }))
+    }
+
+    fn override_remark(&self, entry: &Override) -> CompactString {
+        let scope = if entry.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
+        format_compact!("{entry}{scope}")
+    }
+
+    fn agent_remark(&self, key: &Key) -> Option<CompactString> {
+        let report = self.health.get(key)?.agent_report;
+        (report != AgentReport::default()).then(|| format_compact!("it says {report}"))
     }
 
     fn check(&self, last: &LastCheck, realserver: &Realserver) -> Check {
@@ -349,15 +388,15 @@ impl Snapshot<'_> {
     }
 }
 
-fn override_status(it: &Override) -> status::Override {
+fn override_status(entry: &Override) -> status::Override {
     status::Override {
-        action: <&str>::from(it.action).to_owned(),
-        weight: if let Action::Weight(weight) = it.action { Some(weight) } else { None },
-        by: it.by.clone(),
-        node: it.node.clone(),
-        at: it.at,
-        until: it.until,
-        local: it.is_local,
+        action: <&str>::from(entry.action).to_owned(),
+        weight: if let Action::Weight(weight) = entry.action { Some(weight) } else { None },
+        by: entry.by.clone(),
+        node: entry.node.clone(),
+        at: entry.at,
+        until: entry.until,
+        local: entry.is_local,
     }
 }
 
@@ -365,23 +404,24 @@ fn override_status(it: &Override) -> status::Override {
 fn realserver_state(
     member: Option<&MemberState>,
     target: Option<&TargetHealth>,
-    unwatched: bool,
+    is_unmonitored: bool,
 ) -> (RealserverState, CompactString, ReasonKind) {
     let last_check = target.and_then(|target| target.last_check.as_ref());
-    let failing = last_check.filter(|last_check| !last_check.streak.passed);
+    let failed_check = last_check.filter(|last_check| !last_check.streak.passed);
     let Some(member) = member else {
         return (RealserverState::Up, "not monitored".into(), ReasonKind::Other);
     };
     let state = match member.status {
         healthcheck::Status::Probing => RealserverState::Probing,
-        healthcheck::Status::Up if failing.is_some() => RealserverState::Failing,
+        healthcheck::Status::Up if failed_check.is_some() => RealserverState::Failing,
         healthcheck::Status::Up => RealserverState::Up,
         healthcheck::Status::Down => RealserverState::Down,
         healthcheck::Status::Draining => RealserverState::Draining,
         healthcheck::Status::Disabled => RealserverState::Disabled,
         healthcheck::Status::Held => RealserverState::Held,
     };
-    let (reason, kind) = match (state, failing) {
+
+    let (reason, kind) = match (state, failed_check) {
         (RealserverState::Failing | RealserverState::Down | RealserverState::Held, Some(last_check)) => {
             let outcome = &last_check.outcome;
             let reason = format_compact!(
@@ -393,7 +433,7 @@ fn realserver_state(
             );
             (reason, ReasonKind::QuotesCheck)
         }
-        (RealserverState::Up, _) if unwatched => ("not monitored".into(), ReasonKind::Other),
+        (RealserverState::Up, _) if is_unmonitored => ("not monitored".into(), ReasonKind::Other),
         _ if member.reason == Reason::Passing => (member.reason.to_compact_string(), ReasonKind::ChecksPass),
         _ => (member.reason.to_compact_string(), ReasonKind::Other),
     };
@@ -429,7 +469,7 @@ fn forward(destination: &Destination) -> &'static str {
     }
 }
 
-fn number(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 

@@ -9,16 +9,22 @@ use crate::status::{Service, ServiceState};
 impl Snapshot<'_> {
     /// Corrects the state that the health checks give a service. The kernel counts connections separately for each of the service's `ids`.
     pub(super) fn apply_thresholds(&self, ids: &[ServiceId], service: &mut Service) {
-        let (mut refusing, mut latest, mut may_refuse) = (Vec::new(), None, false);
+        let mut refusing = Vec::new();
+        let mut latest = None;
+        let mut may_refuse = false;
         for &id in ids {
-            match self.overload(id).filter(|_| !self.is_standby_for(id)) {
-                Some(Overload::Reached { since, .. }) => {
-                    refusing.push(self.address(id));
-                    latest = latest.max(Some(since));
-                }
-                overload => may_refuse |= overload.is_some(),
+            let Some(overload) = self.overload(id) else { continue };
+            if self.is_standby_for(id) {
+                continue;
+            }
+            if let Overload::Reached { since, .. } = overload {
+                refusing.push(self.address(id));
+                latest = latest.max(Some(since));
+            } else {
+                may_refuse = true;
             }
         }
+
         if let Some(since) = latest {
             service.reason = format!(
                 "refuses new clients at {}: all serving realservers have reached upper_threshold",
@@ -27,7 +33,8 @@ impl Snapshot<'_> {
             service.since = self.timestamp(since);
             service.state = service.state.max(ServiceState::Degraded);
             if refusing.len() == ids.len() {
-                (service.state, service.serving) = (ServiceState::Down, 0);
+                service.state = ServiceState::Down;
+                service.serving = 0;
             }
         } else if may_refuse {
             service.reason.push_str("; none is below lower_threshold, so new clients may be refused");
@@ -38,10 +45,14 @@ impl Snapshot<'_> {
     fn overload(&self, id: ServiceId) -> Option<Overload> {
         let destinations = &self.kernel.table.get(&id)?.destinations;
         let mut common = None;
-        for (endpoint, _) in destinations.iter().filter(|(_, it)| it.weight != Weight::QUIESCED) {
+        for (endpoint, _) in
+            destinations.iter().filter(|(_, destination)| destination.weight != Weight::QUIESCED)
+        {
             match (common, self.destination(id, *endpoint)?.overload) {
                 (_, Overload::No) => return None,
+                // If one destination may have room, so may the service.
                 (Some(Overload::Possible), _) => {}
+                // The service is full only since its last destination became full.
                 (Some(Overload::Reached { since: latest, .. }), Overload::Reached { since, .. })
                     if since < latest => {}
                 (_, overload) => common = Some(overload),

@@ -15,21 +15,26 @@ use crate::status::{RouteState, RoutedVip, Snat, Vip, VipMonitor};
 
 impl Snapshot<'_> {
     pub(super) fn vips(&self) -> Vec<Vip> {
-        let vips = zip(&self.config.vips, &self.nat_rules).map(|(vip, (rules, active))| {
-            let mut status = self.cluster.as_ref().map_or_else(|| self.standalone_vip(vip), |it| it.vip(vip));
+        let mut vips = Vec::with_capacity(self.config.vips.len());
+        for (vip, (rules, active)) in zip(&self.config.vips, &self.nat_rules) {
+            let mut status = match &self.cluster {
+                Some(cluster) => cluster.vip(vip),
+                None => self.standalone_vip(vip),
+            };
             status.snat = (!rules.is_empty()).then(|| Snat { rules: rules.clone(), active: *active });
             for (monitor, (key, _)) in zip(&mut status.monitors, vip_monitors(vip)) {
-                let last = self.targets.get(&key).and_then(|it| it.last_check.as_ref());
-                monitor.last_check = last.map(|it| format!("{} {}", it.outcome.code, it.outcome.detail));
+                let last = self.targets.get(&key).and_then(|target| target.last_check.as_ref());
+                monitor.last_check =
+                    last.map(|check| format!("{} {}", check.outcome.code, check.outcome.detail));
             }
             for address in vip.addresses.iter().map(ipnet::IpNet::addr) {
                 let conflict = |(mac, at)| Conflict { address: address.to_string(), mac: mac_text(mac), at };
                 status.conflicts.extend(self.conflicts.current(address, self.now).map(conflict));
                 status.conflicts_total += self.conflicts.count(address);
             }
-            status
-        });
-        vips.collect()
+            vips.push(status);
+        }
+        vips
     }
 
     fn standalone_vip(&self, vip: &config::Vip) -> Vip {
@@ -40,11 +45,14 @@ impl Snapshot<'_> {
         };
         let mine = vip.addresses.iter().all(holds);
         let has_interface = self.kernel.links.contains_key(&vip.interface);
-        let reason = match (has_interface, mine) {
-            (false, _) if vip.interface.is_auto() => "no interface has an address in its network".to_owned(),
-            (false, _) => format!("this machine has no interface {}", vip.interface),
-            (true, false) => "an address is missing".to_owned(),
-            (true, true) => "this director is standalone".to_owned(),
+        let reason = if !has_interface && vip.interface.is_auto() {
+            "no interface has an address in its network".to_owned()
+        } else if !has_interface {
+            format!("this machine has no interface {}", vip.interface)
+        } else if mine {
+            "this director is standalone".to_owned()
+        } else {
+            "an address is missing".to_owned()
         };
         Vip {
             name: vip.name.to_string(),
@@ -77,8 +85,11 @@ impl Snapshot<'_> {
     }
 
     pub(super) fn routed_vips(&self) -> Vec<RoutedVip> {
-        let cluster =
-            self.cluster.as_ref().map(|it| ClusterView { me: it.me, names: it.names, view: &it.report.view });
+        let cluster = self.cluster.as_ref().map(|cluster| ClusterView {
+            me: cluster.me,
+            names: cluster.names,
+            view: &cluster.report.view,
+        });
         let vips = zip(&self.config.routed_vips, &self.route_inputs).map(|(vip, inputs)| {
             let services = self.config.services.iter().filter(|service| vip.has_service(service)).count();
             routed_vip(vip, services, self.node, &self.route(vip, *inputs), cluster)
@@ -97,19 +108,24 @@ impl Snapshot<'_> {
                 RouteState::Withdrawn
             }
         };
+
         let advertised = self.kernel.routes().advertised;
-        let is_missing =
-            state == RouteState::Advertised && !vip.addresses.iter().all(|it| advertised.contains(it));
-        let is_inferior =
-            state != RouteState::Advertised && realservers == routed_vips::Realservers::Elsewhere;
+        let is_missing = state == RouteState::Advertised
+            && !vip.addresses.iter().all(|address| advertised.contains(address));
+        let lacks_realservers = realservers == routed_vips::Realservers::Elsewhere;
+        let error = if is_missing {
+            Some(format!("the kernel lacks its addresses on {ADVERTISED_INTERFACE}"))
+        } else if state != RouteState::Advertised && lacks_realservers {
+            Some(inputs.to_string())
+        } else {
+            None
+        };
         Route {
             state: if is_missing { RouteState::Withdrawn } else { state },
             since: route.map_or(self.now, |route| self.timestamp(route.since)),
             serving,
             standby,
-            error: is_missing
-                .then(|| format!("the kernel lacks its addresses on {ADVERTISED_INTERFACE}"))
-                .or_else(|| is_inferior.then(|| inputs.to_string())),
+            error,
         }
     }
 }

@@ -22,7 +22,8 @@ pub(super) struct Effects<'a> {
 impl<'a> Effects<'a> {
     pub(super) fn new(status: &'a Status) -> Self {
         let deliveries = Deliveries::new(status);
-        let services = status.services.iter().map(|it| (&*it.name, deliveries.of(it))).collect();
+        let services =
+            status.services.iter().map(|service| (&*service.name, deliveries.of(service))).collect();
         Self { status, deliveries, services }
     }
 
@@ -35,19 +36,23 @@ impl<'a> Effects<'a> {
     /// `members` are the failed realservers on the node's machine.
     pub(super) fn of_node(&self, node: &Node, members: &[Member<'_>]) -> String {
         let Status { vips, routed_vips, .. } = self.status;
-        let moved: Vec<_> = vips.iter().filter(|vip| vip.failed_over_from(node)).collect();
-        let gap = moved.iter().map(|vip| vip.since.duration_since(node.since)).max();
-        let is_named = |name: &String| *name == node.name;
+        let outage = self.unanswered(|vip| vip.was_lost_with(node));
+
+        let moved_vips: Vec<_> = vips.iter().filter(|vip| vip.failed_over_from(node)).collect();
+        let longest_gap = moved_vips.iter().map(|vip| vip.since.duration_since(node.since)).max();
+        let failover = moves(&moved_vips).zip(longest_gap).map(|(moved, gap)| {
+            format!("{moved}, {} after the last heartbeat.", duration(gap.as_secs_f64()))
+        });
+
+        let name = Some(&node.name);
+        let keeps_vips =
+            vips.iter().any(|vip| vip.owner.as_ref() == name || vip.unmanaged_at.as_ref() == name);
+        let has_routed_vips = node.role == "director" && !routed_vips.is_empty();
         let sentences = [
-            self.unanswered(|vip| vip.was_lost_with(node)),
-            moves(&moved).zip(gap).map(|(moved, gap)| {
-                format!("{moved}, {} after the last heartbeat.", duration(gap.as_secs_f64()))
-            }),
-            vips.iter()
-                .any(|vip| vip.owner.iter().chain(&vip.unmanaged_at).any(is_named))
-                .then(|| "Its VIPs have not moved, and may not answer.".to_owned()),
-            (node.role == "director" && !routed_vips.is_empty())
-                .then(|| "If it is down, routers send its clients to other directors.".to_owned()),
+            outage,
+            failover,
+            keeps_vips.then(|| "Its VIPs have not moved, and may not answer.".to_owned()),
+            has_routed_vips.then(|| "If it is down, routers send its clients to other directors.".to_owned()),
             (!members.is_empty()).then(|| self.of_failed(members)),
         ];
         joined(sentences, " ")
@@ -55,30 +60,30 @@ impl<'a> Effects<'a> {
     }
 
     pub(super) fn of_failed(&self, members: &[Member<'_>]) -> String {
-        let mut services: Vec<_> = members.iter().map(|it| it.0).collect();
-        services.dedup_by_key(|it| std::ptr::from_ref::<Service>(it));
-        let is_held = members.iter().any(|(_, it)| it.state == RealserverState::Held);
+        let mut services: Vec<_> = members.iter().map(|member| member.service).collect();
+        services.dedup_by_key(|service| std::ptr::from_ref::<Service>(service));
+        let is_held = members.iter().any(|member| member.realserver.state == RealserverState::Held);
         let held =
             is_held.then(|| "Failing realservers still get clients, because too few others work.".to_owned());
-        let state = match services[..] {
-            [it] if it.serving > 0 && self.services.get(&*it.name) == Some(&Delivery::Served) => {
-                Some(format!(
-                    "{} is served by {} of {} realservers.",
-                    names(&[&it.name]),
-                    it.serving,
-                    it.configured().count()
-                ))
-            }
-            _ => self.states(services.iter().map(|it| &*it.name)),
+
+        let state = if let [service] = services[..]
+            && service.serving > 0
+            && self.services.get(&*service.name) == Some(&Delivery::Served)
+        {
+            let name = names(&[&service.name]);
+            let configured = service.configured().count();
+            Some(format!("{name} is served by {} of {configured} realservers.", service.serving))
+        } else {
+            self.states(services.iter().map(|service| &*service.name))
         };
         joined([state, held], " ").unwrap_or_else(|| "lvsd only checks these realservers.".to_owned())
     }
 
     pub(super) fn of_problem(&self, problem: &Finding) -> String {
+        if problem.code() != Some(Code::StatusProblem) {
+            return format!("For clients: {}.", problem.effect);
+        }
         let specific = match (problem.topic, &problem.object) {
-            _ if problem.code() != Some(Code::StatusProblem) => {
-                Some(format!("For clients: {}.", problem.effect))
-            }
             (Topic::Service, Object::Service(name)) => self.states([&**name].into_iter()),
             (_, Object::Vip(name)) if self.deliveries.of_vip(name) == Delivery::Unreachable => {
                 Some(format!("No client reaches {}.", names(&[name])))
@@ -92,8 +97,12 @@ impl<'a> Effects<'a> {
     fn states<'n>(&self, services: impl Iterator<Item = &'n str>) -> Option<String> {
         let groups = by_delivery(services.filter_map(|name| Some((*self.services.get(name)?, name))));
         let sentences = groups.iter().rev().map(|(delivery, names)| {
-            let still = (*delivery == Delivery::Served).then_some(["is still served", "are still served"]);
-            Some(clause(names, still.unwrap_or_else(|| predicate(*delivery)))? + ".")
+            let predicate = if *delivery == Delivery::Served {
+                ["is still served", "are still served"]
+            } else {
+                predicate(*delivery)
+            };
+            clause(names, predicate).map(|clause| clause + ".")
         });
         joined(sentences, " ")
     }
@@ -123,9 +132,14 @@ const fn usual_effect(topic: Topic) -> &'static str {
 
 /// The effect of draining or disabled realservers.
 pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
-    let open = connection_count(members.iter().map(|(_, it)| u64::from(it.active_everywhere)).sum());
-    let overrides = members.iter().flat_map(|(_, it)| &it.overrides).filter(|it| it.weight.is_none());
-    let end = overrides.filter_map(|it| it.until).min();
-    let end = end.map(|end| format!(" An override ends in {}.", short_age(end, now))).unwrap_or_default();
-    format!("Out of service on purpose, with {open} still open.{end}")
+    let realservers = || members.iter().map(|member| member.realserver);
+    let open =
+        connection_count(realservers().map(|realserver| u64::from(realserver.active_everywhere)).sum());
+    let overrides = realservers().flat_map(|realserver| &realserver.overrides);
+    let state_overrides = overrides.filter(|entry| entry.weight.is_none());
+    let expiry = match state_overrides.filter_map(|entry| entry.until).min() {
+        Some(end) => format!(" An override ends in {}.", short_age(end, now)),
+        None => String::new(),
+    };
+    format!("Out of service on purpose, with {open} still open.{expiry}")
 }

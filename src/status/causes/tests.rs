@@ -25,7 +25,8 @@ fn each_problem_has_one_cause_with_a_runbook() {
 
 #[test]
 fn a_failed_realserver_has_its_request_and_the_preceding_reload() {
-    let (status, mut events) = (RealserverDown.status(), RealserverDown.events());
+    let status = RealserverDown.status();
+    let mut events = RealserverDown.events();
     let expected = [
         "api3 fails its checks in api | api is served by 4 of 5 realservers. | realserver-down",
         "media2 is draining in media | Out of service on purpose, with 37 connections still open. | drain-does-not-end",

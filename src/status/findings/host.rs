@@ -18,12 +18,13 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     }
     let mut findings = arp_ignore(config, host);
     let ids = || config.services.iter().flat_map(|service| &service.first_ids);
+    let has_services = ids().next().is_some();
     // lvsd resets `backup_only` itself if it synchronises connections.
-    if host.sysctl("ipv4/vs/backup_only") == Some(1) && ids().next().is_some() && !config.syncs_connections()
-    {
+    if host.sysctl("ipv4/vs/backup_only") == Some(1) && has_services && !config.syncs_connections() {
         let command = "sysctl -w net.ipv4.vs.backup_only=0";
         findings.push(Code::BackupOnly.finding("host", "net.ipv4.vs.backup_only is 1", command));
     }
+
     let has_tcp = ids().any(|id| !matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }));
     if host.sysctl("ipv4/vs/conn_reuse_mode") == Some(0) && has_tcp {
         let (what, command) = match config.host.conn_reuse_mode {
@@ -34,23 +35,27 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
         };
         findings.push(Code::ConnReuseMode.finding("host", what, command));
     }
-    let uses_nat = |family| {
-        let mut all = config.realservers();
-        all.any(|(service, it)| {
-            it.destination.forward == Forward::Masquerade
-                && it.endpoint.family() == family
-                && !service.ids.is_empty()
-        })
-    };
+
     let forwarding = [(Family::V4, "ipv4/ip_forward"), (Family::V6, "ipv6/conf/all/forwarding")];
-    if forwarding.iter().any(|(family, name)| host.sysctl(name) == Some(0) && uses_nat(*family)) {
+    if forwarding.iter().any(|(family, name)| host.sysctl(name) == Some(0) && uses_nat(config, *family)) {
         let what = "NAT needs forwarding, but [host] has ip_forward = false; take it out";
         findings.push(Code::ForwardingOff.finding("host", what, edit(config)));
     }
-    findings.extend(host.tables.iter().filter(|it| it.is_nearly_full()).map(|it| {
-        full_table(it, format!("the {} table has {} of {} entries", it.table, it.entries, it.limit))
-    }));
+
+    for usage in host.tables.iter().filter(|usage| usage.is_nearly_full()) {
+        let what = format!("the {} table has {} of {} entries", usage.table, usage.entries, usage.limit);
+        findings.push(full_table(usage, what));
+    }
     findings
+}
+
+/// Whether IPVS forwards to any realserver of this family by NAT.
+fn uses_nat(config: &Config, family: Family) -> bool {
+    config.realservers().any(|(service, realserver)| {
+        realserver.destination.forward == Forward::Masquerade
+            && realserver.endpoint.family() == family
+            && !service.ids.is_empty()
+    })
 }
 
 /// The finding for a kernel table that is full or nearly full, with the command that enlarges the table.
@@ -60,29 +65,29 @@ pub(crate) fn full_table(usage: &Usage, what: String) -> Finding {
         Table::Arp => (Code::NeighboursFull, "net.ipv4.neigh.default.gc_thresh3"),
         Table::NeighbourDiscovery => (Code::NeighboursFull, "net.ipv6.neigh.default.gc_thresh3"),
     };
-    code.finding(
-        "host",
-        what,
-        format!("sysctl -w {sysctl}={}", 4 * u64::from(usage.limit.max(usage.entries))),
-    )
+    let new_limit = 4 * u64::from(usage.limit.max(usage.entries));
+    code.finding("host", what, format!("sysctl -w {sysctl}={new_limit}"))
 }
 
 /// Finds interfaces whose `arp_ignore` silences a VIP: 8 answers nobody, and 2 only hosts in the address's subnet (`ip-sysctl.rst`).
 fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
-    let silent = config.vips.iter().filter_map(|vip| {
-        let value = host.of_interface(&vip.interface, "arp_ignore")?;
+    let mut silent_interfaces = BTreeMap::new();
+    for vip in &config.vips {
+        let Some(value) = host.of_interface(&vip.interface, "arp_ignore") else { continue };
         let mut addresses = vip.addresses.iter().filter(|net| net.addr().is_ipv4());
-        addresses
-            .any(|net| value == 8 || value == 2 && net.prefix_len() == 32)
-            .then_some((&vip.interface, value))
-    });
+        let is_silenced = addresses.any(|net| value == 8 || (value == 2 && net.prefix_len() == 32));
+        if is_silenced {
+            silent_interfaces.insert(&vip.interface, value);
+        }
+    }
+
     let finding = |(interface, value): (&Interface, u32)| {
         let what = format!("arp_ignore is {value}, so nobody answers ARP for its vips");
         let command =
             format!("sysctl -w net.ipv4.conf.all.arp_ignore=1 {}", setting(interface, "arp_ignore=1"));
         Code::ArpIgnore.finding(Object::Interface(interface.to_string()), what, command)
     };
-    silent.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
+    silent_interfaces.into_iter().map(finding).collect()
 }
 
 /// Formats a per-interface IPv4 setting as an argument of sysctl(8).

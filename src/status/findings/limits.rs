@@ -13,12 +13,15 @@ pub(crate) fn reached_limits(
     paths: &[Diagnostic],
     checks: &Counters,
 ) -> impl Iterator<Item = Finding> {
-    let paths = paths.iter().map(|it| Code::PathsLimited.finding(Object::File, it.to_string(), edit(config)));
-    paths.chain(checks.is_at_limit.then(|| {
+    let path_findings = paths
+        .iter()
+        .map(|warning| Code::PathsLimited.finding(Object::File, warning.to_string(), edit(config)));
+    let check_finding = checks.is_at_limit.then(|| {
         let what = format!(
             "the limit of {} simultaneous checks is reached, so further checks start late; use a shorter `timeout` or a longer `interval`",
             checks.in_flight
         );
         Code::ChecksLimited.finding("host", what, edit(config))
-    }))
+});
+    path_findings.chain(check_finding)
 }

@@ -10,8 +10,11 @@ use crate::support::object::Object;
 
 /// Finds a scheduler that selects the same realserver for all clients.
 pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Finding> {
+    if service.realservers.len() <= 1 {
+        return None;
+    }
     let scheduler = service.definition.scheduler.as_str();
-    let by = match (scheduler, service.first_ids.first().filter(|_| service.realservers.len() > 1)?) {
+    let criterion = match (scheduler, service.first_ids.first()?) {
         // Firewall-mark services are exempt, since their packets can have many destination addresses.
         ("dh" | "lblc" | "lblcr", ServiceId::Address { .. }) => {
             "the destination, which is the vip for all clients"
@@ -19,8 +22,9 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
         ("fo", _) => "the highest weight",
         _ => return None,
     };
-    let what =
-        format!("the scheduler {scheduler} selects by {by}; write scheduler = \"wlc\" unless you want that");
+    let what = format!(
+        "the scheduler {scheduler} selects by {criterion}; write scheduler = \"wlc\" unless you want that"
+    );
     Some(Code::SchedulerUsesOneRealserver.finding(
         Object::Service(service.name.to_string()),
         what,
@@ -34,7 +38,7 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
 pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> bool {
     // A strict `rp_filter` accepts replies from a VIP on that VIP's interface, so only other interfaces matter.
     let mut without_vips =
-        host.interfaces.iter().filter(|it| config.vips.iter().all(|vip| vip.interface != **it));
+        host.interfaces.iter().filter(|interface| config.vips.iter().all(|vip| vip.interface != **interface));
     let is_filtering = host.sysctl("netfilter/nf_conntrack_count").is_some_and(|count| count > 0)
         || without_vips.any(|interface| host.of_interface(interface, "rp_filter") == Some(1));
     is_filtering && !status.services.iter().any(Service::has_working_path)
@@ -43,9 +47,13 @@ pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> boo
 /// One finding that replaces the reports of realservers unreachable through the VIP, while this director may be dropping their replies.
 pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) -> Option<Finding> {
     let mut realservers = status.services.iter().flat_map(|service| &service.realservers);
-    realservers.find(|it| it.state == RealserverState::Up && it.broken_path().is_some())?;
+    let has_broken_path = realservers
+        .any(|realserver| realserver.state == RealserverState::Up && realserver.broken_path().is_some());
+    if !has_broken_path || !doubts_paths(config, status, host) {
+        return None;
+    }
     let what = "no realserver answers through a vip: all lack it, or this director drops their answers";
-    doubts_paths(config, status, host).then(|| Code::PathsUnverified.finding("host", what, "lvsd doctor"))
+    Some(Code::PathsUnverified.finding("host", what, "lvsd doctor"))
 }
 
 /// Reports a burst of SYNs. It is no fault of the director or of a realserver, so it changes no exit status.

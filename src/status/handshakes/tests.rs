@@ -28,7 +28,9 @@ fn only_repeated_syns_cause_a_sample_which_then_decides() {
     for (name, (connections, packets, replies, size), (active, inactive), (half_open, idle), expected) in
         cases
     {
-        let (mut handshakes, start, mut is_sampled) = (Handshakes::default(), Instant::now(), false);
+        let mut handshakes = Handshakes::default();
+        let start = Instant::now();
+        let mut is_sampled = false;
         for step in 0..=4_u32 {
             let [connections, packets_in, packets_out, bytes_in] =
                 [connections, packets, replies, packets * size].map(|it: u32| u64::from(it * step));

@@ -55,7 +55,8 @@ fn a_minority_claims_only_what_it_knows() {
     let freeze = |it: &mut Status| (cluster(it).policy, it.vips[0].mine) = ("freeze".into(), true);
     says(NoQuorum, freeze, "Another director may answer for the same VIPs.");
     let routed = |it: &mut Status| {
-        (it.vips, it.routed_vips) = (Vec::new(), vec![routed_vip()]);
+        it.vips = Vec::new();
+        it.routed_vips = vec![routed_vip()];
         it.routed_vips[0].directors[0].node = "lb2".into();
         it.services.truncate(1);
         it.services[0].vip = Some("anycast".into());
@@ -144,7 +145,8 @@ fn witnesses_and_standalone_directors_have_a_title() {
 #[test]
 fn the_title_is_short_with_many_long_names() {
     let mut status = many(200, 100, RealserverState::Down);
-    (status.services[0].name, status.services[1].state) = ("x".repeat(1000), ServiceState::Up);
+    status.services[0].name = "x".repeat(1000);
+    status.services[1].state = ServiceState::Up;
     assert!(title(&status).len() < 400, "{}", title(&status));
 }
 
@@ -166,7 +168,8 @@ fn an_unheard_director_may_serve_a_vip_for_which_another_host_answers() {
     let unowned = |state, role: &'static str, conflicts| {
         move |it: &mut Status| {
             let node = &mut cluster(it).nodes[0];
-            (node.state, node.role) = (state, role.into());
+            node.state = state;
+            node.role = role.into();
             let conflict =
                 Conflict { address: "192.0.2.205".into(), mac: "02:00:00:00:00:09".into(), at: now() };
             it.vips[0].conflicts = vec![conflict; conflicts];

@@ -47,31 +47,35 @@ impl History {
     /// Parses a history file. Returns `None` if the file is damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (content, checksum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
+        let content_length = bytes.len().checked_sub(CHECKSUM_BYTES)?;
+        let (content, checksum) = bytes.split_at_checked(content_length)?;
         if Sha256::digest(content).as_slice() != checksum {
             return None;
         }
-        let (length, content) = content.strip_prefix(MAGIC)?.split_first_chunk()?;
-        let (head, values) = content.split_at_checked(u64::from_be_bytes(*length).try_into().ok()?)?;
+
+        let (head_length, rest) = content.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let head_length = usize::try_from(u64::from_be_bytes(*head_length)).ok()?;
+        let (head, body) = rest.split_at_checked(head_length)?;
         let Head { columns, rows, annotations } = serde_json::from_slice(head).ok()?;
-        let ends = columns.iter().map(|(name, first)| first.checked_add(metrics(name).len()));
-        let known = ends.max().unwrap_or(Some(0))?;
-        let (values, _) = values.as_chunks();
-        let count: usize = rows.iter().map(Vec::len).sum();
-        let width = values.len().checked_div(count).unwrap_or(known);
-        if width < known || width.checked_mul(count)? != values.len() {
+
+        // The stored rows are wider than the known columns if a later release has appended metrics.
+        let column_ends = columns.iter().filter_map(|(name, first)| first.checked_add(metrics(name).len()));
+        let width = if columns.is_empty() { 0 } else { column_ends.max()? };
+        let (stored_values, _) = body.as_chunks();
+        let row_count: usize = rows.iter().map(Vec::len).sum();
+        let stored_width = stored_values.len().checked_div(row_count).unwrap_or(width);
+        if stored_width < width || stored_width.checked_mul(row_count)? != stored_values.len() {
             return None;
         }
-        let mut values = values.chunks(width.max(1));
+
+        let mut stored_rows = stored_values.chunks(stored_width.max(1));
         let mut last = Arc::default();
-        let tables = rows.map(|starts| {
-            let row = |start| {
-                let values = values.next().unwrap_or_default().iter().take(known);
-                let values = values.map(|value| Value(u16::from_be_bytes(*value)));
-                Row { start, values: share(values.collect(), &mut last) }
-            };
-            starts.into_iter().map(row).collect()
-        });
-        Some(Self { columns, width: known, tables, annotations: annotations.into() })
+        let mut read_next_row = |start| {
+            let stored_row = stored_rows.next().unwrap_or_default();
+            let values = stored_row.iter().take(width).map(|bytes| Value(u16::from_be_bytes(*bytes)));
+            Row { start, values: share(values.collect(), &mut last) }
+        };
+        let tables = rows.map(|starts| starts.into_iter().map(&mut read_next_row).collect());
+        Some(Self { columns, width, tables, annotations: annotations.into() })
     }
 }

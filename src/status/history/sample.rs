@@ -26,7 +26,8 @@ pub(crate) fn quarter_hour(status: &Status, events: &[Event]) -> History {
             |it: &Event| it.kind == Kind::NodeDead && (0..10).contains(&at.duration_since(it.at).as_secs());
         let dip = if events.iter().any(is_failover) { 0.7 } else { 1.0 };
         let wave = |number: i32| {
-            let (step, number) = (f64::from(step), f64::from(number));
+            let step = f64::from(step);
+            let number = f64::from(number);
             dip * (1.0 - 0.16 * (step / (9.0 + number)).sin() + 0.04 * (step * (0.7 + number / 3.0)).sin())
         };
         for (service, number) in sample.services.iter_mut().zip(0..) {

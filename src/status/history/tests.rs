@@ -41,7 +41,8 @@ fn longer_ranges_have_means() {
 
 #[test]
 fn repeated_values_are_stored_once() {
-    let (mut repeated, mut recorded) = (History::default(), History::default());
+    let mut repeated = History::default();
+    let mut recorded = History::default();
     let sample = repeated.record(&Status { generated_at: now(), ..rich() });
     for at in (0..100).map(|step| now() + SignedDuration::from_secs(step * 10)) {
         repeated.repeat(&sample, at);

@@ -38,9 +38,10 @@ impl Window<'_> {
     /// Leaves out the steps before the first sample, and the current step until it has a sample.
     pub(crate) fn fitted(mut self) -> Self {
         self.rows.pop_if(|row| row.is_empty());
-        let empty = self.rows.iter().take(self.steps() - MIN_STEPS).take_while(|row| row.is_empty()).count();
-        self.start = self.time(empty);
-        self.rows.drain(..empty);
+        let max_omitted = self.steps() - MIN_STEPS;
+        let omitted = self.rows.iter().take(max_omitted).take_while(|row| row.is_empty()).count();
+        self.start = self.time(omitted);
+        self.rows.drain(..omitted);
         self
     }
 
@@ -55,12 +56,17 @@ impl Window<'_> {
 
     /// The value in each step, oldest first. Returns `None` if the history has no such metric under this name.
     pub(crate) fn values(&self, name: &str, metric: Metric) -> Option<impl Iterator<Item = Option<f32>>> {
-        let column = self.history.columns.get(name)? + metrics(name).iter().position(|it| *it == metric)?;
+        let first_column = self.history.columns.get(name)?;
+        let offset = metrics(name).iter().position(|recorded| *recorded == metric)?;
+        let column = first_column + offset;
         Some(self.rows.iter().map(move |row| row.get(column)?.get()))
     }
 
     /// The events from the first step until now, oldest first.
     pub(crate) fn annotations(&self) -> impl Iterator<Item = &Annotation> {
-        self.history.annotations.iter().filter(|it| it.at.as_second() >= self.start && it.at <= self.now)
+        self.history
+            .annotations
+            .iter()
+            .filter(|event| event.at.as_second() >= self.start && event.at <= self.now)
     }
 }

@@ -6,7 +6,9 @@ use crate::support::events::Events;
 
 /// Returns the type of each family and the value of each series. Panics if a scraper would refuse the text.
 fn scrape(text: &str) -> (BTreeMap<String, String>, BTreeMap<String, f64>) {
-    let (mut helped, mut types, mut series) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
+    let mut helped = BTreeSet::new();
+    let mut types = BTreeMap::new();
+    let mut series = BTreeMap::new();
     for line in text.strip_suffix('\n').unwrap().split('\n') {
         if let Some(help) = line.strip_prefix("# HELP ") {
             assert!(helped.insert(help.split_once(' ').unwrap().0.to_owned()), "twice: {line}");

@@ -11,9 +11,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::context::Context;
 use super::limits::worst;
 use super::{cards, events, rows, traffic};
-use crate::status::Finding;
 use crate::status::explain::Subject;
 use crate::status::filter::Filter;
+use crate::status::{Finding, Vip};
 use crate::support::object::Object;
 
 const MAX_SERVICES: usize = 100;
@@ -54,7 +54,7 @@ impl Anchor<'_> {
             Self::Event(_) => Some("/events".to_owned()),
             Self::Problem(_, Object::Realserver(name, _), _) => Anchor::Service(name).page(),
             Self::Problem(_, object, _) => {
-                Subject::of(object).map(|it| format!("/{}/{}", it.kind.into_str(), it.name))
+                Subject::of(object).map(|subject| format!("/{}/{}", subject.kind.into_str(), subject.name))
             }
         }
     }
@@ -68,17 +68,20 @@ pub(super) struct Omitted<'a> {
 
 impl<'a> Omitted<'a> {
     pub(super) fn new(cx: &Context<'a>, filter: &Filter, mut present: FxHashSet<Anchor<'a>>) -> Self {
-        let mut all = of_services(cx, filter);
-        let events = cx.events.iter().filter(|it| events::matches(it, filter));
-        all.extend(events.take(MAX_EVENTS).map(|it| Anchor::Event(it.id)));
-        all.extend(of_problems("", own_problems(cx, filter)));
+        let mut anchors = service_anchors(cx, filter);
+        let events = cx.events.iter().filter(|event| events::matches(event, filter));
+        anchors.extend(events.take(MAX_EVENTS).map(|event| Anchor::Event(event.id)));
+        anchors.extend(problem_anchors("", local_problems(cx, filter)));
         if filter.is_empty() {
-            all.extend(of_vips(cx));
-            all.extend(cx.status.problems_elsewhere().flat_map(|(node, list)| of_problems(node, list)));
+            anchors.extend(vip_anchors(cx));
+            anchors
+                .extend(cx.status.problems_elsewhere().flat_map(|(node, list)| problem_anchors(node, list)));
         }
+
         let mut by_page: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for anchor in all.into_iter().filter(|it| present.insert(*it)) {
-            if let Some(page) = anchor.page() {
+        for anchor in anchors {
+            let is_new = present.insert(anchor);
+            if is_new && let Some(page) = anchor.page() {
                 by_page.entry(page).or_default().push(anchor);
             }
         }
@@ -86,45 +89,67 @@ impl<'a> Omitted<'a> {
     }
 }
 
-fn of_services<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<Anchor<'a>> {
-    let services = cx.status.services.iter();
-    let services = services.filter_map(|it| Some((it, rows::matching(it, it.state.into_str(), filter)?)));
-    let mut services = worst(services, MAX_SERVICES, |(it, _)| it.state.level()).list;
-    services.sort_by_key(|(it, _)| Reverse(it.state));
-    let (mut all, mut room) = (Vec::new(), MAX_REALSERVERS);
+fn service_anchors<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<Anchor<'a>> {
+    let services = cx.status.services.iter().filter_map(|service| {
+        let realservers = rows::matching(service, service.state.into_str(), filter)?;
+        Some((service, realservers))
+    });
+    let mut services = worst(services, MAX_SERVICES, |(service, _)| service.state.level()).list;
+    services.sort_by_key(|(service, _)| Reverse(service.state));
+
+    let mut anchors = Vec::new();
+    let mut room = MAX_REALSERVERS;
     for (service, realservers) in services {
-        all.push(Anchor::Service(&service.name));
+        anchors.push(Anchor::Service(&service.name));
         if room > 0 {
-            let realservers = worst(realservers, room, |it| it.level()).list;
+            let realservers = worst(realservers, room, |realserver| realserver.level()).list;
             room -= realservers.len();
-            all.extend(realservers.into_iter().map(|it| Anchor::Realserver(&service.name, &it.name)));
+            anchors.extend(
+                realservers.into_iter().map(|realserver| Anchor::Realserver(&service.name, &realserver.name)),
+            );
         }
     }
-    all
+    anchors
 }
 
-fn of_vips<'a>(cx: &Context<'a>) -> Vec<Anchor<'a>> {
-    let owned = worst(&cx.status.vips, MAX_VIPS, |it| it.location().0).list;
-    let routed = worst(&cx.status.routed_vips, MAX_VIPS, |it| it.state.level()).list;
-    let mut all: Vec<_> = owned.into_iter().map(|it| Anchor::Vip(&it.name)).collect();
-    all.extend(routed.into_iter().map(|it| Anchor::Vip(&it.name)));
+fn vip_anchors<'a>(cx: &Context<'a>) -> Vec<Anchor<'a>> {
+    let level = |vip: &&Vip| {
+        let (level, _) = vip.location();
+        level
+    };
+    let owned = worst(&cx.status.vips, MAX_VIPS, level).list;
+    let routed = worst(&cx.status.routed_vips, MAX_VIPS, |vip| vip.state.level()).list;
+    let mut anchors: Vec<_> = owned.into_iter().map(|vip| Anchor::Vip(&vip.name)).collect();
+    anchors.extend(routed.into_iter().map(|vip| Anchor::Vip(&vip.name)));
     for path in traffic::paths(cx).list {
-        all.extend(path.vip.map(|it| Anchor::Path(it.name)));
-        all.extend(path.services.list.into_iter().map(|it| Anchor::PathTo(&it.service.name)));
+        anchors.extend(path.vip.map(|vip| Anchor::Path(vip.name)));
+        anchors.extend(path.services.list.into_iter().map(|entry| Anchor::PathTo(&entry.service.name)));
     }
-    all
+    anchors
 }
 
-fn own_problems<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<&'a Finding> {
-    let mut counts = FxHashMap::default();
-    let problems = cx.status.problems.iter().filter(|it| filter.matches_problem(it)).filter(|&it| {
-        let Object::Realserver(service, _) = &it.object else { return true };
-        *counts.entry(service).and_modify(|count| *count += 1).or_insert(1) <= MAX_OF_SERVICE
-    });
-    problems.take(MAX_PROBLEMS).collect()
+fn local_problems<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<&'a Finding> {
+    let mut counts_by_service = FxHashMap::default();
+    let mut problems = Vec::new();
+    for problem in cx.status.problems.iter().filter(|problem| filter.matches_problem(problem)) {
+        if let Object::Realserver(service, _) = &problem.object {
+            let count = counts_by_service.entry(service).or_insert(0);
+            *count += 1;
+            if *count > MAX_OF_SERVICE {
+                continue;
+            }
+        }
+        problems.push(problem);
+        if problems.len() == MAX_PROBLEMS {
+            break;
+        }
+    }
+    problems
 }
 
-fn of_problems<'a>(node: &'a str, problems: Vec<&'a Finding>) -> impl Iterator<Item = Anchor<'a>> {
+fn problem_anchors<'a>(node: &'a str, problems: Vec<&'a Finding>) -> impl Iterator<Item = Anchor<'a>> {
     let mut seen = BTreeMap::new();
-    problems.into_iter().map(move |it| Anchor::Problem(node, &it.object, cards::number(it, &mut seen)))
+    problems
+        .into_iter()
+        .map(move |problem| Anchor::Problem(node, &problem.object, cards::number(problem, &mut seen)))
 }

@@ -48,15 +48,18 @@ fn position(window: &Window<'_>, second: i64) -> f64 {
 /// The positions and UTC labels of round times.
 pub(super) fn ticks(window: &Window<'_>) -> Vec<(f64, String)> {
     let end = window.time(window.steps() - 1);
-    let interval = INTERVALS.into_iter().find(|it| it * MAX_TICKS >= end - window.start).unwrap_or(DAY);
+    let interval =
+        INTERVALS.into_iter().find(|interval| interval * MAX_TICKS >= end - window.start).unwrap_or(DAY);
     let format = match interval {
         ..60 => "%T",
         DAY.. => "%b %-d",
         _ => "%H:%M",
     };
     let seconds = (window.start / interval + 1..=end / interval).map(|number| number * interval);
-    let tick =
-        |at| Some((position(window, at), Timestamp::from_second(at).ok()?.strftime(format).to_string()));
+    let tick = |second| {
+        let label = Timestamp::from_second(second).ok()?.strftime(format).to_string();
+        Some((position(window, second), label))
+    };
     seconds.filter_map(tick).collect()
 }
 
@@ -64,33 +67,54 @@ pub(super) fn ticks(window: &Window<'_>) -> Vec<(f64, String)> {
 #[expect(clippy::cast_precision_loss, reason = "labels are short")]
 pub(super) fn markers(window: &Window<'_>, is_relevant: impl Fn(&Annotation) -> bool) -> Vec<Marker> {
     let mut groups: Vec<(f64, Vec<&Annotation>)> = Vec::new();
-    for event in window.annotations().filter(|it| is_relevant(it)) {
+    for event in window.annotations().filter(|event| is_relevant(event)) {
         let x = position(window, event.at.as_second());
         match groups.last_mut() {
-            Some((first, group)) if x - *first < MIN_DISTANCE => group.push(event),
+            Some((group_x, group)) if x - *group_x < MIN_DISTANCE => group.push(event),
             _ => groups.push((x, vec![event])),
         }
     }
-    let mut free_until = [f64::INFINITY; 2];
-    let marker = |(x, mut group): (f64, Vec<&Annotation>)| {
-        if group.iter().any(|it| !events::is_consequence(it.kind)) {
-            group.retain(|it| !events::is_consequence(it.kind));
-        }
-        group.sort_by_key(|it| std::cmp::Reverse(events::level(it.kind)));
-        let mut labels: Vec<String> = group.iter().map(|it| events::label(it.kind, &it.object)).collect();
-        labels.dedup();
-        let label = Some(listed(&labels, 2)).filter(|it| it.len() <= MAX_LABEL);
-        let label = truncated(&label.unwrap_or_else(|| listed(&labels, 1)), MAX_LABEL);
+
+    // Labels are placed from right to left. Each lane is free up to the left edge of its last label.
+    let mut lanes_free_until = [f64::INFINITY; 2];
+    let mut markers = Vec::new();
+    for (x, group) in groups.into_iter().rev() {
+        let (level, label) = summarise(group);
         let width = (label.len() + 1) as f64 * CHARACTER;
-        let level = group.first().map_or(Level::Note, |it| events::level(it.kind));
-        let mut marker = Marker { x, level, label, is_label_left: x > width, lane: None };
-        let left = if marker.is_label_left { x - width } else { x };
-        // The upper lane is filled first, so that the line of an older event ends below the label of a newer one.
-        if let Some((lane, free)) = free_until.iter_mut().enumerate().find(|(_, free)| left + width < **free)
-        {
-            (marker.lane, *free) = (Some(lane), left);
+        let is_label_left = x > width;
+        let left = if is_label_left { x - width } else { x };
+        let lane = reserve_lane(&mut lanes_free_until, left, width);
+        markers.push(Marker { x, level, label, is_label_left, lane });
+    }
+    markers
+}
+
+/// The worst level of the events that share a marker, and their label.
+fn summarise(mut group: Vec<&Annotation>) -> (Level, String) {
+    let has_cause = group.iter().any(|event| !events::is_consequence(event.kind));
+    if has_cause {
+        group.retain(|event| !events::is_consequence(event.kind));
+    }
+    group.sort_by_key(|event| std::cmp::Reverse(events::level(event.kind)));
+    let level = group.first().map_or(Level::Note, |event| events::level(event.kind));
+
+    let mut labels: Vec<_> = group.iter().map(|event| events::label(event.kind, &event.object)).collect();
+    labels.dedup();
+    let mut label = listed(&labels, 2);
+    if label.len() > MAX_LABEL {
+        label = listed(&labels, 1);
+    }
+    (level, truncated(&label, MAX_LABEL))
+}
+
+/// Reserves room for a label, and returns its lane. `None` if no lane has room.
+fn reserve_lane(lanes_free_until: &mut [f64], left: f64, width: f64) -> Option<usize> {
+    // The upper lane is filled first, so that the line of an older event ends below the label of a newer one.
+    for (lane, free_until) in lanes_free_until.iter_mut().enumerate() {
+        if left + width < *free_until {
+            *free_until = left;
+            return Some(lane);
         }
-        marker
-    };
-    groups.into_iter().rev().map(marker).collect()
+    }
+    None
 }

@@ -30,20 +30,28 @@ impl<'a> Cards<'a> {
         cx: &'a Context<'a>,
         is_selected: impl Fn(&[&Finding], &dyn Fn() -> String) -> bool,
     ) -> Self {
-        let (list, more) = causes(cx.status, cx.events, cx.now, MAX_CAUSES, is_selected);
+        let (causes, more) = causes(cx.status, cx.events, cx.now, MAX_CAUSES, is_selected);
         let mut seen = BTreeMap::new();
-        Self { cx, list: list.into_iter().map(|it| (numbered(&it.symptoms, &mut seen), it)).collect(), more }
+        let mut list = Vec::new();
+        for cause in causes {
+            let symptoms = numbered(&cause.symptoms, &mut seen);
+            list.push((symptoms, cause));
+        }
+        Self { cx, list, more }
     }
 }
 
 pub(super) fn numbered<'a>(problems: &[&'a Finding], seen: &mut BTreeMap<&'a Object, usize>) -> Numbered<'a> {
     Limited {
-        list: problems.iter().take(MAX_SYMPTOMS).map(|&it| (number(it, seen), it)).collect(),
+        list: problems.iter().take(MAX_SYMPTOMS).map(|&problem| (number(problem, seen), problem)).collect(),
         more: problems.len().saturating_sub(MAX_SYMPTOMS),
     }
 }
 
 /// Counts a problem, and returns how many problems of its object were seen before.
 pub(super) fn number<'a>(problem: &'a Finding, seen: &mut BTreeMap<&'a Object, usize>) -> usize {
-    *seen.entry(&problem.object).and_modify(|count| *count += 1).or_default()
+    let count = seen.entry(&problem.object).or_default();
+    let number = *count;
+    *count += 1;
+    number
 }

@@ -51,10 +51,14 @@ impl<'a> Context<'a> {
 
     /// The owner of a VIP in the same words on all directors.
     pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
-        match (self.deliveries.of_vip(&vip.name).level(), &vip.owner) {
-            (Level::Good, Some(owner)) => (Level::Good, format!("on {owner}")),
-            (level, _) => (level, vip.location().1),
+        let level = self.deliveries.of_vip(&vip.name).level();
+        if level == Level::Good
+            && let Some(owner) = &vip.owner
+        {
+            return (level, format!("on {owner}"));
         }
+        let (_, location) = vip.location();
+        (level, location)
     }
 
     /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
@@ -78,14 +82,17 @@ impl<'a> Context<'a> {
 
     /// Says whose traffic the sums contain.
     pub(super) fn scope(&self) -> String {
-        let counted: Vec<_> = self.directors().filter(|it| self.is_counted(it)).map(|it| &*it.name).collect();
-        match counted.len() {
-            _ if self.status.cluster.is_none() => "at this director".to_owned(),
-            0 => "at no director".to_owned(),
-            _ if self.directors().all(|it| self.is_counted(it) || it.state == NodeState::Left) => {
-                "at all directors".to_owned()
-            }
-            _ => format!("at {} only", names(&counted)),
+        if self.status.cluster.is_none() {
+            return "at this director".to_owned();
+        }
+        let counted: Vec<_> =
+            self.directors().filter(|node| self.is_counted(node)).map(|node| &*node.name).collect();
+        if counted.is_empty() {
+            "at no director".to_owned()
+        } else if self.directors().all(|node| self.is_counted(node) || node.state == NodeState::Left) {
+            "at all directors".to_owned()
+        } else {
+            format!("at {} only", names(&counted))
         }
     }
 

@@ -27,8 +27,8 @@ const LOGO: &str = "M3 8h10M5 8c4 0 3-4 8-4M5 8c4 0 3 4 8 4";
 
 /// The part of a status page that changes with the status.
 pub(crate) struct Content {
-    title: String,
-    icon: String,
+    pub(super) title: String,
+    pub(super) icon: String,
     /// The rendered HTML body of the status page.
     pub(crate) body: String,
     /// Whether the object or the runbook that the page is about exists.
@@ -55,10 +55,11 @@ impl<'a> Frame<'a> {
         Self { status, title: short(title), path: "", filter: None, is_outdated, main: "" }
     }
 
-    pub(super) fn around(mut self, main: &'a str, is_found: bool) -> askama::Result<Content> {
+    /// Renders the frame around the HTML of a page.
+    pub(super) fn around(mut self, main: &'a str) -> askama::Result<Content> {
         self.main = main;
         // Sanitising the whole body affects only inserted data: the templates have no control characters except line breaks.
-        Ok(Content { body: printable(&self.render()?), icon: self.icon(), title: self.title, is_found })
+        Ok(Content { body: printable(&self.render()?), icon: self.icon(), title: self.title, is_found: true })
     }
 
     /// Whether good states are grey, because they do not mean that clients are served.
@@ -95,7 +96,7 @@ pub(crate) fn document(content: &Content) -> askama::Result<String> {
 
 /// Renders a document that neither changes nor reloads, as a form needs. `main` is HTML, and begins with the heading.
 pub(crate) fn plain(status: &Status, title: &str, main: &str) -> askama::Result<String> {
-    let content = Frame::new(status, title, status.generated_at).around(main, true)?;
+    let content = Frame::new(status, title, status.generated_at).around(main)?;
     Document { content: &content, is_live: false }.render()
 }
 

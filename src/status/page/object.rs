@@ -35,19 +35,27 @@ pub(super) struct ObjectPage<'a> {
 impl<'a> ObjectPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, subject: &'a Subject, range: Range) -> Self {
         let explanation = cx.status.explain(subject, cx.now);
-        let service = explanation.as_ref().and_then(|it| it.service);
-        let is_vip =
-            |it: &Object| matches!(it, Object::Vip(name) if service.is_some_and(|it| it.has_vip(name)));
-        let concerns = |it: &Object| subject.includes(it) || is_vip(it);
+        let service = explanation.as_ref().and_then(|explanation| explanation.service);
+        let is_vip_of_service = |object: &Object| match (object, service) {
+            (Object::Vip(name), Some(service)) => service.has_vip(name),
+            _ => false,
+        };
+        let concerns = |object: &Object| subject.includes(object) || is_vip_of_service(object);
         Self {
             cx,
             subject,
             range,
             explanation,
-            cards: Cards::new(cx, |symptoms, _| symptoms.iter().any(|it| concerns(&it.object))),
+            cards: Cards::new(cx, |symptoms, _| symptoms.iter().any(|symptom| concerns(&symptom.object))),
             charts: charts(cx, subject, service, range, concerns),
-            table: service.map(|it| Table::new(cx, it, it.realservers.iter(), MAX_REALSERVERS)),
-            events: cx.events.iter().filter(|it| subject.includes(&it.object)).take(MAX_EVENTS).collect(),
+            table: service
+                .map(|service| Table::new(cx, service, service.realservers.iter(), MAX_REALSERVERS)),
+            events: cx
+                .events
+                .iter()
+                .filter(|event| subject.includes(&event.object))
+                .take(MAX_EVENTS)
+                .collect(),
         }
     }
 
@@ -55,24 +63,25 @@ impl<'a> ObjectPage<'a> {
     fn knows_start(&self, explanation: &Explanation<'_>) -> bool {
         match explanation.service {
             Some(service) => !explanation.delivery.overrules(service),
-            None => {
-                self.subject.kind != SubjectKind::Vip
-                    || !self.cx.deliveries.of_vip(&self.subject.name).is_outage()
+            None if self.subject.kind == SubjectKind::Vip => {
+                !self.cx.deliveries.of_vip(&self.subject.name).is_outage()
             }
+            None => true,
         }
     }
 
     fn has_action(&self) -> bool {
-        let (status, name) = (self.cx.status, &self.subject.name);
-        self.cx.has_actions
-            && match self.subject.kind {
-                SubjectKind::Service => false,
-                SubjectKind::Realserver => true,
-                SubjectKind::Vip => {
-                    status.cluster.is_some() && status.vips.iter().any(|vip| vip.name == *name)
-                }
-                SubjectKind::Node => self.cx.directors().any(|node| node.name == *name),
-            }
+        let status = self.cx.status;
+        let name = &self.subject.name;
+        if !self.cx.has_actions {
+            return false;
+        }
+        match self.subject.kind {
+            SubjectKind::Service => false,
+            SubjectKind::Realserver => true,
+            SubjectKind::Vip => status.cluster.is_some() && status.vips.iter().any(|vip| vip.name == *name),
+            SubjectKind::Node => self.cx.directors().any(|node| node.name == *name),
+        }
     }
 }
 
@@ -83,35 +92,46 @@ fn charts(
     range: Range,
     concerns: impl Fn(&Object) -> bool,
 ) -> Vec<Chart> {
-    let (window, name) = (cx.window(range), subject.name.as_str());
-    let is_relevant = |it: &Annotation| {
-        concerns(&it.object)
-            || matches!(it.kind, Kind::Applied | Kind::QuorumLost | Kind::QuorumGained)
-            || matches!((subject.kind, &it.object), (SubjectKind::Node, Object::Vip(_)))
+    let window = cx.window(range);
+    let name = subject.name.as_str();
+    let is_relevant = |event: &Annotation| {
+        concerns(&event.object)
+            || matches!(event.kind, Kind::Applied | Kind::QuorumLost | Kind::QuorumGained)
+            || (subject.kind == SubjectKind::Node && matches!(event.object, Object::Vip(_)))
     };
     let chart = |metric, parts: &[Part<'_>]| Chart::new(&window, metric, parts, is_relevant);
-    let own = vec![(name, name.to_owned())];
+
+    let subject_part = vec![Part::new(name, name.to_owned())];
     let parts = match subject.kind {
-        SubjectKind::Realserver => return vec![chart(CONNECTIONS, &own), chart(CHECKS, &own)],
-        SubjectKind::Service => own,
-        SubjectKind::Node => vec![(name, node_name(name))],
+        SubjectKind::Realserver => {
+            return vec![chart(CONNECTIONS, &subject_part), chart(CHECKS, &subject_part)];
+        }
+        SubjectKind::Service => subject_part,
+        SubjectKind::Node => vec![Part::new(name, node_name(name))],
         SubjectKind::Vip => {
-            let services = cx.status.services.iter().filter(|it| it.has_vip(name));
-            services.map(|it| (&*it.name, it.name.clone())).collect()
+            let services = cx.status.services.iter().filter(|service| service.has_vip(name));
+            services.map(|service| Part::new(&service.name, service.name.clone())).collect()
         }
     };
     if parts.is_empty() {
         return Vec::new();
     }
+
     let mut charts = vec![chart(NEW, &parts)];
     if let Some(service) = service {
-        let shares: Vec<_> =
-            service.realservers.iter().map(|it| (&*it.name, realserver_name(name, &it.name))).collect();
-        charts
-            .extend([chart(OPEN, &[(name, pool_name(name))]), chart(CONNECTIONS, &shares).by("realserver")]);
+        let shares: Vec<_> = service
+            .realservers
+            .iter()
+            .map(|realserver| Part::new(&realserver.name, realserver_name(name, &realserver.name)))
+            .collect();
+        charts.push(chart(OPEN, &[Part::new(name, pool_name(name))]));
+        charts.push(chart(CONNECTIONS, &shares).by("realserver"));
     }
     charts.push(chart(BYTES_IN, &parts));
     // Replies pass the director only with NAT.
-    charts.extend(Some(chart(BYTES_OUT, &parts)).filter(|it| !it.is_flat()));
+    let replies = chart(BYTES_OUT, &parts);
+    if !replies.is_flat() {
+        charts.push(replies);
+    }
     charts
 }

@@ -11,8 +11,8 @@ use super::cards::{Cards, Numbered, numbered};
 use super::context::Context;
 use super::events;
 use super::limits::{Limited, long, short, worst};
-use super::plot::Chart;
-use super::rows::Rows;
+use super::plot::{Chart, Part};
+use super::rows::{Expand, Rows};
 use super::tiles::{Tile, tiles};
 use crate::status::charts::{NEW, OPEN};
 use crate::status::filter::Filter;
@@ -46,22 +46,34 @@ pub(super) struct Overview<'a> {
 
 impl<'a> Overview<'a> {
     pub(super) fn new(cx: &'a Context<'a>, filter: &str, range: Range) -> Self {
-        let (status, filter, window) = (cx.status, Filter::new(filter), cx.window(range));
+        let status = cx.status;
+        let filter = Filter::new(filter);
+        let window = cx.window(range);
         let is_filtered = !filter.is_empty();
-        let is_listed =
-            |it: &&Event| if is_filtered { events::matches(it, &filter) } else { events::is_important(it) };
-        let elsewhere = (!is_filtered).then(|| status.problems_elsewhere()).into_iter().flatten();
+        let is_listed = |event: &&Event| {
+            if is_filtered { events::matches(event, &filter) } else { events::is_important(event) }
+        };
+        let expand = if is_filtered { Expand::All } else { Expand::NotUp };
+        let has_chart = !is_filtered && !status.services.is_empty();
+
+        let mut elsewhere = Vec::new();
+        if !is_filtered {
+            for (node, problems) in status.problems_elsewhere() {
+                elsewhere.push((node, numbered(&problems, &mut BTreeMap::new())));
+            }
+        }
+
         Self {
             cx,
             range,
             headline: Headline::of(status, cx.now),
             tiles: tiles(cx),
             cards: Cards::new(cx, |symptoms, title| {
-                symptoms.iter().any(|it| filter.matches_problem(it)) || filter.matches(&[&title()])
+                symptoms.iter().any(|symptom| filter.matches_problem(symptom)) || filter.matches(&[&title()])
             }),
-            elsewhere: elsewhere.map(|(node, list)| (node, numbered(&list, &mut BTreeMap::new()))).collect(),
-            chart: (!is_filtered && !status.services.is_empty()).then(|| traffic(cx, &window)),
-            rows: Rows::new(cx, &window, &filter, is_filtered),
+            elsewhere,
+            chart: has_chart.then(|| traffic(cx, &window)),
+            rows: Rows::new(cx, &window, &filter, expand),
             vips: worst(&status.vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
             routed_vips: worst(&status.routed_vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
             events: cx.events.iter().filter(is_listed).take(MAX_EVENTS).collect(),
@@ -71,19 +83,25 @@ impl<'a> Overview<'a> {
 
     /// The released anchors that no other part of this page has.
     fn omitted(&self) -> Omitted<'a> {
-        let mut present: FxHashSet<_> = self.events.iter().map(|it| Anchor::Event(it.id)).collect();
+        let mut present: FxHashSet<_> = self.events.iter().map(|event| Anchor::Event(event.id)).collect();
         for (service, realservers) in self.rows.shown() {
             present.extend([Anchor::Service(&service.name), Anchor::PathTo(&service.name)]);
-            present.extend(realservers.iter().map(|it| Anchor::Realserver(&service.name, &it.name)));
+            present.extend(
+                realservers.iter().map(|realserver| Anchor::Realserver(&service.name, &realserver.name)),
+            );
         }
-        let routed = self.routed_vips.list.iter().map(|it| &it.name);
-        for name in self.vips.list.iter().map(|it| &it.name).chain(routed) {
+        let routed = self.routed_vips.list.iter().map(|vip| &vip.name);
+        for name in self.vips.list.iter().map(|vip| &vip.name).chain(routed) {
             present.extend([Anchor::Vip(name), Anchor::Path(name)]);
         }
-        let own = self.cards.list.iter().map(|(symptoms, _)| ("", symptoms));
-        for (node, problems) in own.chain(self.elsewhere.iter().map(|(node, list)| (*node, list))) {
-            present
-                .extend(problems.list.iter().map(|&(number, it)| Anchor::Problem(node, &it.object, number)));
+
+        // The anchors of this director's problems have no node name.
+        let local_problems = self.cards.list.iter().map(|(symptoms, _)| ("", symptoms));
+        let peer_problems = self.elsewhere.iter().map(|(node, problems)| (*node, problems));
+        for (node, problems) in local_problems.chain(peer_problems) {
+            for &(number, problem) in &problems.list {
+                present.insert(Anchor::Problem(node, &problem.object, number));
+            }
         }
         Omitted::new(self.cx, &self.filter, present)
     }
@@ -102,9 +120,14 @@ impl<'a> Overview<'a> {
 /// The new connections by service, or the open ones if the kernel has rounded all rates to 0.
 fn traffic(cx: &Context<'_>, window: &Window<'_>) -> Chart {
     let chart = |metric, name: fn(&str) -> String| {
-        let parts: Vec<_> = cx.status.services.iter().map(|it| (&*it.name, name(&it.name))).collect();
+        let parts: Vec<_> =
+            cx.status.services.iter().map(|service| Part::new(&service.name, name(&service.name))).collect();
         Chart::new(window, metric, &parts, |_| true).by("service")
     };
     let new = chart(NEW, str::to_owned);
-    new.is_flat().then(|| chart(OPEN, pool_name)).filter(|open| !open.is_flat()).unwrap_or(new)
+    if !new.is_flat() {
+        return new;
+    }
+    let open = chart(OPEN, pool_name);
+    if open.is_flat() { new } else { open }
 }

@@ -18,8 +18,19 @@ const MAX_BANDS: usize = 8;
 /// The number of cells in a strip of availability, as in the style sheet.
 const CELLS: usize = 30;
 
-/// A part of a chart's total: its label, and its name in the history.
-pub(super) type Part<'a> = (&'a str, String);
+/// A part of a chart's total, such as one service.
+pub(super) struct Part<'a> {
+    label: &'a str,
+    history_name: String,
+}
+
+impl<'a> Part<'a> {
+    pub(super) const fn new(label: &'a str, history_name: String) -> Self {
+        Self { label, history_name }
+    }
+}
+
+/// One value for each time step. `None` is a gap.
 type Values = Vec<Option<f64>>;
 
 #[derive(Template)]
@@ -57,20 +68,24 @@ impl Chart {
         if layers.len() < parts.len() {
             let mut rest = total.clone();
             for (_, values) in &layers {
-                add(&mut rest, values.iter().map(|value| value.map(|it| -it)));
+                let negated = values.iter().map(|step| step.map(|value| -value));
+                add(&mut rest, negated);
             }
             layers.push((format!("{} others", parts.len() - layers.len()), rest));
         }
+
         let highest = total.iter().flatten().copied().fold(0.0, f64::max);
-        let mut edge = vec![None; window.steps()];
-        let band = |(label, values): (String, Values)| {
-            add(&mut edge, values.iter().copied());
-            Band { label, values, area: area(&edge, axes::ceiling(highest)) }
-        };
+        let mut upper_edge = vec![None; window.steps()];
+        let mut bands = Vec::new();
+        for (label, values) in layers {
+            add(&mut upper_edge, values.iter().copied());
+            bands.push(Band { label, values, area: area(&upper_edge, axes::ceiling(highest)) });
+        }
+
         Self {
             title: metric.title.to_owned(),
             metric,
-            bands: layers.into_iter().map(band).collect(),
+            bands,
             total,
             highest,
             ticks: axes::ticks(window),
@@ -98,30 +113,45 @@ impl Chart {
 
     /// The values that the script shows under the pointer, separated by commas. A gap is empty.
     fn texts(&self, values: &[Option<f64>]) -> String {
-        let texts = values.iter().map(|value| value.map(|it| self.metric.text(it)).unwrap_or_default());
+        let texts = values.iter().map(|step| step.map(|value| self.metric.text(value)).unwrap_or_default());
         texts.collect::<Vec<_>>().join(",")
     }
 }
 
 /// The labels and values of the parts that get a band of their own, and the total of all parts.
 fn largest(window: &Window<'_>, metric: Metric, parts: &[Part<'_>]) -> (Vec<(String, Values)>, Values) {
-    let mut total = vec![None; window.steps()];
-    let read = |name: &str, sums: &mut Values| {
-        window.values(name, metric).map_or(0.0, |values| add(sums, values.map(|it| it.map(f64::from))))
-    };
-    let sized = parts.iter().enumerate().map(|(index, part)| (read(&part.1, &mut total), index, part));
-    let mut sized: Vec<_> = sized.collect();
-    if sized.len() > MAX_BANDS {
-        sized.sort_by(|a, b| b.0.total_cmp(&a.0));
-        sized.truncate(MAX_BANDS - 1);
-        sized.sort_by_key(|(_, index, _)| *index);
+    struct Candidate<'a> {
+        part: &'a Part<'a>,
+        position: usize,
+        sum: f64,
     }
-    let layers = sized.into_iter().map(|(_, _, (label, name))| {
+
+    let mut total = vec![None; window.steps()];
+    let mut candidates = Vec::with_capacity(parts.len());
+    for (position, part) in parts.iter().enumerate() {
+        let sum = add_part(&mut total, window, metric, part);
+        candidates.push(Candidate { part, position, sum });
+    }
+    if candidates.len() > MAX_BANDS {
+        candidates.sort_by(|a, b| b.sum.total_cmp(&a.sum));
+        // One band remains for the sum of the other parts.
+        candidates.truncate(MAX_BANDS - 1);
+        candidates.sort_by_key(|candidate| candidate.position);
+    }
+
+    let mut layers = Vec::new();
+    for Candidate { part, .. } in candidates {
         let mut values = vec![None; window.steps()];
-        read(name, &mut values);
-        (short(label), values)
-    });
-    (layers.collect(), total)
+        add_part(&mut values, window, metric, part);
+        layers.push((short(part.label), values));
+    }
+    (layers, total)
+}
+
+/// Calls [`add`] with the recorded values of a part.
+fn add_part(sums: &mut [Option<f64>], window: &Window<'_>, metric: Metric, part: &Part<'_>) -> f64 {
+    let Some(values) = window.values(&part.history_name, metric) else { return 0.0 };
+    add(sums, values.map(|value| value.map(f64::from)))
 }
 
 /// Adds each known value to the sum of its step. Returns how much was added in all.
@@ -143,15 +173,17 @@ fn add(sums: &mut [Option<f64>], values: impl Iterator<Item = Option<f64>>) -> f
     reason = "coordinates are between 0 and `HEIGHT`"
 )]
 fn area(values: &[Option<f64>], ceiling: f64) -> String {
-    let (mut path, mut is_open) = (String::new(), false);
+    let mut path = String::new();
+    let mut is_open = false;
+    // The appended gap closes the last run.
     for (x, value) in values.iter().chain([&None]).enumerate() {
         let y = value.map(|value| ((1.0 - value / ceiling) * f64::from(HEIGHT)).round() as u16);
         // Writing to a string does not fail.
-        let _ = match (y, is_open) {
-            (Some(y), false) => write!(path, "M{x} {HEIGHT}h-.5V{y}L{x} {y}"),
-            (Some(y), true) => write!(path, " {x} {y}"),
-            (None, true) => write!(path, "h.5V{HEIGHT}z"),
-            (None, false) => Ok(()),
+        let _ = match y {
+            Some(y) if is_open => write!(path, " {x} {y}"),
+            Some(y) => write!(path, "M{x} {HEIGHT}h-.5V{y}L{x} {y}"),
+            None if is_open => write!(path, "h.5V{HEIGHT}z"),
+            None => Ok(()),
         };
         is_open = y.is_some();
     }
@@ -168,29 +200,34 @@ pub(super) struct Strip {
 
 impl Strip {
     pub(super) fn new(window: &Window<'_>, service: &str) -> Self {
-        let level = |value: f32| match value {
+        let level_of = |value: f32| match value {
             ..=0.0 => Level::Bad,
             1.0.. => Level::Good,
             _ => Level::Warn,
         };
         let name = pool_name(service);
-        let steps: Vec<_> =
-            window.values(&name, AVAILABILITY).into_iter().flatten().map(|it| it.map(level)).collect();
+        let steps: Vec<_> = window
+            .values(&name, AVAILABILITY)
+            .into_iter()
+            .flatten()
+            .map(|value| value.map(level_of))
+            .collect();
         let cells: [Option<Level>; CELLS] = std::array::from_fn(|cell| {
-            let [first, end] = [cell, cell + 1].map(|cell| cell * steps.len() / CELLS);
-            *steps.get(first..end.max(first + 1))?.iter().max()?
+            let first = cell * steps.len() / CELLS;
+            let next = (cell + 1) * steps.len() / CELLS;
+            // With fewer steps than cells, several cells show the same step.
+            let end = next.max(first + 1);
+            steps.get(first..end)?.iter().flatten().copied().max()
         });
-        let path = |level| {
-            let (mut path, mut x) = (String::new(), 0);
-            for run in cells.chunk_by(PartialEq::eq) {
-                if run.first() == Some(&Some(level)) {
-                    let _ = write!(path, "M{x} 2h{}", run.len());
-                }
-                x += run.len();
+
+        let mut paths = Vec::new();
+        for level in [Level::Good, Level::Warn, Level::Bad] {
+            let path = strip_path(&cells, level);
+            if !path.is_empty() {
+                paths.push((level, path));
             }
-            (!path.is_empty()).then_some((level, path))
-        };
-        Self { paths: [Level::Good, Level::Warn, Level::Bad].into_iter().filter_map(path).collect() }
+        }
+        Self { paths }
     }
 
     fn label(&self) -> &'static str {
@@ -201,6 +238,19 @@ impl Strip {
             Some(_) => "was not always up",
         }
     }
+}
+
+/// The SVG path with a horizontal line for each run of cells that have this level.
+fn strip_path(cells: &[Option<Level>], level: Level) -> String {
+    let mut path = String::new();
+    let mut x = 0;
+    for run in cells.chunk_by(PartialEq::eq) {
+        if run.first() == Some(&Some(level)) {
+            let _ = write!(path, "M{x} 2h{}", run.len());
+        }
+        x += run.len();
+    }
+    path
 }
 
 #[cfg(test)]

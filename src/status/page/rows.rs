@@ -38,40 +38,58 @@ struct Row<'a> {
     is_open: bool,
 }
 
+/// Which services show the table of their realservers at first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Expand {
+    All,
+    /// The services that are not up, or have a realserver that is not up.
+    NotUp,
+}
+
+/// A service that matches the filter, with an iterator over its matching realservers.
+struct Candidate<'a, I> {
+    service: &'a Service,
+    level: Level,
+    state: &'a str,
+    realservers: I,
+    worst_realserver: Level,
+}
+
+impl<I> Candidate<'_, I> {
+    /// The rank for the limited room on the page. A failed realserver counts less than an outage of a service.
+    fn urgency(&self) -> Level {
+        self.level.max(self.worst_realserver.min(Level::Warn))
+    }
+}
+
 impl<'a> Rows<'a> {
-    /// Without `expands_all`, only services with a realserver that is not up are expanded.
-    pub(super) fn new(cx: &'a Context<'a>, window: &Window<'_>, filter: &Filter, expands_all: bool) -> Self {
-        let selected = cx.status.services.iter().filter_map(|service| {
+    pub(super) fn new(cx: &'a Context<'a>, window: &Window<'_>, filter: &Filter, expand: Expand) -> Self {
+        let candidates = cx.status.services.iter().filter_map(|service| {
             let (level, state, _) = cx.deliveries.of(service).shown(service);
             let realservers = matching(service, state, filter)?;
-            let inner = realservers.clone().map(Realserver::level).max().unwrap_or(Level::Good);
-            Some((level.max(inner.min(Level::Warn)), (service, level, state, realservers, inner)))
+            let worst_realserver = realservers.clone().map(Realserver::level).max().unwrap_or(Level::Good);
+            Some(Candidate { service, level, state, realservers, worst_realserver })
         });
-        let Limited { list, more } = worst(selected, MAX_SERVICES, |(urgency, _)| *urgency);
-        let each = MAX_OF_SERVICE.max(MAX_REALSERVERS / list.len().max(1));
+        let Limited { list, more } = worst(candidates, MAX_SERVICES, Candidate::urgency);
+        let equal_share = MAX_REALSERVERS / list.len().max(1);
+        let max_per_service = equal_share.max(MAX_OF_SERVICE);
+
         // The services in the worst state get the first share of the limit on realservers.
-        let mut list: Vec<_> = list.into_iter().enumerate().collect();
-        list.sort_by_key(|(_, (urgency, _))| Reverse(*urgency));
+        let mut by_urgency: Vec<_> = list.into_iter().enumerate().collect();
+        by_urgency.sort_by_key(|(_, candidate)| Reverse(candidate.urgency()));
         let mut room = MAX_REALSERVERS;
-        let rows = list.into_iter().map(|(index, (_, (service, level, state, realservers, inner)))| {
-            let squares = worst(realservers.clone(), MAX_SQUARES, |it| it.level());
-            let table = Table::new(cx, service, realservers, room.min(each));
-            let is_open = room > 0 && (expands_all || inner.max(service.state.level()) != Level::Good);
+        let mut rows = Vec::new();
+        for (index, Candidate { service, level, state, realservers, worst_realserver }) in by_urgency {
+            let squares = worst(realservers.clone(), MAX_SQUARES, |realserver| realserver.level());
+            let strip = Strip::new(window, &service.name);
+            let table = Table::new(cx, service, realservers, room.min(max_per_service));
+            let is_all_up = worst_realserver == Level::Good && service.state.level() == Level::Good;
+            let is_open = room > 0 && (expand == Expand::All || !is_all_up);
             room -= table.realservers.list.len();
-            (
-                index,
-                Row {
-                    service,
-                    level,
-                    state,
-                    squares,
-                    strip: Strip::new(window, &service.name),
-                    table,
-                    is_open,
-                },
-            )
-        });
-        let mut rows: Vec<_> = rows.collect();
+            rows.push((index, Row { service, level, state, squares, strip, table, is_open }));
+        }
+
+        // The page lists the services in their original order.
         rows.sort_by_key(|(index, _)| *index);
         Self { cx, rows: Limited { list: rows.into_iter().map(|(_, row)| row).collect(), more } }
     }
@@ -100,12 +118,19 @@ pub(super) fn matching<'a>(
     filter: &Filter,
 ) -> Option<impl Iterator<Item = &'a Realserver> + Clone> {
     let Service { name, address, .. } = service;
-    let is_match = filter.matches(&[name, address, state]);
+    let service_matches = filter.matches(&[name, address, state]);
     // A realserver also matches by its service's name and address.
-    let realservers = service.realservers.iter().filter(move |it| {
-        is_match || filter.matches(&[name, address, &it.name, &it.address, it.state.into_str()])
+    let realservers = service.realservers.iter().filter(move |realserver| {
+        service_matches
+            || filter.matches(&[
+                name,
+                address,
+                &realserver.name,
+                &realserver.address,
+                realserver.state.into_str(),
+            ])
     });
-    (is_match || realservers.clone().next().is_some()).then_some(realservers)
+    (service_matches || realservers.clone().next().is_some()).then_some(realservers)
 }
 
 #[derive(Template)]
@@ -126,7 +151,7 @@ impl<'a> Table<'a> {
         realservers: impl Iterator<Item = &'a Realserver>,
         max: usize,
     ) -> Self {
-        let realservers = worst(realservers, max, |it| it.level());
+        let realservers = worst(realservers, max, |realserver| realserver.level());
         let total = service.realservers.iter().map(connections).sum();
         Self { cx, service, realservers, total, is_counted: !cx.lacks_counters(service) }
     }
@@ -149,9 +174,9 @@ fn reason_quotes_check(realserver: &Realserver) -> bool {
 
 /// Describes a check that ended in the second half of its timeout.
 fn slowness(check: &Check) -> Option<String> {
-    let timeout =
-        check.timeout_seconds.filter(|timeout| (timeout / 2.0..*timeout).contains(&check.seconds))?;
-    Some(format!("slow: {} of {}", duration(check.seconds), duration(timeout)))
+    let timeout = check.timeout_seconds?;
+    let is_slow = (timeout / 2.0..timeout).contains(&check.seconds);
+    is_slow.then(|| format!("slow: {} of {}", duration(check.seconds), duration(timeout)))
 }
 
 fn is_slow(realserver: &Realserver) -> bool {

@@ -6,8 +6,8 @@ use strum::VariantArray as _;
 use super::context::Context;
 use super::events;
 use super::limits::{Limited, long, short, worst};
-use super::plot::Chart;
-use super::rows::Rows;
+use super::plot::{Chart, Part};
+use super::rows::{Expand, Rows};
 use super::traffic::{self, VipPath};
 use crate::status::charts::NEW;
 use crate::status::filter::Filter;
@@ -30,7 +30,7 @@ pub(super) struct ServicesPage<'a> {
 
 impl<'a> ServicesPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, filter: &str) -> Self {
-        Self { cx, rows: Rows::new(cx, &cx.window(Range::default()), &Filter::new(filter), true) }
+        Self { cx, rows: Rows::new(cx, &cx.window(Range::default()), &Filter::new(filter), Expand::All) }
     }
 }
 
@@ -47,10 +47,10 @@ pub(super) struct ClusterPage<'a> {
 
 impl<'a> ClusterPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, range: Range) -> Self {
-        let parts: Vec<_> = cx.directors().map(|it| (&*it.name, node_name(&it.name))).collect();
-        let chart = Chart::new(&cx.window(range), NEW, &parts, |it| {
-            matches!(it.object, Object::Node(_) | Object::Vip(_))
-                || matches!(it.kind, Kind::QuorumLost | Kind::QuorumGained)
+        let parts: Vec<_> = cx.directors().map(|node| Part::new(&node.name, node_name(&node.name))).collect();
+        let chart = Chart::new(&cx.window(range), NEW, &parts, |event| {
+            matches!(event.object, Object::Node(_) | Object::Vip(_))
+                || matches!(event.kind, Kind::QuorumLost | Kind::QuorumGained)
         });
         Self {
             cx,
@@ -74,10 +74,9 @@ impl<'a> EventsPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, filter: &str) -> Self {
         let filter = Filter::new(filter);
         let mut matching = cx.events.iter().filter(|event| events::matches(event, &filter));
-        Self {
-            cx,
-            events: Limited { list: matching.by_ref().take(MAX_EVENTS).collect(), more: matching.count() },
-        }
+        let list = matching.by_ref().take(MAX_EVENTS).collect();
+        let more = matching.count();
+        Self { cx, events: Limited { list, more } }
     }
 }
 

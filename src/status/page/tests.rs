@@ -33,7 +33,8 @@ fn page_of(status: &Status, events: &Events, only: Option<&str>) -> String {
 }
 
 fn content_of(status: &Status, events: &Events, view: &View) -> Content {
-    let (mut history, events) = (History::default(), events.latest(usize::MAX));
+    let mut history = History::default();
+    let events = events.latest(usize::MAX);
     history.record(status);
     let versions = &[PublicVersion { name: "7".to_owned(), at: now(), keys: vec![HOSTILE.to_owned()] }];
     content(&Context { versions, has_actions: true, ..Context::new(status, &history, &events, now()) }, view)
@@ -179,7 +180,8 @@ fn a_row_says_nothing_twice_whatever_the_words_of_the_reason() {
     ] {
         let mut status = many(1, 1, state);
         let it = &mut status.services[0].realservers[0];
-        (it.reason, it.reason_kind) = ("words about L7STS".into(), kind);
+        it.reason = "words about L7STS".into();
+        it.reason_kind = kind;
         let page = body(&status, &overview(""));
         assert_eq!(["words about", "<td>L7STS"].map(|it| page.contains(it)), expected, "{state:?} {kind:?}");
     }
@@ -193,7 +195,8 @@ fn only_what_fails_or_drains_is_expanded() {
 
 #[test]
 fn the_loss_of_the_quorum_is_in_tiles_rows_and_chart() {
-    let (status, events) = (Scenario::NoQuorum.status(), Scenario::NoQuorum.events());
+    let status = Scenario::NoQuorum.status();
+    let events = Scenario::NoQuorum.events();
     let history = quarter_hour(&status, &events);
     let page = content(&Context::new(&status, &history, &events, now()), &overview("")).unwrap().body;
     assert_shows(
@@ -224,7 +227,8 @@ fn old_counters_slow_checks_and_low_rates_are_marked() {
     let first = &mut status.services[0];
     (first.traffic, first.elsewhere) = Default::default();
     let check = first.realservers[0].check.as_mut().unwrap();
-    (check.seconds, check.timeout_seconds) = (2.0, Some(3.0));
+    check.seconds = 2.0;
+    check.timeout_seconds = Some(3.0);
     assert_shows(&body(&status, &overview("")), &marks);
     // A UDP check can pass by silence until its timeout.
     status.services[0].realservers[0].check.as_mut().unwrap().seconds = 3.0;
@@ -235,7 +239,8 @@ fn old_counters_slow_checks_and_low_rates_are_marked() {
 fn a_service_shows_the_shares_of_its_realservers() {
     let mut status = many(2, 1, RealserverState::Up);
     for (it, active) in status.services[0].realservers.iter_mut().zip([30, 10]) {
-        (it.active_everywhere, it.inactive_everywhere) = (active, 0);
+        it.active_everywhere = active;
+        it.inactive_everywhere = 0;
     }
     let parts = [">75%<", ">25%<", "open connections, peak 40.", "by realserver"];
     assert_shows(&body(&status, &service("service-0")), &parts);
@@ -280,7 +285,8 @@ fn a_long_list_keeps_its_order() {
 
 #[test]
 fn the_diagram_shows_who_gets_the_packets() {
-    let (status, history) = (rich(), History::default());
+    let status = rich();
+    let history = History::default();
     let paths = traffic::paths(&Context::new(&status, &history, &[], now())).list;
     let path = |name: &str| paths.iter().find(|path| path.vip.as_ref().is_some_and(|vip| vip.name == name));
     let directors = |name| -> Vec<(&str, &str, bool)> {

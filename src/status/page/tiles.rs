@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::context::Context;
+use crate::status::Service;
 use crate::status::charts::{amount, new_connections, open_connections};
 use crate::status::cluster::{Cluster, NodeState};
 use crate::status::delivery::Delivery;
@@ -26,54 +27,73 @@ pub(super) fn tiles(cx: &Context<'_>) -> Vec<Tile> {
     vec![services(cx), realservers(cx), directors(cx), traffic(cx)]
 }
 
-/// A tile such as "38 of 40 up", with the note "1 down, 1 draining". Each item says whether it counts, and has a level and a state.
+/// A service, realserver or director that a tile counts.
+struct CountedObject {
+    is_working: bool,
+    level: Level,
+    state: &'static str,
+}
+
+/// A tile such as "38 of 40 up", with the note "1 down, 1 draining".
 fn count(
     title: &'static str,
     link: &'static str,
     word: &str,
-    items: impl Iterator<Item = (bool, Level, &'static str)>,
+    objects: impl Iterator<Item = CountedObject>,
 ) -> Tile {
-    let (mut counted, mut all, mut notable) = (0, 0, BTreeMap::new());
-    for (counts, level, state) in items {
-        counted += usize::from(counts);
-        all += 1;
+    let mut working = 0;
+    let mut total = 0;
+    let mut notable = BTreeMap::new();
+    for CountedObject { is_working, level, state } in objects {
+        total += 1;
+        if is_working {
+            working += 1;
+        }
         if level != Level::Good {
             *notable.entry((level, state)).or_insert(0) += 1;
         }
     }
+
+    let worst_level = notable.keys().next_back().map_or(Level::Good, |(level, _)| *level);
     let notes: Vec<_> = notable.iter().rev().map(|((_, state), count)| format!("{count} {state}")).collect();
     Tile {
         title,
         link,
-        value: counted.to_string(),
-        unit: format!("of {all} {word}"),
+        value: working.to_string(),
+        unit: format!("of {total} {word}"),
         note: if notes.is_empty() { "no faults".to_owned() } else { notes.join(", ") },
-        level: Some(notable.keys().next_back().map_or(Level::Good, |(level, _)| *level)),
+        level: Some(worst_level),
     }
 }
 
 fn services(cx: &Context<'_>) -> Tile {
     let offered = cx.status.services.iter().filter_map(|service| {
         let delivery = cx.deliveries.of(service);
+        if delivery == Delivery::NotOffered {
+            return None;
+        }
         let (level, state, _) = delivery.shown(service);
-        (delivery != Delivery::NotOffered).then_some((delivery == Delivery::Served, level, state))
+        Some(CountedObject { is_working: delivery == Delivery::Served, level, state })
     });
     count("Services", "/services", "served", offered)
 }
 
 fn realservers(cx: &Context<'_>) -> Tile {
-    let states = cx.status.services.iter().flat_map(|it| it.configured().map(|it| it.state));
-    count(
-        "Realservers",
-        "/services",
-        "up",
-        states.map(|it| (it.level() == Level::Good, it.level(), it.into_str())),
-    )
+    let configured = cx.status.services.iter().flat_map(Service::configured);
+    let realservers = configured.map(|realserver| {
+        let level = realserver.state.level();
+        CountedObject { is_working: level == Level::Good, level, state: realserver.state.into_str() }
+    });
+    count("Realservers", "/services", "up", realservers)
 }
 
 fn directors(cx: &Context<'_>) -> Tile {
-    let states = cx.directors().map(|it| (it.state == NodeState::Online, it.level(), it.state.into_str()));
-    let tile = count("Directors", "/cluster", "online", states);
+    let directors = cx.directors().map(|node| CountedObject {
+        is_working: node.state == NodeState::Online,
+        level: node.level(),
+        state: node.state.into_str(),
+    });
+    let tile = count("Directors", "/cluster", "online", directors);
     match &cx.status.cluster {
         None => Tile {
             value: "1".into(),

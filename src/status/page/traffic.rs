@@ -6,7 +6,7 @@ use super::context::Context;
 use super::limits::{Limited, worst};
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::wording::Level;
-use crate::status::{Service, Status, Vip};
+use crate::status::{RoutedVipDirector, Service, Status, Vip};
 
 const MAX_PATHS: usize = 8;
 /// The maximum number of services shown per VIP.
@@ -47,22 +47,21 @@ impl VipPath<'_> {
     }
 
     fn level(&self) -> Level {
-        let services = self.services.list.iter().map(|it| it.level);
+        let services = self.services.list.iter().map(|service| service.level);
         services.chain(self.vip.iter().map(|vip| vip.level)).max().unwrap_or(Level::Good)
     }
 }
 
 /// The traffic diagrams to draw, one per VIP. If there are too many, those in the worst state are kept.
 pub(super) fn paths<'a>(cx: &Context<'a>) -> Limited<VipPath<'a>> {
-    let (status, deliveries) = (cx.status, &cx.deliveries);
-    let mut by_vip: FxHashMap<_, Vec<_>> = FxHashMap::default();
-    for service in &status.services {
-        let (level, state, _) = deliveries.of(service).shown(service);
-        for vip in service.vips().map(Some).chain(service.vip.is_none().then_some(None)) {
-            by_vip.entry(vip).or_default().push(ServiceBox { service, level, state });
-        }
-    }
-    let mut services = |vip| worst(by_vip.remove(&vip).unwrap_or_default(), MAX_SERVICES, |it| it.level);
+    let status = cx.status;
+    let deliveries = &cx.deliveries;
+    let mut by_vip = services_by_vip(cx);
+    let mut take_services = |vip| {
+        let services = by_vip.remove(&vip).unwrap_or_default();
+        worst(services, MAX_SERVICES, |service| service.level)
+    };
+
     let mut paths = Vec::new();
     for vip in &status.vips {
         let directors = match &status.cluster {
@@ -70,28 +69,46 @@ pub(super) fn paths<'a>(cx: &Context<'a>) -> Limited<VipPath<'a>> {
             None => vec![this_director(status, vip.mine)],
         };
         let level = deliveries.of_vip(&vip.name).level();
-        let vip = VipBox { name: &vip.name, addresses: &vip.addresses, level };
-        paths.push(VipPath { services: services(Some(vip.name)), vip: Some(vip), directors });
+        let vip_box = VipBox { name: &vip.name, addresses: &vip.addresses, level };
+        let services = take_services(Some(vip_box.name));
+        paths.push(VipPath { vip: Some(vip_box), directors, services });
     }
     for vip in &status.routed_vips {
-        let directors = vip.directors.iter().map(|director| {
-            let (level, role, serves) = match director.advertised {
-                Some(true) => (Level::Good, "advertises it", true),
-                Some(false) => (Level::Note, "does not advertise it", false),
-                None => (Level::Bad, "not heard", false),
-            };
-            DirectorBox { name: &director.node, level, role, serves }
-        });
-        let directors = directors.collect();
+        let directors = vip.directors.iter().map(routed_director).collect();
         let level = if vip.advertisers().next().is_some() { Level::Good } else { Level::Bad };
-        let vip = VipBox { name: &vip.name, addresses: &vip.addresses, level };
-        paths.push(VipPath { services: services(Some(vip.name)), vip: Some(vip), directors });
+        let vip_box = VipBox { name: &vip.name, addresses: &vip.addresses, level };
+        let services = take_services(Some(vip_box.name));
+        paths.push(VipPath { vip: Some(vip_box), directors, services });
     }
-    let others = services(None);
+    let others = take_services(None);
     if !others.list.is_empty() {
         paths.push(VipPath { vip: None, directors: vec![this_director(status, true)], services: others });
     }
     worst(paths, MAX_PATHS, VipPath::level)
+}
+
+/// The boxes of the services at each VIP. The key `None` has the services without a VIP.
+fn services_by_vip<'a>(cx: &Context<'a>) -> FxHashMap<Option<&'a str>, Vec<ServiceBox<'a>>> {
+    let mut by_vip: FxHashMap<_, Vec<_>> = FxHashMap::default();
+    for service in &cx.status.services {
+        let (level, state, _) = cx.deliveries.of(service).shown(service);
+        for vip in service.vips() {
+            by_vip.entry(Some(vip)).or_default().push(ServiceBox { service, level, state });
+        }
+        if service.vip.is_none() {
+            by_vip.entry(None).or_default().push(ServiceBox { service, level, state });
+        }
+    }
+    by_vip
+}
+
+fn routed_director(director: &RoutedVipDirector) -> DirectorBox<'_> {
+    let (level, role) = match director.advertised {
+        Some(true) => (Level::Good, "advertises it"),
+        Some(false) => (Level::Note, "does not advertise it"),
+        None => (Level::Bad, "not heard"),
+    };
+    DirectorBox { name: &director.node, level, role, serves: director.advertised == Some(true) }
 }
 
 /// The local director's box in the traffic diagram, for addresses that no cluster manages.

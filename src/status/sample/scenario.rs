@@ -185,9 +185,12 @@ fn healthy() -> Status {
 
 fn director(name: &str) -> Node {
     let mut node = node(name, "director", NodeState::Online, Some(0.1), &[LinkState::Up; 2]);
-    (node.since, node.peers_heard) = (before(UPTIME), NODES.map(Into::into).into());
+    node.since = before(UPTIME);
+    node.peers_heard = NODES.map(Into::into).into();
     for (network, link) in (1..).zip(&mut node.links) {
-        (link.address, link.since, link.lost) = (format!("10.9.{network}.{}", &name[2..]), node.since, 0);
+        link.address = format!("10.9.{network}.{}", &name[2..]);
+        link.since = node.since;
+        link.lost = 0;
     }
     if name == "lb2" {
         return Node { links: Vec::new(), last_heard_seconds: Some(0.0), ..node };
@@ -198,7 +201,9 @@ fn director(name: &str) -> Node {
 
 pub(crate) fn place(vip: &mut Vip, owner: Option<&str>, since: Timestamp, reason: &str) {
     vip.previous_owner = std::mem::replace(&mut vip.owner, owner.map(Into::into));
-    (vip.mine, vip.since, vip.reason) = (owner == Some("lb2"), since, reason.into());
+    vip.mine = owner == Some("lb2");
+    vip.since = since;
+    vip.reason = reason.into();
     vip.lease = if vip.mine { LeaseState::Held } else { LeaseState::None };
     vip.lease_remaining_seconds = vip.mine.then_some(0.83);
     vip.moves_total += 1;
@@ -206,27 +211,34 @@ pub(crate) fn place(vip: &mut Vip, owner: Option<&str>, since: Timestamp, reason
 
 /// Lets the node at `position` fall silent `ago` seconds ago.
 pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
-    let (name, cluster) = (NODES[position], status.cluster.as_mut().unwrap());
+    let name = NODES[position];
+    let cluster = status.cluster.as_mut().unwrap();
     let node = &mut cluster.nodes[position];
-    (node.state, node.since, node.last_heard_seconds) =
-        (NodeState::Dead, before(ago.into()), Some(ago.into()));
-    (node.sync, node.version) = (None, None);
+    node.state = NodeState::Dead;
+    node.since = before(ago.into());
+    node.last_heard_seconds = Some(ago.into());
+    node.sync = None;
+    node.version = None;
     let noticed = node.since + SignedDuration::from_secs(1);
     for link in &mut node.links {
-        (link.state, link.since) = (LinkState::Down, noticed);
+        link.state = LinkState::Down;
+        link.since = noticed;
     }
     for node in &mut cluster.nodes {
         node.peers_heard.retain(|it| it != name);
     }
     cluster.votes -= 1;
     if cluster.votes < cluster.votes_needed {
-        (cluster.quorate, cluster.dc, cluster.since) = (false, None, noticed);
+        cluster.quorate = false;
+        cluster.dc = None;
+        cluster.since = noticed;
     }
     for vip in &mut status.vips {
         vip.obstacles.insert(name.into(), "it is not heard".into());
         if !cluster.quorate {
             place(vip, None, vip.since, "no quorum, so the owner is unknown");
-            (vip.lease, vip.previous_owner) = (LeaseState::Requested, None);
+            vip.lease = LeaseState::Requested;
+            vip.previous_owner = None;
         } else if vip.owner.as_deref() == Some(name) {
             place(vip, Some("lb2"), noticed, &format!("{name} had no connection to the DC"));
         }
@@ -236,8 +248,12 @@ pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
 /// Lets the checks of the realserver at `position` fail.
 pub(crate) fn fail(service: &mut Service, position: usize) {
     let it = &mut service.realservers[position];
-    (it.state, it.since, it.effective_weight, it.in_kernel) = (RealserverState::Down, before(252), 0, false);
-    (it.active, it.inactive) = (0, 0);
+    it.state = RealserverState::Down;
+    it.since = before(252);
+    it.effective_weight = 0;
+    it.in_kernel = false;
+    it.active = 0;
+    it.inactive = 0;
     it.reason = "its checks fail: L7STS 503 Service Unavailable (53 failures in a row)".into();
     it.reason_kind = ReasonKind::QuotesCheck;
     it.check = Some(Box::new(Check {
@@ -248,7 +264,8 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
         request: Some(format!("GET http://{}/\u{2026}", it.address).into()),
         timeout_seconds: None,
     }));
-    (service.serving, service.since) = (service.serving - 1, it.since);
+    service.serving = service.serving - 1;
+    service.since = it.since;
     (service.state, service.reason) = match service.serving {
         0 => (ServiceState::Down, "no realserver serves".into()),
         serving => {
@@ -259,13 +276,19 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
 
 fn drain(service: &mut Service, position: usize) {
     let it = &mut service.realservers[position];
-    (it.state, it.since, it.effective_weight, it.active) = (RealserverState::Draining, before(480), 0, 37);
+    it.state = RealserverState::Draining;
+    it.since = before(480);
+    it.effective_weight = 0;
+    it.active = 37;
     it.reason = format!("drained by alice on lb1 at {}", it.since).into();
     it.reason_kind = ReasonKind::Other;
-    let (by, node, at) = (Some("alice".into()), Some("lb1".into()), Some(it.since));
+    let by = Some("alice".into());
+    let node = Some("lb1".into());
+    let at = Some(it.since);
     it.overrides =
         vec![Override { action: "drain".into(), weight: None, by, node, at, until: None, local: false }];
-    (service.serving, service.reason) = (4, "4 of 5 realservers serve".into());
+    service.serving = 4;
+    service.reason = "4 of 5 realservers serve".into();
 }
 
 /// Attributes traffic and connections to the owners of the VIPs. The peers get the same results of checks as this director.

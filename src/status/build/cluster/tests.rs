@@ -271,7 +271,8 @@ fn constraints_and_standby_are_shown_as_obstacles() {
 #[test]
 fn times_and_counts_of_changes_are_shown() {
     let mut history = History::new(before(900));
-    let (vip, to) = (VipId::of("mail"), Some(id(1)));
+    let vip = VipId::of("mail");
+    let to = Some(id(1));
     let notices = [
         Notice::Placed { vip, from: None, to, reason: PlacementReason::Unowned },
         Notice::NodeUp(id(1)),
@@ -328,7 +329,8 @@ fn a_vip_tells_what_it_waits_for() {
 fn nodes_are_matched_by_id_and_only_voters_count() {
     let mut report = report();
     report.view.nodes.remove(1);
-    (report.view.nodes[1].state, report.view.nodes[1].is_voter) = (NodeState::Online, false);
+    report.view.nodes[1].state = NodeState::Online;
+    report.view.nodes[1].is_voter = false;
     let (cluster, _) = cluster_status(&report, &History::new(before(9)));
     let nodes: Vec<_> = cluster.nodes.iter().map(|it| (it.name.as_str(), it.voter)).collect();
     assert_eq!((nodes, cluster.votes), (vec![("a", true), ("c", false)], 1));

@@ -1,6 +1,6 @@
 //! Finds the problems of a cluster that an operator has to resolve.
 
-use super::{Kind, List, SHOW_LOG};
+use super::{Kind, ProblemList, SHOW_LOG};
 use crate::config::text::{operand, shell_word};
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
@@ -8,17 +8,18 @@ use crate::status::{Health, Topic, Vip};
 use crate::support::object::Object;
 
 /// How old the cluster thread's last report may get before the thread is considered hung, in seconds.
-const SILENT: f64 = 2.0;
+const MAX_REPORT_AGE: f64 = 2.0;
 
 /// The command that shows whether a node is reachable, and its daemon runs.
 fn show_daemon(node: &str) -> String {
     format!("ssh {node} systemctl status lvsd")
 }
 
-impl List<'_> {
+impl ProblemList<'_> {
     /// Adds the problems of the cluster, its nodes and its VIPs. `file` is the path of the configuration.
     pub(super) fn cluster(&mut self, cluster: &Cluster, vips: &[Vip], is_witness: bool, file: &str) {
-        self.membership(cluster, !is_witness && !vips.is_empty());
+        let has_vips = !is_witness && !vips.is_empty();
+        self.membership(cluster, has_vips);
         self.voters(cluster);
         for node in &cluster.nodes {
             self.node(node, file);
@@ -37,10 +38,9 @@ impl List<'_> {
 
     /// Adds the problems that impair this node's part in the cluster, such as a lost quorum.
     fn membership(&mut self, cluster: &Cluster, has_vips: bool) {
-        let Cluster { votes, votes_needed, .. } = *cluster;
-        if cluster.age_seconds > SILENT {
+        if cluster.age_seconds > MAX_REPORT_AGE {
             let what = "the cluster thread does not respond; see the log".to_owned();
-            self.discover(Kind::Hung, Health::Critical, "cluster".into(), what, SHOW_LOG);
+            self.add_detected(Kind::Hung, Health::Critical, "cluster".into(), what, SHOW_LOG);
         }
         if let Some(what) = &cluster.storage_error {
             let what = format!("cannot be written, so this director keeps the old state: {what}");
@@ -54,29 +54,34 @@ impl List<'_> {
             self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
         }
         if !cluster.quorate {
-            let consequence = match cluster.policy.as_str() {
-                _ if cluster.voters == Some(0) => {
-                    "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
-                }
-                _ if !has_vips => "",
-                "freeze" | "ignore" => "; this director keeps its vips and acquires no others",
-                _ => "; this director releases its vips",
-            };
-            let why = if votes < votes_needed { "" } else { ", but they have no DC yet" };
-            let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
-            let silent =
-                cluster.nodes.iter().filter(|node| !node.state.is_heard()).min_by_key(|node| !node.voter);
-            let command = silent.map_or_else(|| "lvsd events".to_owned(), |node| show_daemon(&node.name));
-            self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
+            self.no_quorum(cluster, has_vips);
         }
+    }
+
+    fn no_quorum(&mut self, cluster: &Cluster, has_vips: bool) {
+        let consequence = if cluster.voters == Some(0) {
+            "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
+        } else if !has_vips {
+            ""
+        } else if matches!(cluster.policy.as_str(), "freeze" | "ignore") {
+            "; this director keeps its vips and acquires no others"
+        } else {
+            "; this director releases its vips"
+        };
+        let why = if cluster.votes < cluster.votes_needed { "" } else { ", but they have no DC yet" };
+        let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
+
+        let silent_voter = cluster.nodes.iter().find(|node| node.voter && !node.state.is_heard());
+        let silent_node = cluster.nodes.iter().find(|node| !node.state.is_heard());
+        let command = match silent_voter.or(silent_node) {
+            Some(node) => show_daemon(&node.name),
+            None => "lvsd events".to_owned(),
+        };
+        self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
     }
 
     fn node(&mut self, node: &Node, file: &str) {
         let object = || Object::Node(node.name.clone());
-        let file = shell_word(file);
-        // Quote the path twice, because the remote shell parses it again.
-        let compare_files =
-            || format!("ssh {} cat {} | diff {file} -", operand(&node.name), shell_word(&file));
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),
             NodeState::Suspect => Some("suspect: silent for longer than warntime"),
@@ -90,12 +95,28 @@ impl List<'_> {
         if !node.state.is_heard() {
             return;
         }
+
         for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Down) {
             let what = format!("down: {} is not heard on {}", node.name, link.address);
-            let (object, command) =
-                (Object::Link(number, node.name.clone()), format!("ping -c 3 {}", link.address));
+            let object = Object::Link(number, node.name.clone());
+            let command = format!("ping -c 3 {}", link.address);
             self.add(Topic::Link, Health::Degraded, object, what, command, link.since);
         }
+        self.differences(node, file);
+        self.synchronisation(node);
+        if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
+            self.takeover_obstacles(node);
+        }
+    }
+
+    /// Adds the differences between a node's configuration and this director's.
+    fn differences(&mut self, node: &Node, path: &str) {
+        let object = || Object::Node(node.name.clone());
+        let path = shell_word(path);
+        // Quote the path twice, because the remote shell parses it again.
+        let compare_files =
+            || format!("ssh {} cat {} | diff {path} -", operand(&node.name), shell_word(&path));
+
         if node.config_match == Some(false) {
             let what = "its file differs from this director's".to_owned();
             self.degraded(Kind::OtherFile, object(), what, compare_files());
@@ -103,7 +124,9 @@ impl List<'_> {
             let what = "has found other realservers by host name or in a file than this director".to_owned();
             self.degraded(Kind::OtherRealservers, object(), what, format!("ssh {} lvsd status", node.name));
         }
-        if let Some(cib) = node.cib.as_ref().filter(|_| node.cib_match == Some(false)) {
+        if node.cib_match == Some(false)
+            && let Some(cib) = &node.cib
+        {
             let what = format!("its document is {}, which differs from this director's", cib.version);
             let command = format!("ssh {} lvsd cib query | lvsd cib diff -", node.name);
             self.degraded(Kind::OtherDocument, object(), what, command);
@@ -112,6 +135,10 @@ impl List<'_> {
             let what = "its deadtime differs from this director's; use the same file on both".to_owned();
             self.degraded(Kind::OtherDeadtime, object(), what, compare_files());
         }
+    }
+
+    fn synchronisation(&mut self, node: &Node) {
+        let object = || Object::Node(node.name.clone());
         if let Some(why) = node.sync.as_ref().and_then(|sync| sync.received.reason.as_ref()) {
             let what = format!("connections are not synchronised with it, and break when a vip moves: {why}");
             self.degraded(Kind::Sync, object(), what, show_daemon(&node.name));
@@ -122,19 +149,18 @@ impl List<'_> {
             );
             self.degraded(Kind::Sync, object(), what, format!("ssh {} lvsd status", node.name));
         }
-        if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
-            self.abilities(node);
-        }
     }
 
     /// Adds the problems that keep an active director from taking over VIPs.
-    fn abilities(&mut self, node: &Node) {
+    fn takeover_obstacles(&mut self, node: &Node) {
         let object = || Object::Node(node.name.clone());
         let command = || format!("lvsd explain node {}", operand(&node.name));
         if let Some(why) = &node.not_ready {
             let what = format!("is not ready to take over vips: {why}");
             self.degraded(Kind::NotReady, object(), what, command());
         }
+
+        // VIPs with the same fault share one problem.
         let mut reasons: Vec<&String> = node.faults.values().collect();
         reasons.sort();
         reasons.dedup();
@@ -159,20 +185,21 @@ impl List<'_> {
                 let help = format!("if that host is down, run `{command}`");
                 (Health::Critical, format!("is unmanaged, and lvsd on {owner} is not heard; {help}"), command)
             };
-            self.discover(Kind::Unmanaged, severity, object(), what, command);
+            self.add_detected(Kind::Unmanaged, severity, object(), what, command);
         } else if let Some(node) = &vip.reserved_for {
             let what = format!(
                 "reserved for {node}: `lvsd vip unmanage` or `lvsd vip manage` has not finished; if neither is running, run the command again"
             );
             self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", operand(&vip.name)));
         }
+
         if vip.owner.is_none() && cluster.quorate {
             let directors = cluster.nodes.iter().filter(|node| node.role == "director");
-            let each = directors.map(|node| match vip.obstacles.get(&node.name) {
+            let obstacles = directors.map(|node| match vip.obstacles.get(&node.name) {
                 Some(why) => format!("{}: {why}", node.name),
                 None => format!("{}: can own it", node.name),
             });
-            let what = format!("no owner: {}", each.collect::<Vec<_>>().join("; "));
+            let what = format!("no owner: {}", obstacles.collect::<Vec<_>>().join("; "));
             self.add(
                 Topic::Unowned,
                 Health::Critical,
@@ -189,7 +216,7 @@ impl List<'_> {
     fn reachability(&mut self, vip: &Vip) {
         let object = || Object::Vip(vip.name.clone());
         for node in &vip.isolated {
-            // The interface can have another name on that node.
+            // The texts do not name the interface, since it can have another name on that node.
             let (severity, what) = if vip.owner.as_ref() == Some(node) {
                 (Health::Critical, format!("is cut off: no host answers its owner {node} in its network"))
             } else {
@@ -200,14 +227,14 @@ impl List<'_> {
             };
             let what = format!("{what}; check the VLAN of the switch port");
             let command = format!("ssh {} ip neighbour show", operand(node));
-            self.discover(Kind::Isolated(node.clone()), severity, object(), what, command);
+            self.add_detected(Kind::Isolated(node.clone()), severity, object(), what, command);
         }
         if vip.pending
             && let Some(owner) = &vip.owner
         {
             let what = format!("is pending: `on_acquire` has not got the assignment for {owner} yet");
             let command = format!("ssh {} lvsd events", operand(owner));
-            self.discover(Kind::Pending, Health::Critical, object(), what, command);
+            self.add_detected(Kind::Pending, Health::Critical, object(), what, command);
         }
         for node in vip.assignment_failed.iter().filter(|node| vip.owner.as_ref() != Some(*node)) {
             let what = format!("avoids {node}, where `on_acquire` has failed too often");

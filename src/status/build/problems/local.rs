@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use super::{Kind, List, SHOW_LOG};
+use super::{Kind, ProblemList, SHOW_LOG};
 use crate::config::text::{operand, operands, shell_word};
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
@@ -16,7 +16,7 @@ use crate::support::object::Object;
 /// How long a kernel table stays a problem after it has last dropped packets, unless its limit is raised.
 const OVERFLOW_MEMORY: Duration = Duration::from_secs(30);
 
-impl List<'_> {
+impl ProblemList<'_> {
     /// Reports the kernel tables that drop packets because they are full.
     pub(super) fn overflows(&mut self, snapshot: &Snapshot<'_>) {
         for usage in &snapshot.host.tables {
@@ -28,8 +28,7 @@ impl List<'_> {
                     usage.table, usage.limit
                 );
                 let finding = full_table(usage, what);
-                let since = self.start(Kind::Overflow(usage.table), &finding.object);
-                self.problems.push(finding.into_problem(Health::Degraded, since));
+                self.degraded_finding(Kind::Overflow(usage.table), finding);
             }
         }
     }
@@ -39,7 +38,7 @@ impl List<'_> {
             let object = || Object::Vip(vip.name.clone());
             let link =
                 kernel.links.iter().find(|(name, _)| name.as_str() == vip.interface).map(|(_, link)| link);
-            let found = match link {
+            let fault = match link {
                 None => Some((vip.reason.clone(), "ip link".to_owned())),
                 Some(_) if !vip.mine => Some((vip.reason.clone(), "lvsd reload".to_owned())),
                 Some(link) if link.carrier => None,
@@ -52,20 +51,21 @@ impl List<'_> {
                     ))
                 }
             };
-            if let Some((what, command)) = found {
+            if let Some((what, command)) = fault {
                 let is_served = vip.mine && link.is_some_and(|link| link.up);
                 let severity = if is_served { Health::Degraded } else { Health::Critical };
-                self.discover(Kind::Interface, severity, object(), what, command);
+                self.add_detected(Kind::Interface, severity, object(), what, command);
             }
             self.conflicts(vip);
         }
     }
 
     pub(super) fn routing_problems(&mut self, routing_problems: &[RoutingProblem]) {
-        // A route through a gateway is not reported, since the gateway may be the realserver itself.
-        for obstacle in
-            routing_problems.iter().filter(|obstacle| !matches!(obstacle.why, RoutingProblemKind::Router(_)))
-        {
+        for obstacle in routing_problems {
+            // A route through a gateway is not reported, since the gateway may be the realserver itself.
+            if matches!(obstacle.why, RoutingProblemKind::Router(_)) {
+                continue;
+            }
             let kind = Kind::RoutingProblem(obstacle.address, discriminant(&obstacle.why));
             let object = Object::Service(obstacle.service.to_string());
             let command = format!("ip route get {}", obstacle.address);
@@ -86,21 +86,27 @@ impl List<'_> {
                 let command = format!("lvsd explain service {}", operand(&service.name));
                 self.add(Topic::Service, severity, object, what, command, service.since);
             }
-            for it in &service.realservers {
-                if it.has_failed() {
-                    let name = format!("{}/{}", service.name, it.name);
-                    let object = Object::realserver(&service.name, &it.name);
-                    let what = format!("{}: {}", it.state.into_str(), it.reason);
-                    let command = match it.broken_path().filter(|path| path.check.is_unreachable()) {
-                        Some(_) => setup(service, it),
-                        None => format!("lvsd explain realserver {}", operand(&name)),
-                    };
-                    let topic =
-                        if it.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
-                    self.add(topic, Health::Degraded, object, what, command, it.since);
+            for realserver in &service.realservers {
+                if realserver.has_failed() {
+                    self.failed_realserver(service, realserver);
                 }
             }
         }
+    }
+
+    fn failed_realserver(&mut self, service: &Service, realserver: &Realserver) {
+        let object = Object::realserver(&service.name, &realserver.name);
+        let what = format!("{}: {}", realserver.state.into_str(), realserver.reason);
+        let is_unreachable_through_vip =
+            realserver.broken_path().is_some_and(|path| path.check.is_unreachable());
+        let command = if is_unreachable_through_vip {
+            setup_command(service, realserver)
+        } else {
+            let name = format!("{}/{}", service.name, realserver.name);
+            format!("lvsd explain realserver {}", operand(&name))
+        };
+        let topic = if realserver.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
+        self.add(topic, Health::Degraded, object, what, command, realserver.since);
     }
 
     /// Reports the services for whose FTP transfers the kernel has the wrong modules.
@@ -114,8 +120,7 @@ impl List<'_> {
 
     pub(super) fn source_ports(&mut self, snapshot: &Snapshot<'_>, services: &[Service]) {
         for finding in services.iter().filter_map(|service| ports::exhausted(snapshot.config, service)) {
-            let since = self.start(Kind::SourcePorts, &finding.object);
-            self.problems.push(finding.into_problem(Health::Degraded, since));
+            self.degraded_finding(Kind::SourcePorts, finding);
         }
     }
 
@@ -130,26 +135,28 @@ impl List<'_> {
             let command = format!("lvsd doctor {}", operand(&service.name));
             let finding =
                 Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
-            let since = self.start(Kind::Handshakes, &finding.object);
-            self.problems.push(finding.into_problem(Health::Degraded, since));
+            self.degraded_finding(Kind::Handshakes, finding);
         }
     }
 
     /// Reports realservers that get connections although they do not answer this director through the VIP. That proves nothing about
     /// clients: a route or a filter of the realserver may let its answers pass only to them.
     pub(super) fn paths(&mut self, service: &Service) {
-        let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
-        for it in service.realservers.iter().filter(is_up) {
-            let Some(Path { check, .. }) = it.broken_path() else { continue };
-            let object = Object::realserver(&service.name, &it.name);
+        for realserver in &service.realservers {
+            if !matches!(realserver.state, RealserverState::Up | RealserverState::Failing) {
+                continue;
+            }
+            let Some(Path { check, .. }) = realserver.broken_path() else { continue };
+            let object = Object::realserver(&service.name, &realserver.name);
             let what = format!(
                 "its checks pass, but it does not answer this director through the vip, and perhaps no client either: {} {}",
                 check.code, check.detail
             );
-            self.degraded(Kind::BrokenPath, object, what, setup(service, it));
+            self.degraded(Kind::BrokenPath, object, what, setup_command(service, realserver));
         }
     }
 
+    /// Adds the errors that the components of this director have recorded.
     pub(super) fn components(&mut self, snapshot: &Snapshot<'_>) {
         if let Some((since, what)) = snapshot.kernel_error {
             self.add(Topic::Other, Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
@@ -158,21 +165,23 @@ impl List<'_> {
             let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
             self.add(Topic::Other, Health::Degraded, "state".into(), what, SHOW_LOG, *since);
         }
-        if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|it| !it.is_local) {
+        if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|entry| !entry.is_local) {
             let what = "some that were carried over are not in the cluster's document yet, so a failover can end them";
             self.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
         }
+
         if let Some((since, error)) = &snapshot.nat_error {
             let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
             let what = format!("packets may {effect}leave with a wrong source: {error}");
             self.add(Topic::Rules, Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
         }
-        if snapshot.is_realserver
-            && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
-        {
+        let is_unenforced =
+            snapshot.cluster.as_ref().is_some_and(|cluster| cluster.report.enforcement_error.is_some());
+        if snapshot.is_realserver && is_unenforced {
             let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
             self.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
         }
+
         if let Some((since, _)) = snapshot.rejected {
             let mut what =
                 "the changed file was refused; the previous configuration is still active".to_owned();
@@ -192,6 +201,7 @@ impl List<'_> {
         if let Some((since, what, command)) = snapshot.rollout {
             self.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
         }
+
         for (source, since, what) in &snapshot.lookup_problems {
             self.add(
                 Topic::Other,
@@ -224,6 +234,6 @@ impl List<'_> {
     }
 }
 
-fn setup(service: &Service, realserver: &Realserver) -> String {
+fn setup_command(service: &Service, realserver: &Realserver) -> String {
     format!("lvsd realserver setup {}", operands(&[&service.name, &realserver.name]))
 }

@@ -1,10 +1,10 @@
 //! Adds the problems of services whose clients go through another director.
 
-use super::List;
-use crate::status::{Finding, Health, Status, Topic};
+use super::ProblemList;
+use crate::status::{Finding, Health, Service, Status, Topic};
 use crate::support::object::Object;
 
-impl List<'_> {
+impl ProblemList<'_> {
     /// Repeats the problems that the owner of a VIP has with its services, unless this director has one that is as severe.
     /// The directors that advertise a routed VIP count as its owners, unless this director is among them.
     pub(super) fn services_at_owners(&mut self, status: &Status) {
@@ -12,37 +12,53 @@ impl List<'_> {
         for node in nodes.filter(|node| node.name != status.node && node.state.is_heard()) {
             for problem in &node.problems {
                 let Object::Service(name) = &problem.object else { continue };
-                let Some(service) = status.services.iter().find(|it| it.name == *name) else { continue };
-                let mut owned = status.vips.iter().filter(|vip| vip.owner.as_ref() == Some(&node.name));
-                let is_owner = if service.protocol == "fwm" {
-                    // A firewall mark can belong to any VIP.
-                    owned.next().is_some() && !status.vips.iter().any(|vip| vip.mine)
-                } else {
-                    owned.any(|vip| !vip.mine && service.has_vip(&vip.name))
+                let Some(service) = status.services.iter().find(|service| service.name == *name) else {
+                    continue;
                 };
-                let is_advertiser = status.routed_vips.iter().any(|vip| {
-                    let advertises = |node: &str| vip.advertisers().any(|it| it == node);
-                    service.has_vip(&vip.name) && advertises(&node.name) && !advertises(&status.node)
-                });
-                let verb = if is_owner { "owns" } else { "advertises" };
-                let is_known =
-                    |own: &Finding| own.object == problem.object && own.severity >= problem.severity;
-                if (is_owner || is_advertiser) && !self.problems.iter().any(is_known) {
-                    self.problems.push(Finding {
-                        what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
-                        command: format!("ssh {} lvsd status", node.name),
-                        // Peers send no topics, but only a service that is down is critical.
-                        topic: if problem.severity == Health::Critical {
-                            Topic::Service
-                        } else {
-                            Topic::Other
-                        },
-                        ..problem.clone()
-                    });
+                let verb = if owns_vip_of(status, &node.name, service) {
+                    "owns"
+                } else if advertises_vip_of(status, &node.name, service) {
+                    "advertises"
+                } else {
+                    continue;
+                };
+                let is_listed = self
+                    .problems
+                    .iter()
+                    .any(|listed| listed.object == problem.object && listed.severity >= problem.severity);
+                if is_listed {
+                    continue;
                 }
+
+                self.problems.push(Finding {
+                    what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
+                    command: format!("ssh {} lvsd status", node.name),
+                    // Peers send no topics, but only a service that is down is critical.
+                    topic: if problem.severity == Health::Critical { Topic::Service } else { Topic::Other },
+                    ..problem.clone()
+                });
             }
         }
     }
+}
+
+/// Whether a peer, and not this director, owns a VIP of the service.
+fn owns_vip_of(status: &Status, peer: &str, service: &Service) -> bool {
+    let mut peer_vips = status.vips.iter().filter(|vip| vip.owner.as_deref() == Some(peer));
+    if service.protocol == "fwm" {
+        // A firewall mark can belong to any VIP.
+        peer_vips.next().is_some() && !status.vips.iter().any(|vip| vip.mine)
+    } else {
+        peer_vips.any(|vip| !vip.mine && service.has_vip(&vip.name))
+    }
+}
+
+/// Whether a peer, and not this director, advertises a routed VIP of the service.
+fn advertises_vip_of(status: &Status, peer: &str, service: &Service) -> bool {
+    status.routed_vips.iter().any(|vip| {
+        let advertises = |node: &str| vip.advertisers().any(|advertiser| advertiser == node);
+        service.has_vip(&vip.name) && advertises(peer) && !advertises(&status.node)
+    })
 }
 
 #[cfg(test)]
@@ -65,7 +81,7 @@ mod tests {
         ] {
             status.services[5].other_vips = second.into_iter().map(Into::into).collect();
             let before = ProblemStarts::default();
-            let mut list = List::new(&before, now());
+            let mut list = ProblemList::new(&before, now());
             list.services_at_owners(&status);
             assert_eq!(list.problems.first().and_then(|it| it.what.split(':').next()), expected);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Kind, List};
+use super::{Kind, ProblemList};
 use crate::config::text::{operand, shell_word};
 use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
@@ -30,7 +30,7 @@ pub(super) struct RoutedVipContext<'a> {
 
 impl RoutedVipContext<'_> {
     fn is_online(&self, name: &str) -> bool {
-        self.cluster.is_none_or(|_| self.node(name).is_some_and(|node| node.state == NodeState::Online))
+        self.cluster.is_none() || self.node(name).is_some_and(|node| node.state == NodeState::Online)
     }
 
     fn node(&self, name: &str) -> Option<&Node> {
@@ -38,11 +38,11 @@ impl RoutedVipContext<'_> {
     }
 }
 
-fn explain(vip: &RoutedVip) -> String {
+fn explain_command(vip: &RoutedVip) -> String {
     format!("lvsd explain vip {}", operand(&vip.name))
 }
 
-impl List<'_> {
+impl ProblemList<'_> {
     pub(super) fn routed_vips(&mut self, vips: &[RoutedVip], context: &RoutedVipContext<'_>) {
         for vip in vips {
             self.route(context, vip);
@@ -54,20 +54,29 @@ impl List<'_> {
     fn route(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
         let object = || Object::Vip(vip.name.clone());
         let advertisers = vip.directors.iter().filter(|director| director.advertised == Some(true));
-        let serving: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
-        if vip.services > 0 && !serving.is_empty() && serving.iter().all(|serving| *serving == 0) {
+        let served_counts: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
+        let none_serves = !served_counts.is_empty() && served_counts.iter().all(|count| *count == 0);
+        if vip.services > 0 && none_serves {
             let what = "no director that advertises it has a realserver for it; find out why the checks of its services fail";
-            self.discover(Kind::Unserved, Health::Critical, object(), what.to_owned(), explain(vip));
+            self.add_detected(
+                Kind::Unserved,
+                Health::Critical,
+                object(),
+                what.to_owned(),
+                explain_command(vip),
+            );
             return;
         }
-        let own = vip.directors.iter().find(|director| director.node == context.node);
+
+        let local = vip.directors.iter().find(|director| director.node == context.node);
         let is_active = !context.standby && context.is_online(context.node);
-        let should_advertise = is_active && own.is_some_and(|own| own.serving.is_some());
+        let has_finished_checks = local.is_some_and(|director| director.serving.is_some());
+        let should_advertise = is_active && has_finished_checks;
         if vip.state != RouteState::Advertised && should_advertise {
             let is_served = vip.advertisers().next().is_some();
             let severity = if is_served { Health::Degraded } else { Health::Critical };
             let what = format!("this director does not advertise it: {}", vip.reason);
-            self.discover(Kind::NotAdvertised, severity, object(), what, explain(vip));
+            self.add_detected(Kind::NotAdvertised, severity, object(), what, explain_command(vip));
         }
     }
 
@@ -76,13 +85,11 @@ impl List<'_> {
         for director in vip.directors.iter().filter(|director| director.selection_match == Some(false)) {
             let node = &director.node;
             // A differing configuration file is reported as a separate problem.
-            let has_same_file = context.node(node).is_some_and(|it| it.config_match == Some(true));
-            let since = (context.mismatch)(&vip.name, node);
-            if let Some(since) = since.filter(|since| self.now.duration_since(*since) >= limit)
-                && has_same_file
-                && context.is_online(node)
-                && context.is_online(context.node)
-            {
+            let has_same_file = context.node(node).is_some_and(|peer| peer.config_match == Some(true));
+            let Some(since) = (context.mismatch)(&vip.name, node) else { continue };
+            let is_lasting = self.now.duration_since(since) >= limit;
+            let both_are_online = context.is_online(node) && context.is_online(context.node);
+            if is_lasting && has_same_file && both_are_online {
                 let what = format!(
                     "{node} selects other realservers than this director, so connections break when routers choose \
                      another director; compare `lvsd status` on both: checks differ, or an operator drained or disabled \

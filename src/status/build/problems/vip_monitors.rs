@@ -3,7 +3,7 @@
 use failover::cib::MONITORS_LEVEL;
 use healthcheck::{Check, DatabaseRole};
 
-use super::{Kind, List};
+use super::{Kind, ProblemList};
 use crate::config;
 use crate::config::text::operand;
 use crate::status::build::snapshot::Snapshot;
@@ -11,24 +11,25 @@ use crate::status::cluster::{Cluster, NodeState};
 use crate::status::{Health, Status, Topic, Vip};
 use crate::support::object::Object;
 
-impl List<'_> {
+impl ProblemList<'_> {
     pub(super) fn vip_monitors(&mut self, snapshot: &Snapshot<'_>, status: &Status) {
-        status.vips.iter().for_each(|vip| self.failing_monitors(status.cluster.as_ref(), vip));
-        let Some(seen) = &snapshot.cluster else { return };
-        status
-            .vips
-            .iter()
-            .zip(&snapshot.config.vips)
-            .for_each(|(vip, configured)| self.several_primaries(vip, configured));
+        for vip in &status.vips {
+            self.failing_monitors(status.cluster.as_ref(), vip);
+        }
+
+        let Some(cluster) = &snapshot.cluster else { return };
+        for (vip, configured) in status.vips.iter().zip(&snapshot.config.vips) {
+            self.several_primaries(vip, configured);
+        }
         let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
-        if needs_level && seen.report.view.format_level < MONITORS_LEVEL {
+        if needs_level && cluster.report.view.format_level < MONITORS_LEVEL {
             let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
             self.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
         }
     }
 
-    fn several_primaries(&mut self, vip: &Vip, configured: &config::Vip) {
-        for (monitor, configured) in vip.monitors.iter().zip(&configured.monitors) {
+    fn several_primaries(&mut self, vip: &Vip, config: &config::Vip) {
+        for (monitor, configured) in vip.monitors.iter().zip(&config.monitors) {
             // Several primaries are normal for MySQL with Galera or group replication.
             if let Check::Postgresql(database) | Check::Redis(database) = &configured.monitor.check
                 && database.role == Some(DatabaseRole::Primary)
@@ -53,7 +54,7 @@ impl List<'_> {
     fn failing_monitors(&mut self, cluster: Option<&Cluster>, vip: &Vip) {
         let nodes = cluster.map(|cluster| cluster.nodes.as_slice()).unwrap_or_default();
         let is_online =
-            |name: &String| nodes.iter().any(|it| it.name == *name && it.state == NodeState::Online);
+            |name: &String| nodes.iter().any(|node| node.name == *name && node.state == NodeState::Online);
         for (position, monitor) in vip.monitors.iter().enumerate() {
             let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
                 Health::Critical
@@ -66,8 +67,13 @@ impl List<'_> {
             let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
             let command = format!("lvsd explain vip {}", operand(&vip.name));
             let object = Object::Vip(vip.name.clone());
-            let kinds = monitor.fails_on.iter().map(|node| Kind::Monitor(position, node.clone()));
-            let since = kinds.map(|kind| self.start(kind, &object)).min().unwrap_or(self.now);
+            // The problem is as old as the oldest failure that still lasts.
+            let mut starts = Vec::new();
+            for node in &monitor.fails_on {
+                let start = self.record_start(Kind::Monitor(position, node.clone()), &object);
+                starts.push(start);
+            }
+            let since = starts.into_iter().min().unwrap_or(self.now);
             self.add(Topic::Other, severity, object, what, command, since);
         }
     }
@@ -82,7 +88,8 @@ mod tests {
 
     #[test]
     fn a_failure_does_not_inherit_its_start_from_another_node() {
-        let (mut status, mut starts) = (Scenario::Healthy.status(), ProblemStarts::default());
+        let mut status = Scenario::Healthy.status();
+        let mut starts = ProblemStarts::default();
         for (nodes, ago, since) in [("lb2", 30, 30), ("lb1", 20, 20), ("lb1 lb2", 10, 20)] {
             status.vips[0].monitors = vec![VipMonitor {
                 name: "process haproxy".into(),
@@ -91,7 +98,7 @@ mod tests {
                 fails_on: nodes.split(' ').map(str::to_owned).collect(),
                 last_check: None,
             }];
-            let mut list = List::new(&starts, before(ago));
+            let mut list = ProblemList::new(&starts, before(ago));
             list.failing_monitors(status.cluster.as_ref(), &status.vips[0]);
             assert_eq!(list.problems[0].since, before(since), "{nodes}");
             starts = list.starts;

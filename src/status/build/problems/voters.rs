@@ -1,13 +1,13 @@
 //! Finds the problems of a cluster whose nodes have ids: too few voters, and changes of members that have not ended.
 
-use super::{Kind, List};
+use super::{Kind, ProblemList};
 use crate::config::text::operand;
 use crate::status::cluster::Cluster;
 use crate::support::object::Object;
 
 const TOKEN: &str = "lvsd cluster token";
 
-impl List<'_> {
+impl ProblemList<'_> {
     pub(super) fn voters(&mut self, cluster: &Cluster) {
         if let Some((what, command)) = too_few_voters(cluster) {
             self.degraded(Kind::Voters, "cluster".into(), what, command);
@@ -29,7 +29,7 @@ impl List<'_> {
 fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
     let members = cluster.nodes.iter().filter(|node| !node.retiring).count();
     let has_tie_break = cluster.tie_break.is_some();
-    let (what, wanted) = match cluster.voters? {
+    let (what, wanted_members) = match cluster.voters? {
         1 => {
             let voter = &cluster.nodes.iter().find(|node| node.voter)?.name;
             (format!("no failover yet: only {voter} votes"), if has_tie_break { 2 } else { 3_usize })
@@ -40,12 +40,11 @@ fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
         2 => ("only two nodes vote: if one of them fails, the other has no majority".to_owned(), 3),
         _ => return None,
     };
-    let (help, command) = match wanted.saturating_sub(members) {
-        _ if cluster.nodes.iter().filter(|node| node.role == "director").count() == 1
-            && wanted - 1 <= members =>
-        {
-            ("let another director join", TOKEN)
-        }
+
+    let missing_members = wanted_members.saturating_sub(members);
+    let has_one_director = cluster.directors().count() == 1;
+    let (help, command) = match missing_members {
+        0 | 1 if has_one_director => ("let another director join", TOKEN),
         0 => {
             ("further nodes get a vote once they are up to date and all nodes hear each other", "lvsd events")
         }

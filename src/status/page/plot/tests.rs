@@ -39,12 +39,13 @@ fn gaps_interrupt_the_area() {
 
 #[test]
 fn the_smallest_services_share_a_band() {
-    let (mut status, mut history) = (many(10, 10, RealserverState::Up), History::default());
+    let mut status = many(10, 10, RealserverState::Up);
+    let mut history = History::default();
     for (service, rate) in zip(&mut status.services, 1..) {
         service.traffic.connections_per_second = f64::from(rate) / 4.0;
     }
     record(&mut history, 0, &status);
-    let parts: Vec<_> = status.services.iter().map(|it| (&*it.name, it.name.clone())).collect();
+    let parts: Vec<_> = status.services.iter().map(|it| Part::new(&it.name, it.name.clone())).collect();
     let chart = Chart::new(&history.window(Range::QuarterHour, now()).fitted(), NEW, &parts, |_| true);
     let band =
         |index: usize| format!("{}{}", chart.bands[index].label, chart.texts(&chart.bands[index].values));
@@ -70,7 +71,8 @@ fn labels_of_events_do_not_overlap() {
 
 #[test]
 fn a_strip_shows_an_outage_of_one_step() {
-    let (mut status, mut history) = (many(1, 1, RealserverState::Up), History::default());
+    let mut status = many(1, 1, RealserverState::Up);
+    let mut history = History::default();
     for step in (0..90).rev() {
         status.services[0].state = if step == 4 { ServiceState::Down } else { ServiceState::Up };
         record(&mut history, step * 10, &status);

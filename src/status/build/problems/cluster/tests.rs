@@ -10,7 +10,8 @@ const FILE: &str = "/etc/lvsd/lvsd.toml";
 /// A cluster without problems. `litsha22` is in standby, and `litsha21` owns all VIPs.
 fn without_problems() -> (Cluster, Vec<Vip>) {
     let status = rich();
-    let (mut cluster, mut vips) = (status.cluster.unwrap(), status.vips);
+    let mut cluster = status.cluster.unwrap();
+    let mut vips = status.vips;
     for node in &mut cluster.nodes {
         node.state = NodeState::Online;
         node.not_ready = None;
@@ -24,7 +25,8 @@ fn without_problems() -> (Cluster, Vec<Vip>) {
     }
     cluster.nodes[1].state = NodeState::Standby;
     for vip in &mut vips {
-        (vip.owner, vip.mine) = (Some("litsha21".into()), false);
+        vip.owner = Some("litsha21".into());
+        vip.mine = false;
         vip.conflicts.clear();
     }
     (cluster, vips)
@@ -32,7 +34,7 @@ fn without_problems() -> (Cluster, Vec<Vip>) {
 
 fn cluster_problems(cluster: &Cluster, vips: &[Vip], is_witness: bool) -> Vec<Finding> {
     let none = ProblemStarts::default();
-    let mut list = List::new(&none, now());
+    let mut list = ProblemList::new(&none, now());
     list.cluster(cluster, vips, is_witness, FILE);
     list.problems
 }
@@ -46,7 +48,8 @@ fn problems(cluster: &Cluster, vips: &[Vip]) -> Vec<String> {
 #[test]
 fn a_witness_without_a_quorum_has_no_vips_to_release() {
     let (mut cluster, _) = without_problems();
-    (cluster.quorate, cluster.votes) = (false, 1);
+    cluster.quorate = false;
+    cluster.votes = 1;
     let problems = cluster_problems(&cluster, &[], true);
     assert_eq!(problems[0].what, "no quorum: 1 of 3 nodes heard, 2 needed");
 }
@@ -74,7 +77,9 @@ fn each_problem_is_reported_once() {
         (
             "no quorum",
             |cluster, vips| {
-                (cluster.quorate, cluster.votes, cluster.policy) = (false, 1, "stop".into());
+                cluster.quorate = false;
+                cluster.votes = 1;
+                cluster.policy = "stop".into();
                 vips[0].owner = None;
             },
             &["critical cluster: no quorum: 1 of 3 nodes heard, 2 needed; this director releases its vips"],
@@ -156,10 +161,10 @@ fn a_problem_starts_when_it_is_first_detected() {
     let (mut cluster, vips) = without_problems();
     cluster.nodes[0].config_match = Some(false);
     let none = ProblemStarts::default();
-    let mut first = List::new(&none, before(60));
+    let mut first = ProblemList::new(&none, before(60));
     first.cluster(&cluster, &vips, false, FILE);
     cluster.nodes[0].deadtime_match = Some(false);
-    let mut second = List::new(&first.starts, now());
+    let mut second = ProblemList::new(&first.starts, now());
     second.cluster(&cluster, &vips, false, FILE);
     assert_eq!(second.problems.iter().map(|it| it.since).collect::<Vec<_>>(), [before(60), now()]);
 }
@@ -174,7 +179,7 @@ fn suggested_commands_pass_paths_and_interfaces_unchanged() {
         vip.interface = ODD.into();
     }
     let none = ProblemStarts::default();
-    let mut list = List::new(&none, now());
+    let mut list = ProblemList::new(&none, now());
     list.cluster(&cluster, &vips, false, ODD);
     let programs = r#"ssh() { shift; eval "$*"; }; cat() { echo "$1"; }; diff() { read -r it; echo "$it$1"; }; arping() { echo "$4"; }"#;
     for (part, times) in [("| diff", 2), ("arping", 1)] {
@@ -200,7 +205,8 @@ fn too_few_voters_are_reported_with_the_next_step() {
     for (nodes, voters, has_tie_break, expected) in table {
         let (mut cluster, vips) = without_problems();
         cluster.nodes.truncate(nodes);
-        (cluster.voters, cluster.tie_break) = (Some(voters), has_tie_break.then(|| "ping".into()));
+        cluster.voters = Some(voters);
+        cluster.tie_break = has_tie_break.then(|| "ping".into());
         let found = problems(&cluster, &vips).concat();
         assert!(expected.map_or(found.is_empty(), |end| found.ends_with(end)), "{nodes}, {voters}: {found}");
     }
@@ -209,7 +215,8 @@ fn too_few_voters_are_reported_with_the_next_step() {
 #[test]
 fn unfinished_changes_of_members_are_problems() {
     let (mut cluster, vips) = without_problems();
-    (cluster.missing_voters, cluster.nodes[1].retiring) = (vec!["new".into()], true);
+    cluster.missing_voters = vec!["new".into()];
+    cluster.nodes[1].retiring = true;
     let found = problems(&cluster, &vips);
     assert!(found[0].starts_with("degraded node new: has a vote"), "{found:?}");
     assert!(found[1].starts_with("degraded node litsha22: its removal has not finished"), "{found:?}");

@@ -44,7 +44,7 @@ fn problems(vip: RoutedVip, cluster: Option<&Cluster>, mismatch: i64, addresses:
         mismatch: &|_, _| Some(before(mismatch)),
     };
     let none = ProblemStarts::default();
-    let mut list = List::new(&none, now());
+    let mut list = ProblemList::new(&none, now());
     list.routed_vips(&[vip], &context);
     let line = |it: &Finding| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
     list.problems.iter().map(line).collect()
