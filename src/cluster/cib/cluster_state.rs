@@ -54,8 +54,10 @@ impl ClusterState {
     /// decides on standby.
     fn state(&self, id: NodeId, node: &NodeView) -> NodeState {
         let hears_dc = self.view().leader.is_none_or(|dc| dc == id || node.status.peers_heard.contains(dc));
+        if self.without == Some(id) || !hears_dc {
+            return NodeState::Dead;
+        }
         match node.state {
-            _ if self.without == Some(id) || !hears_dc => NodeState::Dead,
             NodeState::Standby => NodeState::Online,
             state => state,
         }
@@ -67,8 +69,8 @@ impl ClusterState {
     }
 
     fn pings(&self, id: NodeId, node: &NodeView) -> Option<u32> {
-        let known = self.checks.count() > 0 && self.state(id, node).is_heard();
-        known.then(|| node.status.connectivity.pings.into())
+        let is_known = self.checks.count() > 0 && self.state(id, node).is_heard();
+        is_known.then(|| node.status.connectivity.pings.into())
     }
 
     /// What the DC (the elected coordinator) knows about each node when it places the VIPs of `owner`, indexed by node ID.
@@ -91,19 +93,24 @@ impl ClusterState {
     }
 
     fn readiness(&self, node: &NodeView, config: Option<u64>, owner: Option<NodeId>) -> Readiness {
-        Readiness::of(node.status.not_ready, node.config_digest().map(file_digest) == config).limited(
-            self.voters().filter(|(id, _)| node.status.peers_heard.contains(*id)).count()
-                >= self.view().needed,
-            owner.is_none_or(|owner| node.status.peers_heard.contains(owner)),
-            node.distrusted_until.is_none(),
+        let has_majority_config = node.config_digest().map(file_digest) == config;
+        let voters_heard = self.voters().filter(|(id, _)| node.status.peers_heard.contains(*id)).count();
+        let hears_majority = voters_heard >= self.view().needed;
+        let hears_owner = owner.is_none_or(|owner| node.status.peers_heard.contains(owner));
+        let is_trusted = node.distrusted_until.is_none();
+        Readiness::of(node.status.not_ready, has_majority_config).limited(
+            hears_majority,
+            hears_owner,
+            is_trusted,
         )
     }
 
     pub(super) fn constraints(&self, cib: &Cib) -> Constraints {
         let mut constraints = self.view().constraints(cib);
         for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
-            if let Some((None, Some(PlacementReason::Left(node)))) =
-                self.view().vip(vip.id).map(|it| (it.owner, it.reason))
+            if let Some(placement) = self.view().vip(vip.id)
+                && placement.owner.is_none()
+                && let Some(PlacementReason::Left(node)) = placement.reason
             {
                 vip.awaits = Some(node);
             }
@@ -113,12 +120,12 @@ impl ClusterState {
 
     /// The configuration digest that the DC considers to be that of the majority.
     fn majority_config(&self) -> Option<u64> {
-        let heard = self.voters().filter(|(id, node)| self.state(*id, node).is_heard());
-        let heard: Vec<u64> = heard.filter_map(|(_, node)| node.config_digest().map(file_digest)).collect();
-        let known: Vec<u64> =
-            self.voters().filter_map(|(_, node)| node.config_digest().map(file_digest)).collect();
+        let digest = |node: &NodeView| node.config_digest().map(file_digest);
+        let heard_voters = self.voters().filter(|(id, node)| self.state(*id, node).is_heard());
+        let heard_digests: Vec<u64> = heard_voters.filter_map(|(_, node)| digest(node)).collect();
+        let all_digests: Vec<u64> = self.voters().filter_map(|(_, node)| digest(node)).collect();
         let dc = self.view().leader.filter(|dc| self.without != Some(*dc));
-        let dc = dc.and_then(|dc| self.view().node(dc));
-        majority_config(&heard, &known, dc.and_then(|dc| dc.config_digest().map(file_digest)))
+        let dc_digest = dc.and_then(|dc| self.view().node(dc)).and_then(digest);
+        majority_config(&heard_digests, &all_digests, dc_digest)
     }
 }

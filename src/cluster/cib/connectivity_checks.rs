@@ -18,10 +18,11 @@ pub struct ConnectivityChecks {
 impl ConnectivityChecks {
     #[must_use]
     pub fn of(config: &Config) -> Self {
-        let cluster = || config.cluster.iter();
+        let pings = config.cluster.iter().flat_map(|cluster| &cluster.ping);
+        let monitors = config.cluster.iter().flat_map(|cluster| &cluster.monitors);
         Self {
-            ping_hosts: cluster().flat_map(|it| &it.ping).map(|ping| ping.hosts.len()).sum(),
-            monitors: cluster().flat_map(|it| &it.monitors).map(|it| describe_monitor(it)).collect(),
+            ping_hosts: pings.map(|ping| ping.hosts.len()).sum(),
+            monitors: monitors.map(|monitor| describe_monitor(monitor)).collect(),
             lacks_services: config.services.is_empty() && !config.is_witness,
         }
     }
@@ -39,25 +40,34 @@ impl ConnectivityChecks {
 
     /// What a node with this connectivity reaches.
     pub(super) fn reached(&self, connectivity: Connectivity) -> String {
-        let counted = match (self.ping_hosts, self.monitors.len()) {
-            (_, 0) if !self.lacks_services => return reached(connectivity),
-            (0, 0) => return "-".to_owned(),
-            (_, 0) => "ping hosts",
-            (0, _) => "monitors",
-            _ => "ping hosts and monitors",
-        };
-        let counted = format!("{} of {} {counted}", connectivity.pings, self.count());
-        if self.lacks_services {
-            counted
+        if self.monitors.is_empty() && !self.lacks_services {
+            return reached(connectivity);
+        }
+        if self.count() == 0 {
+            return "-".to_owned();
+        }
+
+        let checks = if self.monitors.is_empty() {
+            "ping hosts"
+        } else if self.ping_hosts == 0 {
+            "monitors"
         } else {
-            format!("{counted}, {}", reached(Connectivity { pings: 0, ..connectivity }))
+            "ping hosts and monitors"
+        };
+        let passing = format!("{} of {} {checks}", connectivity.pings, self.count());
+        if self.lacks_services {
+            passing
+        } else {
+            format!("{passing}, {}", reached(Connectivity { pings: 0, ..connectivity }))
         }
     }
 
     /// Why a node has fewer [`Connectivity::pings`] than another, if monitors count. Heartbeats do not say which check fails.
     pub(super) fn failure(&self, node: &str) -> Option<String> {
+        if self.monitors.is_empty() {
+            return None;
+        }
         let ping = if self.ping_hosts > 0 { "a ping or " } else { "" };
-        (!self.monitors.is_empty())
-            .then(|| format!("{ping}the monitor {} fails on {node}", self.monitors.join(" or ")))
+        Some(format!("{ping}the monitor {} fails on {node}", self.monitors.join(" or ")))
     }
 }

@@ -8,7 +8,8 @@ use toml::{Table, Value};
 /// Lists the differences between two cluster documents, one line each: `+` added, `-` removed, `~` changed.
 #[must_use]
 pub fn diff(before: &Cib, after: &Cib) -> Vec<String> {
-    let (before, after) = (objects(before), objects(after));
+    let before = objects(before);
+    let after = objects(after);
     let mut changes = Vec::new();
     for (name, old) in &before {
         match after.get(name) {
@@ -29,22 +30,40 @@ fn objects(cib: &Cib) -> BTreeMap<String, Table> {
         ("nodes".to_owned(), order(declared.nodes.iter().map(|(name, _)| name.as_str()).collect())),
         ("vips".to_owned(), order(declared.vips.iter().map(|vip| vip.name.as_str()).collect())),
     ]);
+
     // Parsing cannot fail: a cluster document always serialises to valid TOML.
     let document: Table = cib.to_string().parse().unwrap_or_default();
     for (section, value) in document {
         match value {
-            Value::Array(entries) => objects.extend(entries.into_iter().filter_map(|entry| {
-                let Value::Table(mut fields) = entry else { return None };
-                let identity = identity(&section).iter().filter_map(|key| fields.remove(*key));
-                let name =
-                    identity.fold(section.clone(), |name, key| name + " " + key.as_str().unwrap_or_default());
-                Some((name, fields))
-            })),
-            Value::Table(fields) => drop(objects.insert(section, fields)),
-            value => drop(objects.entry("document".to_owned()).or_default().insert(section, value)),
+            Value::Array(entries) => {
+                for entry in entries {
+                    if let Value::Table(mut fields) = entry {
+                        let name = take_name(&section, &mut fields);
+                        objects.insert(name, fields);
+                    }
+                }
+            }
+            Value::Table(fields) => {
+                objects.insert(section, fields);
+            }
+            value => {
+                objects.entry("document".to_owned()).or_default().insert(section, value);
+            }
         }
     }
     objects
+}
+
+/// Removes the identifying keys from an entry, and returns its name: the section, followed by their values.
+fn take_name(section: &str, fields: &mut Table) -> String {
+    let mut name = section.to_owned();
+    for key in identity(section) {
+        if let Some(value) = fields.remove(*key) {
+            name.push(' ');
+            name.push_str(value.as_str().unwrap_or_default());
+        }
+    }
+    name
 }
 
 /// The TOML keys that identify an entry within a section of the cluster document (CIB).

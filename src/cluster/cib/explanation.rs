@@ -61,32 +61,52 @@ pub(crate) fn reached(Connectivity { pings, realservers }: Connectivity) -> Stri
     }
 }
 
+/// A line in the table of candidates.
+struct Row<'a> {
+    node: &'a str,
+    reaches: String,
+    score: &'a str,
+    why: String,
+}
+
+impl<'a> Row<'a> {
+    fn new(candidate: &'a CandidateScores) -> Self {
+        let terms = candidate.terms.iter().map(|term| match term.score.as_str() {
+            "0" => term.why.clone(),
+            score => format!("{} {score}", term.why),
+        });
+        let mut reasons: Vec<String> = terms.collect();
+        // If a part of the node's score is "never", that part already says why the node cannot own the VIP.
+        let is_vetoed = candidate.terms.iter().any(|term| term.score == "never");
+        if !is_vetoed && let Some(obstacle) = &candidate.obstacle {
+            reasons.push(format!("cannot own it: {obstacle}"));
+        }
+        if let Some(reason) = &candidate.not_ready {
+            reasons.push(format!("is not ready: {reason}"));
+        }
+
+        let connectivity = Connectivity { pings: candidate.pings, realservers: candidate.realservers };
+        let reaches = candidate.reaches.clone().unwrap_or_else(|| reached(connectivity));
+        Self { node: &candidate.node, reaches, score: &candidate.score, why: reasons.join(", ") }
+    }
+}
+
 /// Prints a one-sentence summary of a VIP's placement, and a table of the candidate nodes.
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.sentence)?;
-        let row = |node: &CandidateScores| {
-            let terms = node.terms.iter().map(|term| match term.score.as_str() {
-                "0" => term.why.clone(),
-                score => format!("{} {score}", term.why),
-            });
-            let mut why: Vec<String> = terms.collect();
-            // If a part of the node's score is "never", that part already says why the node cannot own the VIP.
-            let vetoed = node.terms.iter().any(|term| term.score == "never");
-            why.extend(node.obstacle.iter().filter(|_| !vetoed).map(|it| format!("cannot own it: {it}")));
-            why.extend(node.not_ready.iter().map(|it| format!("is not ready: {it}")));
-            let reaches = node.reaches.clone().unwrap_or_else(|| {
-                reached(Connectivity { pings: node.pings, realservers: node.realservers })
-            });
-            [node.node.clone(), reaches, node.score.clone(), why.join(", ")]
-        };
-        let head = ["node", "reaches", "score", "why"].map(str::to_owned);
-        let rows: Vec<[String; 4]> = std::iter::once(head).chain(self.nodes.iter().map(row)).collect();
-        let width = |column: fn(&[String; 4]) -> &String| rows.iter().map(|row| column(row).len()).max();
-        let [node, reach, score] =
-            [width(|row| &row[0]), width(|row| &row[1]), width(|row| &row[2])].map(Option::unwrap_or_default);
-        for [name, reaches, sum, why] in &rows {
-            let line = format!("  {name:node$}  {reaches:reach$}  {sum:>score$}  {why}");
+
+        let heading =
+            Row { node: "node", reaches: "reaches".to_owned(), score: "score", why: "why".to_owned() };
+        let mut rows = vec![heading];
+        rows.extend(self.nodes.iter().map(Row::new));
+
+        let node_width = rows.iter().map(|row| row.node.len()).max().unwrap_or_default();
+        let reaches_width = rows.iter().map(|row| row.reaches.len()).max().unwrap_or_default();
+        let score_width = rows.iter().map(|row| row.score.len()).max().unwrap_or_default();
+        for Row { node, reaches, score, why } in &rows {
+            let line =
+                format!("  {node:node_width$}  {reaches:reaches_width$}  {score:>score_width$}  {why}");
             writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())

@@ -84,29 +84,39 @@ impl PredictedPlacement {
     #[must_use]
     pub fn awaited(&self) -> Option<(&Candidate, String)> {
         let best = self.candidate(self.then?)?;
-        let able = self.candidates.iter().filter(|candidate| candidate.obstacle.is_none());
-        let awaited = able.max_by_key(|candidate| candidate.priority.once_ready())?;
-        let trusted = awaited.trusted_in.filter(|_| awaited.priority.readiness == Readiness::Distrusted);
-        let trusted = trusted.map(|left| {
-            let (left, vip, node) = (span(left.as_secs()), &self.vip, &awaited.name);
-            format!(
-                "; it is trusted again in {left}, or after `lvsd vip cleanup {}`",
-                operands(&[&vip, &node])
-            )
-        });
-        let why = || advantage(best, awaited) + &trusted.unwrap_or_default();
-        (awaited.priority < best.priority).then(|| (awaited, why()))
+        let eligible = self.candidates.iter().filter(|candidate| candidate.obstacle.is_none());
+        let awaited = eligible.max_by_key(|candidate| candidate.priority.once_ready())?;
+        if awaited.priority >= best.priority {
+            return None;
+        }
+
+        let mut why = advantage(best, awaited);
+        if awaited.priority.readiness == Readiness::Distrusted
+            && let Some(trusted_in) = awaited.trusted_in
+        {
+            let remaining = span(trusted_in.as_secs());
+            let arguments = operands(&[&self.vip, &awaited.name]);
+            why =
+                format!("{why}; it is trusted again in {remaining}, or after `lvsd vip cleanup {arguments}`");
+        }
+        Some((awaited, why))
+    }
+
+    /// Lists the nodes that cannot own the VIP, each with the reason.
+    fn obstacles(&self) -> String {
+        let mut obstacles = Vec::new();
+        for candidate in &self.candidates {
+            if let Some(obstacle) = &candidate.obstacle {
+                obstacles.push(format!("{}: {obstacle}", candidate.name));
+            }
+        }
+        obstacles.join("; ")
     }
 
     /// Why no other node would get the VIP.
     pub(super) fn because(&self) -> String {
-        let obstacles = || {
-            let each = self.candidates.iter();
-            let each = each.filter_map(|it| Some(format!("{}: {}", it.name, it.obstacle.as_ref()?)));
-            each.collect::<Vec<_>>().join("; ")
-        };
         let Some(best) = self.then.and_then(|node| self.candidate(node)) else {
-            return format!("because no node can own it ({})", obstacles());
+            return format!("because no node can own it ({})", self.obstacles());
         };
         if let Some(leader) = &self.leader {
             return format!("because it stays with {leader}");
@@ -117,10 +127,12 @@ impl PredictedPlacement {
         if let Some((_, why)) = self.awaited() {
             return format!("because {why}");
         }
-        let others = self.candidates.iter().filter(|it| it.obstacle.is_none() && it.name != best.name);
-        match others.max_by_key(|it| it.priority) {
+
+        let others =
+            self.candidates.iter().filter(|other| other.obstacle.is_none() && other.name != best.name);
+        match others.max_by_key(|other| other.priority) {
             None if self.candidates.len() == 1 => "because there is no other node".to_owned(),
-            None => format!("because no other node can own it ({})", obstacles()),
+            None => format!("because no other node can own it ({})", self.obstacles()),
             Some(other) => format!("because {}", advantage(best, other)),
         }
     }
@@ -128,55 +140,70 @@ impl PredictedPlacement {
 
 /// Describes the first placement criterion by which the best node for a VIP beats another node.
 fn advantage(best: &Candidate, other: &Candidate) -> String {
-    let ((best_name, it), (name, than)) = ((&best.name, best.priority), (&other.name, other.priority));
-    let differs_in_reach = it.serves != than.serves && than.readiness > Readiness::Ipvs;
-    if than.fitness.works {
-        if it.fitness.faulty_followers != than.fitness.faulty_followers {
-            return format!("{} on {name}", VipFault::Follower);
+    let best_name = &best.name;
+    let other_name = &other.name;
+    let winner = best.priority;
+    let loser = other.priority;
+    // If only one of the two can serve clients, their connectivity is reported instead of most other differences.
+    let differs_in_reach = winner.serves != loser.serves && loser.readiness > Readiness::Ipvs;
+
+    if loser.fitness.works {
+        if winner.fitness.faulty_followers != loser.fitness.faulty_followers {
+            return format!("{} on {other_name}", VipFault::Follower);
         }
-        if it.fitness.keeps != than.fitness.keeps {
+        if winner.fitness.keeps != loser.fitness.keeps {
             return "an owner keeps it while its required monitors pass".to_owned();
         }
-        if it.isolated_vips > than.isolated_vips && !differs_in_reach {
-            return format!("{best_name} reaches the network of the vip, and {name} is not known to");
+        if winner.isolated_vips > loser.isolated_vips && !differs_in_reach {
+            return format!("{best_name} reaches the network of the vip, and {other_name} is not known to");
         }
-        if it.is_assignable && !than.is_assignable && !differs_in_reach {
-            return format!("`on_acquire` has failed too often on {name}");
+        if winner.is_assignable && !loser.is_assignable && !differs_in_reach {
+            return format!("`on_acquire` has failed too often on {other_name}");
         }
-        if it.failing_monitors != than.failing_monitors && !differs_in_reach {
-            return format!("the monitor {} fails on {name}", other.failing.join(" and "));
+        if winner.failing_monitors != loser.failing_monitors && !differs_in_reach {
+            return format!("the monitor {} fails on {other_name}", other.failing.join(" and "));
         }
     }
-    if it.readiness != than.readiness && !differs_in_reach {
-        return format!("{name} is not ready: {}", than.readiness);
+
+    if winner.readiness != loser.readiness && !differs_in_reach {
+        return format!("{other_name} is not ready: {}", loser.readiness);
     }
-    if it.moved != than.moved && !differs_in_reach {
+    if winner.moved != loser.moved && !differs_in_reach {
         return "an operator moved it there".to_owned();
     }
-    if differs_in_reach && it.connectivity == than.connectivity {
-        return other.cluster_failure.clone().unwrap_or_else(|| format!("{name} reaches no ping host"));
+
+    if differs_in_reach && winner.connectivity == loser.connectivity {
+        return other.cluster_failure.clone().unwrap_or_else(|| format!("{other_name} reaches no ping host"));
     }
-    if it.services != than.services && !differs_in_reach {
-        return format!("{best_name} serves a service that {name} does not");
+    if winner.services != loser.services && !differs_in_reach {
+        return format!("{best_name} serves a service that {other_name} does not");
     }
-    if it.connectivity != than.connectivity {
-        let failure =
-            other.cluster_failure.clone().filter(|_| it.connectivity.pings > than.connectivity.pings);
-        return failure.unwrap_or_else(|| {
-            format!("{best_name} reaches {}, and {name} reaches {}", best.reaches, other.reaches)
-        });
+    if winner.connectivity != loser.connectivity {
+        if winner.connectivity.pings > loser.connectivity.pings
+            && let Some(failure) = &other.cluster_failure
+        {
+            return failure.clone();
+        }
+        return format!("{best_name} reaches {}, and {other_name} reaches {}", best.reaches, other.reaches);
     }
-    if it.has_realservers != than.has_realservers {
-        return format!("{best_name} reaches a realserver that {name} does not");
+    if winner.has_realservers != loser.has_realservers {
+        return format!("{best_name} reaches a realserver that {other_name} does not");
     }
-    if it.score != than.score {
-        return format!("the score of {best_name} is {}, and that of {name} is {}", sum(best), sum(other));
+
+    if winner.score != loser.score {
+        return format!(
+            "the score of {best_name} is {}, and that of {other_name} is {}",
+            sum(best),
+            sum(other)
+        );
     }
-    let equal = format!("{name} has the same score ({})", text(than.score));
-    match (it.is_owner, it.vips == than.vips) {
-        (true, _) => format!("it is already there, and {equal}"),
-        (false, false) => format!("{equal} and more vips"),
-        (false, true) => format!("{equal} and comes later in the file"),
+    let equal = format!("{other_name} has the same score ({})", text(loser.score));
+    if winner.is_owner {
+        format!("it is already there, and {equal}")
+    } else if winner.vips == loser.vips {
+        format!("{equal} and comes later in the file")
+    } else {
+        format!("{equal} and more vips")
     }
 }
 
@@ -184,10 +211,8 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
 fn sum(candidate: &Candidate) -> String {
     let score = text(candidate.priority.score);
     let terms = candidate.terms.iter().map(|(why, score)| format!("{why} {}", text(*score)));
-    match terms.collect::<Vec<_>>().join(", ") {
-        none if none.is_empty() => score,
-        terms => format!("{score} ({terms})"),
-    }
+    let terms = terms.collect::<Vec<_>>().join(", ");
+    if terms.is_empty() { score } else { format!("{score} ({terms})") }
 }
 
 /// Formats a placement score in the syntax of the cluster document (CIB).

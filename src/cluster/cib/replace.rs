@@ -106,8 +106,8 @@ fn plural(count: usize) -> &'static str {
     if count == 1 { "this is" } else { "these are" }
 }
 
-fn lines(of: &[String]) -> String {
-    of.join("\n")
+fn lines(texts: &[String]) -> String {
+    texts.join("\n")
 }
 
 /// A validated replacement for the cluster document (CIB), with its predicted effects.
@@ -144,67 +144,75 @@ impl ClusterState {
         expected: Option<Version>,
     ) -> Result<Replacement, ReplaceError> {
         let committed = self.committed();
-        let is = committed.version;
-        if let Some(wanted) = expected.filter(|wanted| *wanted != is) {
-            return Err(ReplaceError::Stale { is, wanted });
+        let base = committed.version;
+        if let Some(wanted) = expected
+            && wanted != base
+        {
+            return Err(ReplaceError::Stale { is: base, wanted });
         }
-        let Imported { mut cib, whole, notes: mut told } = read(text, source, xml)?;
+        let Imported { mut cib, whole, mut notes } = read(text, source, xml)?;
         if !whole {
             return Err(ReplaceError::Part);
         }
+
         // Keep the extension fields of the committed cluster document: only commands other than `lvsd cib replace` change them.
         cib.extensions.clone_from(&committed.extensions);
         cib.voters.clone_from(&committed.voters);
         if source == Source::Xml {
-            told.extend(match_declaration(&mut cib, committed)?);
+            notes.extend(match_declaration(&mut cib, committed)?);
             cib.reservations.clone_from(&committed.reservations);
         }
-        if cib.version < is {
-            return Err(ReplaceError::Earlier { is, says: cib.version });
+
+        if cib.version < base {
+            return Err(ReplaceError::Earlier { is: base, says: cib.version });
         }
         refuse_declaration(committed, &cib)?;
         refuse_reservations(committed, &cib)?;
         let findings = lint(&cib, Some(self.checks.count()));
-        let (wrong, odd): (Vec<_>, Vec<_>) = findings.into_iter().partition(Diagnostic::is_error);
-        if !wrong.is_empty() {
-            return Err(ReplaceError::Wrong(wrong.iter().map(ToString::to_string).collect()));
+        let (errors, warnings): (Vec<_>, Vec<_>) = findings.into_iter().partition(Diagnostic::is_error);
+        if !errors.is_empty() {
+            return Err(ReplaceError::Wrong(errors.iter().map(ToString::to_string).collect()));
         }
-        told.extend(odd.iter().map(ToString::to_string));
+        notes.extend(warnings.iter().map(ToString::to_string));
 
-        let said = Cib { version: is, ..cib.clone() };
-        let changes = diff(committed, &said);
+        // Another version number alone is not a change.
+        let at_base_version = Cib { version: base, ..cib.clone() };
+        let changes = diff(committed, &at_base_version);
         if !changes.is_empty() {
-            cib.version = cib.version.max(is.next_epoch());
+            cib.version = cib.version.max(base.next_epoch());
         }
         let (moves, outage) = self.consequences(&self.predict(&cib));
-        Ok(Replacement { cib, base: is, notes: told, changes, moves, outage })
+        Ok(Replacement { cib, base, notes, changes, moves, outage })
     }
 
     /// The VIPs that would move, and those that would lose their owner.
     pub(crate) fn consequences(&self, after: &[PredictedPlacement]) -> (Vec<String>, Vec<String>) {
         let before = self.predict(self.committed());
-        let (mut moves, mut outage) = (Vec::new(), Vec::new());
-        for after in after {
-            let before = before.iter().find(|before| before.vip == after.vip).and_then(|it| it.then);
-            let (from, to) = (after.name(before), after.name(after.then));
-            let why = after.because();
+        let mut moves = Vec::new();
+        let mut outage = Vec::new();
+        for placement in after {
+            let earlier = before.iter().find(|earlier| earlier.vip == placement.vip);
+            let from = placement.name(earlier.and_then(|earlier| earlier.then));
+            let to = placement.name(placement.then);
+            let why = placement.because();
             match (from, to) {
                 (from, to) if from == to => {}
                 (Some(from), Some(to)) => {
-                    moves.push(format!("this would move {} from {from} to {to}, {why}", after.vip))
+                    moves.push(format!("this would move {} from {from} to {to}, {why}", placement.vip))
                 }
                 (None, to) => {
                     let to = to.unwrap_or_default();
-                    moves.push(format!("this would place {} on {to}, {why}", after.vip));
+                    moves.push(format!("this would place {} on {to}, {why}", placement.vip));
                 }
                 (Some(from), None) => {
                     outage.push(format!(
                         "this would remove {} from {from} and leave it without an owner, {why}",
-                        after.vip
+                        placement.vip
                     ));
                 }
             }
         }
+
         if moves.is_empty() && outage.is_empty() {
             moves.push("no vip would move".to_owned());
         }
@@ -229,43 +237,34 @@ fn refuse_declaration(committed: &Cib, cib: &Cib) -> Result<(), ReplaceError> {
 /// Gives an imported document the names and settings of `lvsd.toml`. VIPs match by their addresses, nodes by their names.
 /// What XML does not contain stays as it is. Returns notes about renamed VIPs and values that were ignored.
 pub fn match_declaration(cib: &mut Cib, committed: &Cib) -> Result<Vec<String>, ReplaceError> {
-    let (ours, theirs) = (&committed.declaration, cib.declaration.clone());
+    let from_file = &committed.declaration;
+    let from_xml = cib.declaration.clone();
+    let matches = match_vips_and_nodes(from_file, &from_xml)?;
+
     let mut notes = Vec::new();
-    let mut undeclared = Vec::new();
-    let mut names = Vec::new();
-    for vip in &theirs.vips {
-        match ours.vips.iter().find(|known| addresses(known) == addresses(vip)) {
-            Some(known) => names.push((vip.name.clone(), known.name.clone())),
-            None => undeclared.push(format!("+ vip {}: addresses = {}", vip.name, vip.addresses.join(", "))),
+    for VipMatch { imported, declared } in &matches {
+        if imported != declared {
+            notes.push(format!("{imported} is imported as vip {declared}, which has the same addresses"));
         }
     }
-    let missing = ours.vips.iter().filter(|known| !names.iter().any(|(_, name)| *name == known.name));
-    undeclared
-        .extend(missing.map(|vip| format!("- vip {}: addresses = {}", vip.name, vip.addresses.join(", "))));
-    let names_of =
-        |nodes: &[(String, _)]| -> BTreeSet<String> { nodes.iter().map(|(name, _)| name.clone()).collect() };
-    let (here, there) = (names_of(&ours.nodes), names_of(&theirs.nodes));
-    undeclared.extend(there.difference(&here).map(|name| format!("+ node {name}")));
-    undeclared.extend(here.difference(&there).map(|name| format!("- node {name}")));
-    if !undeclared.is_empty() {
-        return Err(ReplaceError::Declared(undeclared));
-    }
+    rename(cib, |name| match matches.iter().find(|vip| vip.imported == name) {
+        Some(vip) => vip.declared.to_owned(),
+        None => name,
+    });
 
-    for (from, to) in names.iter().filter(|(from, to)| from != to) {
-        notes.push(format!("{from} is imported as vip {to}, which has the same addresses"));
-    }
-    rename(cib, |vip| names.iter().find(|(from, _)| *from == vip).map_or(vip, |(_, to)| to.clone()));
     // Keep the committed fail counts: Heartbeat stores fail counts in its status section.
     cib.failures.clone_from(&committed.failures);
     cib.voters.clone_from(&committed.voters);
-    cib.declaration = Declaration { policy: theirs.policy, ..ours.clone() };
+    cib.declaration = Declaration { policy: from_xml.policy, ..from_file.clone() };
+
     let mut ignored = Vec::new();
-    if theirs.multiplier != ours.multiplier && theirs.multiplier != Declaration::default().multiplier {
+    if from_xml.multiplier != from_file.multiplier && from_xml.multiplier != Declaration::default().multiplier
+    {
         ignored.push("the ping multiplier".to_owned());
     }
     for declared in &mut cib.declaration.vips {
-        let name = names.iter().find(|(_, to)| *to == declared.name).map(|(from, _)| from);
-        let Some(imported) = theirs.vips.iter().find(|vip| Some(&vip.name) == name) else { continue };
+        let Some(names) = matches.iter().find(|vip| vip.declared == declared.name) else { continue };
+        let Some(imported) = from_xml.vips.iter().find(|vip| vip.name == names.imported) else { continue };
         declared.stickiness = imported.stickiness;
         if !imported.prefer.is_empty() {
             declared.prefer.clone_from(&imported.prefer);
@@ -281,6 +280,39 @@ pub fn match_declaration(cib: &mut Cib, committed: &Cib) -> Result<Vec<String>, 
     Ok(notes)
 }
 
+/// The names of one VIP in an imported document and in `lvsd.toml`.
+struct VipMatch<'a> {
+    imported: &'a str,
+    declared: &'a str,
+}
+
+/// Pairs the imported VIPs with the declared ones. Fails if a VIP or a node is on only one side.
+fn match_vips_and_nodes<'a>(
+    declared: &'a Declaration,
+    imported: &'a Declaration,
+) -> Result<Vec<VipMatch<'a>>, ReplaceError> {
+    let mut matches = Vec::new();
+    let mut differences = Vec::new();
+    for vip in &imported.vips {
+        match declared.vips.iter().find(|other| addresses(other) == addresses(vip)) {
+            Some(other) => matches.push(VipMatch { imported: &vip.name, declared: &other.name }),
+            None => differences.push(format!("+ vip {}: addresses = {}", vip.name, vip.addresses.join(", "))),
+        }
+    }
+    for vip in &declared.vips {
+        if !matches.iter().any(|names| names.declared == vip.name) {
+            differences.push(format!("- vip {}: addresses = {}", vip.name, vip.addresses.join(", ")));
+        }
+    }
+
+    let declared_nodes: BTreeSet<_> = declared.nodes.iter().map(|(name, _)| name).collect();
+    let imported_nodes: BTreeSet<_> = imported.nodes.iter().map(|(name, _)| name).collect();
+    differences.extend(imported_nodes.difference(&declared_nodes).map(|name| format!("+ node {name}")));
+    differences.extend(declared_nodes.difference(&imported_nodes).map(|name| format!("- node {name}")));
+
+    if differences.is_empty() { Ok(matches) } else { Err(ReplaceError::Declared(differences)) }
+}
+
 /// The addresses of a VIP without prefix lengths, by which imported VIPs are matched with declared VIPs.
 fn addresses(vip: &Resource) -> BTreeSet<String> {
     let bare =
@@ -288,16 +320,22 @@ fn addresses(vip: &Resource) -> BTreeSet<String> {
     vip.addresses.iter().map(bare).collect()
 }
 
-fn rename(cib: &mut Cib, name: impl Fn(String) -> String) {
-    let take = |text: &mut String| *text = name(std::mem::take(text));
+fn rename(cib: &mut Cib, new_name: impl Fn(String) -> String) {
+    let update = |text: &mut String| *text = new_name(std::mem::take(text));
     for constraint in cib.constraints.values_mut() {
         match constraint {
-            Constraint::Location(it) => take(&mut it.vip),
-            Constraint::Colocation(it) => [&mut it.vip, &mut it.with].into_iter().for_each(take),
-            Constraint::Order(it) => [&mut it.first, &mut it.then].into_iter().for_each(take),
+            Constraint::Location(location) => update(&mut location.vip),
+            Constraint::Colocation(colocation) => {
+                update(&mut colocation.vip);
+                update(&mut colocation.with);
+            }
+            Constraint::Order(order) => {
+                update(&mut order.first);
+                update(&mut order.then);
+            }
         }
     }
-    cib.moves = std::mem::take(&mut cib.moves).into_iter().map(|(vip, node)| (name(vip), node)).collect();
+    cib.moves = std::mem::take(&mut cib.moves).into_iter().map(|(vip, node)| (new_name(vip), node)).collect();
 }
 
 #[cfg(test)]

@@ -60,13 +60,14 @@ pub struct MoveError {
 }
 
 impl MoveError {
-    /// Whether the chosen node meets `with`, the VIP's reachability or its monitors better than the node with this priority.
+    /// The error for a node that meets `with`, the VIP's reachability or its monitors worse than the chosen node does.
     fn unfit(
         allocation: &Allocation<'_>,
         Priority { fitness, isolated_vips, is_assignable, failing_monitors, .. }: Priority,
         failing: &[String],
     ) -> Option<Self> {
         let best = allocation.candidates.get(allocation.node?.index())?;
+        // In each field of a priority, the lesser value is the worse one.
         let why = if fitness.faulty_followers < best.fitness.faulty_followers {
             VipFault::Follower.to_string()
         } else if isolated_vips < best.isolated_vips {
@@ -79,6 +80,24 @@ impl MoveError {
             return None;
         };
         Some(Self { why, help: Vec::new() })
+    }
+
+    /// The error for a node that could not serve clients, while another eligible node can.
+    fn unconnected(
+        allocation: &Allocation<'_>,
+        priority: Priority,
+        node: &NodeView,
+        cluster_failure: Option<&str>,
+    ) -> Option<Self> {
+        let other_serves = allocation.candidates.iter().any(|other| other.is_eligible() && other.serves);
+        if priority.serves || !other_serves {
+            return None;
+        }
+        let why = match cluster_failure {
+            Some(failure) if node.status.connectivity.pings == 0 => failure,
+            _ => "it reaches no realserver or no ping host",
+        };
+        Some(Self { why: why.to_owned(), help: Vec::new() })
     }
 
     fn not_ready(readiness: Readiness) -> Option<Self> {
@@ -118,35 +137,41 @@ impl ClusterState {
         if cib.moves != before.moves {
             constraints.begin_moves(&self.constraints(before));
         }
-        let facts = self.slots().map(|owner| self.node_facts(self.hears(owner).then_some(owner)));
-        let (facts, unowned) = (facts.collect::<Vec<_>>(), self.node_facts(None));
-        let nodes = |owner: Option<NodeId>| {
-            owner.and_then(|owner| facts.get(owner.index())).unwrap_or(&unowned).as_slice()
+
+        // A node's readiness depends on whether it hears the owner, so each possible owner has its own facts.
+        let heard_owners = self.slots().map(|owner| self.hears(owner).then_some(owner));
+        let facts_by_owner: Vec<_> = heard_owners.map(|owner| self.node_facts(owner)).collect();
+        let facts_without_owner = self.node_facts(None);
+        let node_facts = |owner: Option<NodeId>| {
+            let facts = owner.and_then(|owner| facts_by_owner.get(owner.index()));
+            facts.unwrap_or(&facts_without_owner).as_slice()
         };
+
         let owner = |id: VipId| self.view().vip(id)?.owner;
         let owners: Vec<Option<NodeId>> = constraints.vips.iter().map(|vip| owner(vip.id)).collect();
+        // Predict for a cluster that has finished starting, and in which a preferred node may always preempt the owner.
         constraints.allocate(
-            nodes,
+            node_facts,
             &owners,
             false,
             |_, _| true,
-            |allocation| {
-                let candidates =
-                    allocation.candidates.iter().filter_map(|it| Some((it, self.view().node(it.node.0)?)));
-                PredictedPlacement {
-                    vip: allocation.vip.declared.name.clone(),
-                    leader: allocation.vip.declared.with.clone(),
-                    now: allocation.owner,
-                    then: allocation.node,
-                    unconnected: allocation.unconnected,
-                    candidates: candidates
-                        .map(|(priority, node)| {
-                            Candidate::new(allocation, *priority, node, &self.checks, self.report.at)
-                        })
-                        .collect(),
-                }
-            },
+            |allocation| self.prediction(allocation),
         )
+    }
+
+    fn prediction(&self, allocation: &Allocation<'_>) -> PredictedPlacement {
+        let candidates = allocation.candidates.iter().filter_map(|priority| {
+            let node = self.view().node(priority.node.0)?;
+            Some(Candidate::new(allocation, *priority, node, &self.checks, self.report.at))
+        });
+        PredictedPlacement {
+            vip: allocation.vip.declared.name.clone(),
+            leader: allocation.vip.declared.with.clone(),
+            now: allocation.owner,
+            then: allocation.node,
+            unconnected: allocation.unconnected,
+            candidates: candidates.collect(),
+        }
     }
 
     /// Predicts the placement of each VIP if its owner fails, or now if it has none.
@@ -165,7 +190,7 @@ impl ClusterState {
     #[must_use]
     pub fn move_error(&self, vip: &str, node: NodeId) -> Option<String> {
         match self.predict_move(vip, Some(node)) {
-            Ok(vip) => vip.candidate(node)?.move_error.as_ref().map(ToString::to_string),
+            Ok(placement) => placement.candidate(node)?.move_error.as_ref().map(ToString::to_string),
             Err(why) => Some(why),
         }
     }
@@ -175,14 +200,23 @@ impl ClusterState {
         if self.view().nodes.len() == 1 {
             return Err("the cluster has no other node; `lvsd cluster token` lets one join".to_owned());
         }
-        let vip = self.predict_move(vip, None)?;
-        let others = || vip.candidates.iter().filter(|it| !it.priority.is_owner);
-        let able = others().filter(|it| self.move_error(&vip.vip, it.priority.node.0).is_none());
-        able.map(|it| it.priority).max().map(|best| best.node.0).ok_or_else(|| {
-            let why = |it: &Candidate| it.obstacle.clone().or_else(|| Some(it.not_ready()?.to_string()));
-            let each = others().filter_map(|it| Some(format!("{}: {}", it.name, why(it)?)));
-            format!("no other director can own it ({})", each.collect::<Vec<_>>().join("; "))
-        })
+
+        let placement = self.predict_move(vip, None)?;
+        let others = || placement.candidates.iter().filter(|candidate| !candidate.priority.is_owner);
+        let eligible = others().filter(|candidate| self.move_error(vip, candidate.node()).is_none());
+        if let Some(best) = eligible.max_by_key(|candidate| candidate.priority) {
+            return Ok(best.node());
+        }
+
+        let mut reasons = Vec::new();
+        for candidate in others() {
+            if let Some(obstacle) = &candidate.obstacle {
+                reasons.push(format!("{}: {obstacle}", candidate.name));
+            } else if let Some(readiness) = candidate.not_ready() {
+                reasons.push(format!("{}: {readiness}", candidate.name));
+            }
+        }
+        Err(format!("no other director can own it ({})", reasons.join("; ")))
     }
 
     /// Predicts a VIP's placement after an operator moves it to the node `to` or, with `None`, clears the move.
@@ -190,11 +224,12 @@ impl ClusterState {
         let mut cib = Cib::clone(self.committed());
         cib.moves.remove(vip);
         let before = cib.clone();
-        let to = to.and_then(|node| self.view().node(node));
-        cib.moves.extend(to.map(|node| (vip.to_owned(), node.name.clone())));
+        if let Some(node) = to.and_then(|id| self.view().node(id)) {
+            cib.moves.insert(vip.to_owned(), node.name.clone());
+        }
         self.predict_change(&before, &cib)
             .into_iter()
-            .find(|it| it.vip == vip)
+            .find(|placement| placement.vip == vip)
             .ok_or_else(|| format!("the active document does not declare it; {SAME_FILE}"))
     }
 }
@@ -202,7 +237,7 @@ impl ClusterState {
 impl PredictedPlacement {
     #[must_use]
     pub fn candidate(&self, node: NodeId) -> Option<&Candidate> {
-        self.candidates.iter().find(|it| it.priority.node.0 == node)
+        self.candidates.iter().find(|candidate| candidate.node() == node)
     }
 
     pub(super) fn name(&self, node: Option<NodeId>) -> Option<&str> {
@@ -221,36 +256,25 @@ impl Candidate {
         let name = &node.name;
         let vip = &allocation.vip.declared.name;
         let terms: Vec<ScoreTerm<'_>> = allocation.terms(priority.node.0).collect();
-        let vetoes: Vec<_> = terms.iter().filter(|term| term.score == Score::NEG_INFINITY).collect();
-        let why = |words: fn(&ScoreTerm<'_>) -> String| match &vetoes[..] {
-            [] => "the sum of its scores is \"never\"".to_owned(),
-            vetoes => vetoes.iter().map(|veto| words(veto)).collect::<Vec<_>>().join(", "),
-        };
         let failing = terms.iter().filter_map(|term| match term.reason {
             Reason::MonitorFails { name, .. } => Some(name.to_owned()),
             _ => None,
         });
         let failing: Vec<_> = failing.collect();
         let cluster_failure = checks.failure(name);
-        let other_serves = allocation.candidates.iter().any(|it| it.is_eligible() && it.serves);
-        let (obstacle, move_error) = if priority.is_eligible() {
-            let unconnected = (other_serves && !priority.serves).then(|| MoveError {
-                why: cluster_failure
-                    .clone()
-                    .filter(|_| node.status.connectivity.pings == 0)
-                    .unwrap_or_else(|| "it reaches no realserver or no ping host".to_owned()),
-                help: Vec::new(),
-            });
-            (
-                None,
-                MoveError::not_ready(priority.readiness)
-                    .or(unconnected)
-                    .or_else(|| MoveError::unfit(allocation, priority, &failing)),
-            )
+
+        let mut obstacle = None;
+        let move_error = if priority.is_eligible() {
+            MoveError::not_ready(priority.readiness)
+                .or_else(|| MoveError::unconnected(allocation, priority, node, cluster_failure.as_deref()))
+                .or_else(|| MoveError::unfit(allocation, priority, &failing))
         } else {
+            let vetoes: Vec<_> = terms.iter().filter(|term| term.score == Score::NEG_INFINITY).collect();
+            obstacle = Some(describe_vetoes(&vetoes, |veto| veto.to_string()));
             let help = vetoes.iter().filter_map(|veto| remedy(vip, name, veto.reason)).collect();
-            (Some(why(|veto| veto.to_string())), Some(MoveError { why: why(sentence), help }))
+            Some(MoveError { why: describe_vetoes(&vetoes, sentence), help })
         };
+
         let terms = terms.iter().map(|term| (term.to_string(), term.score)).collect();
         let trusted_in = node.distrusted_until.map(|until| until.since(now));
         Self {
@@ -266,12 +290,23 @@ impl Candidate {
         }
     }
 
+    fn node(&self) -> NodeId {
+        self.priority.node.0
+    }
+
     /// Why the node gets the VIP only if no other can own it.
     #[must_use]
     pub fn not_ready(&self) -> Option<Readiness> {
         let readiness = self.priority.readiness;
         (self.obstacle.is_none() && readiness < Readiness::Ready).then_some(readiness)
     }
+}
+
+fn describe_vetoes(vetoes: &[&ScoreTerm<'_>], describe: fn(&ScoreTerm<'_>) -> String) -> String {
+    if vetoes.is_empty() {
+        return "the sum of its scores is \"never\"".to_owned();
+    }
+    vetoes.iter().map(|veto| describe(veto)).collect::<Vec<_>>().join(", ")
 }
 
 fn sentence(veto: &ScoreTerm<'_>) -> String {

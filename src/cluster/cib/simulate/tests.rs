@@ -68,12 +68,13 @@ fn colocated_vips_can_be_taken_over_together() {
 fn the_majority_configuration_is_determined_as_by_the_dc() {
     type Change = fn(&mut View);
     let others_differ: Change = |view| {
-        (view.leader, view.nodes[1].status.config_digest, view.nodes[2].state) =
-            (Some(id(1)), 8, NodeState::Unknown);
+        view.leader = Some(id(1));
+        view.nodes[1].status.config_digest = 8;
+        view.nodes[2].state = NodeState::Unknown;
     };
     let without_dc_heartbeats: Change = |view| {
-        (view.nodes[0].status.config_digest, view.nodes[2].status.peers_heard) =
-            (8, [id(1), id(2)].into_iter().collect());
+        view.nodes[0].status.config_digest = 8;
+        view.nodes[2].status.peers_heard = [id(1), id(2)].into_iter().collect();
     };
     // (name, change of the cluster, the other node that can own mail)
     let table = [
@@ -236,8 +237,11 @@ fn a_prediction_skips_empty_slots_and_counts_only_voters() {
             node.member = failover::MemberId::of_slot(slot);
             node.status.peers_heard = slots.into_iter().collect();
         }
-        (view.leader, view.voters, view.nodes[2].is_voter) = (Some(slots[0]), 2, false);
-        (view.vips[0].owner, view.vips[1].owner) = (Some(slots[0]), Some(slots[1]));
+        view.leader = Some(slots[0]);
+        view.voters = 2;
+        view.nodes[2].is_voter = false;
+        view.vips[0].owner = Some(slots[0]);
+        view.vips[1].owner = Some(slots[1]);
     });
     let predicted = state.predict(state.committed());
     let owners: Vec<_> = predicted.iter().map(|it| (it.name(it.then), it.candidates.len())).collect();
