@@ -56,7 +56,7 @@ impl Entry {
 
     pub(crate) fn add_to(self, cib: &mut Cib) {
         let mut entries = entries(cib);
-        entries.retain(|it| it.id != self.id);
+        entries.retain(|entry| entry.id != self.id);
         entries.push(self);
         entries.drain(..entries.len().saturating_sub(MAX_ENTRIES));
         cib.set_extension(KEY, Value::try_from(entries).ok());
@@ -69,5 +69,5 @@ pub fn add(cib: &mut Cib, node: &Node, reason: Reason, by: &str) {
 }
 
 fn entries(cib: &Cib) -> Vec<Entry> {
-    cib.extension(KEY).and_then(|it| it.try_into().ok()).unwrap_or_default()
+    cib.extension(KEY).and_then(|value| value.try_into().ok()).unwrap_or_default()
 }

@@ -44,14 +44,18 @@ pub struct Inquiry {
 impl Inquiry {
     /// Returns when a director has said that this node is no longer a member.
     pub async fn until_removed(&self) -> Removal {
-        let (mut report, mut pause) = (self.proposer.report.clone(), MIN_PAUSE);
+        let mut reports = self.proposer.report.clone();
+        let mut pause = MIN_PAUSE;
         loop {
-            let silent = silent_directors(&report.borrow().view);
+            let silent = silent_directors(&reports.borrow().view);
             if let Some(removal) = self.ask_all(&silent).await {
                 return removal;
             }
+
+            let silence_changed =
+                async { reports.wait_for(|report| silent_directors(&report.view) != silent).await.is_ok() };
             pause = tokio::select! {
-                true = async { report.wait_for(|it| silent_directors(&it.view) != silent).await.is_ok() } => MIN_PAUSE,
+                true = silence_changed => MIN_PAUSE,
                 () = sleep(pause), if !silent.is_empty() => MAX_PAUSE.min(pause * 2),
                 else => std::future::pending().await,
             };
@@ -63,13 +67,14 @@ impl Inquiry {
         let settings = &*self.calls.settings().ok()?;
         let me = self.proposer.report.borrow().view.node(settings.me)?.clone();
         let mut answers = FuturesUnordered::new();
-        for (director, _) in settings.nodes.iter().filter(|(it, _)| directors.contains(&it.name)) {
-            for (own, other) in settings.own.iter().zip(&director.links) {
-                answers.push(timeout(TIMEOUT, self.ask(me.member, settings, director, [*own, *other])));
+        for (director, _) in settings.nodes.iter().filter(|(node, _)| directors.contains(&node.name)) {
+            for (local, remote) in settings.own.iter().zip(&director.links) {
+                answers.push(timeout(TIMEOUT, self.ask(me.member, settings, director, *local, *remote)));
             }
         }
-        loop {
-            if let Ok(Some(member)) = answers.next().await? {
+
+        while let Some(answer) = answers.next().await {
+            if let Ok(Some(member)) = answer {
                 return Some(Removal {
                     cluster: settings.cluster.clone(),
                     member,
@@ -77,6 +82,7 @@ impl Inquiry {
                 });
             }
         }
+        None
     }
 
     async fn ask(
@@ -84,26 +90,22 @@ impl Inquiry {
         me: MemberId,
         settings: &Settings,
         director: &Peer,
-        [own, other]: [IpAddr; 2],
+        local: IpAddr,
+        remote: IpAddr,
     ) -> Option<Entry> {
-        let socket = if own.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
-        socket.bind(SocketAddr::new(own, 0)).ok()?;
-        let mut stream = socket.connect(SocketAddr::new(other, settings.port)).await.ok()?;
+        let socket = if local.is_ipv4() { TcpSocket::new_v4().ok()? } else { TcpSocket::new_v6().ok()? };
+        socket.bind(SocketAddr::new(local, 0)).ok()?;
+        let mut stream = socket.connect(SocketAddr::new(remote, settings.port)).await.ok()?;
+
         let nonce: Nonce = random().ok()?;
-        stream
-            .write_all(&[&Purpose::Inquiry.magic()[..], &me.get().to_be_bytes(), &nonce].concat())
-            .await
-            .ok()?;
+        let question = [&Purpose::Inquiry.magic()[..], &me.get().to_be_bytes(), &nonce].concat();
+        stream.write_all(&question).await.ok()?;
+
         let mut answer = Vec::new();
         stream.take(MAX_NOTICE_BYTES).read_to_end(&mut answer).await.ok()?;
         let trust = self.calls.trust().borrow().clone();
-        serde_json::from_slice::<Notice>(&answer).ok()?.verify(
-            me,
-            &nonce,
-            director,
-            settings,
-            trust.as_deref(),
-        )
+        let notice: Notice = serde_json::from_slice(&answer).ok()?;
+        notice.verify(me, &nonce, director, settings, trust.as_deref())
     }
 
     /// Answers former members, on a director. A former member may have drawn the traffic of VIPs to itself, so this director announces its
@@ -114,6 +116,7 @@ impl Inquiry {
         let answer = async {
             let mut tasks = JoinSet::new();
             while let Some(stream) = questions.recv().await {
+                // Finished tasks count in `len` until they are joined.
                 while tasks.try_join_next().is_some() {}
                 if tasks.len() < MAX_OPEN_QUESTIONS {
                     tasks.spawn(timeout(TIMEOUT, self.clone().answer(stream, Arc::clone(&answered))));
@@ -125,14 +128,7 @@ impl Inquiry {
                 answered.notified().await;
                 for pause in ANNOUNCEMENT_PAUSES {
                     sleep(pause).await;
-                    if self
-                        .proposer
-                        .commands
-                        .upgrade()
-                        .is_some_and(|it| it.try_send(Command::Announce).is_ok())
-                    {
-                        self.proposer.waker.wake();
-                    }
+                    self.announce_vips();
                 }
             }
         };
@@ -142,11 +138,20 @@ impl Inquiry {
         }
     }
 
+    fn announce_vips(&self) {
+        let commands = self.proposer.commands.upgrade();
+        let is_queued = commands.is_some_and(|commands| commands.try_send(Command::Announce).is_ok());
+        if is_queued {
+            self.proposer.waker.wake();
+        }
+    }
+
     async fn answer(self, mut stream: TcpStream, answered: Arc<Notify>) -> Option<()> {
         let former = self.former_members_at(stream.peer_addr().ok()?.ip());
-        let (id, mut nonce) = (stream.read_u16().await.ok()?, Nonce::default());
+        let id = stream.read_u16().await.ok()?;
+        let mut nonce = Nonce::default();
         stream.read_exact(&mut nonce).await.ok()?;
-        let entry = former.iter().find(|it| it.id.get() == id)?;
+        let entry = former.iter().find(|entry| entry.id.get() == id)?;
         let trust = self.calls.trust().borrow().clone();
         let notice = Notice::new(entry, &nonce, &*self.calls.settings().ok()?, trust.as_deref());
         answered.notify_one();
@@ -155,13 +160,17 @@ impl Inquiry {
 
     /// Accepts the addresses of former members. It parses each document only once, since any host can cause a call.
     fn address_filter(&self) -> impl Fn(IpAddr) -> bool + use<> {
-        let (proposer, cache) = (self.proposer.clone(), Mutex::new((None, Vec::new())));
+        let proposer = self.proposer.clone();
+        let cache = Mutex::new((None, Vec::new()));
         move |address| {
-            let (document, mut cache) = (proposer.committed(), lock(&cache));
-            if cache.0 != Some(document.digest()) {
-                *cache = (Some(document.digest()), entries(document.cib()));
+            let document = proposer.committed();
+            let mut cache = lock(&cache);
+            let (parsed_digest, former_members) = &mut *cache;
+            if *parsed_digest != Some(document.digest()) {
+                *former_members = entries(document.cib());
+                *parsed_digest = Some(document.digest());
             }
-            cache.1.iter().any(|it| it.links.contains(&address))
+            former_members.iter().any(|entry| entry.links.contains(&address))
         }
     }
 
@@ -169,8 +178,8 @@ impl Inquiry {
     fn former_members_at(&self, address: IpAddr) -> Vec<Entry> {
         let report = Arc::clone(&self.proposer.report.borrow());
         let mut former = entries(report.view.latest_document().cib());
-        former.retain(|it| {
-            it.links.contains(&address) && report.view.nodes.iter().all(|node| node.member != it.id)
+        former.retain(|entry| {
+            entry.links.contains(&address) && report.view.nodes.iter().all(|node| node.member != entry.id)
         });
         former
     }
@@ -179,7 +188,7 @@ impl Inquiry {
 fn silent_directors(view: &View) -> Vec<String> {
     view.nodes
         .iter()
-        .filter(|it| it.role == Role::Director && !it.state.is_heard())
-        .map(|it| it.name.clone())
+        .filter(|node| node.role == Role::Director && !node.state.is_heard())
+        .map(|node| node.name.clone())
         .collect()
 }

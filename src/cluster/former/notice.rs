@@ -27,7 +27,7 @@ impl Notice {
         let entry = serde_json::to_string(entry).unwrap_or_default();
         let text = [LABEL, nonce, entry.as_bytes()].concat();
         let code = Pseudonyms::new(&settings.keys, &settings.cluster, settings.me).of(&text);
-        Self { entry, signature: trust.map(|it| it.sign(&text)).unwrap_or_default(), code }
+        Self { entry, signature: trust.map(|trust| trust.sign(&text)).unwrap_or_default(), code }
     }
 
     /// Returns the entry if it is about `me`, and if `director` has signed it. Only a node without pins accepts the key of the heartbeats,
@@ -47,6 +47,11 @@ impl Notice {
                 Pseudonyms::new(&settings.keys, &settings.cluster, director.id).matches(&text, &self.code)
             }
         };
-        serde_json::from_str(is_signed.then_some(&self.entry)?).ok().filter(|it: &Entry| it.id == me)
+        if !is_signed {
+            return None;
+        }
+
+        let entry: Entry = serde_json::from_str(&self.entry).ok()?;
+        (entry.id == me).then_some(entry)
     }
 }

@@ -41,11 +41,13 @@ impl Removal {
     #[must_use]
     pub fn check(directory: &Path, config: &Config, node: &str) -> Option<Self> {
         let removal = Self::read(directory)?;
-        let cluster = config.cluster.as_ref().filter(|it| it.name.as_str() == removal.cluster);
-        if cluster.and_then(|it| it.node(node)).is_some_and(|it| it.id == removal.member.id) {
+        if let Some(cluster) = &config.cluster
+            && cluster.name.as_str() == removal.cluster
+            && cluster.node(node).is_some_and(|member| member.id == removal.member.id)
+        {
             return Some(removal);
         }
-        drop(fs::remove_file(directory.join(Self::FILE)));
+        let _ = fs::remove_file(directory.join(Self::FILE));
         None
     }
 }

@@ -11,7 +11,8 @@ use crate::config::Config;
 use crate::support::files::write_privately;
 
 fn entry(id: u16) -> Entry {
-    let (id, links) = (MemberId::new(id).unwrap(), vec![[192, 0, 2, 2].into()]);
+    let id = MemberId::new(id).unwrap();
+    let links = vec![[192, 0, 2, 2].into()];
     Entry { id, name: "lb2".into(), links, reason: Reason::Removed, by: "lb1".into() }
 }
 
@@ -40,8 +41,8 @@ fn a_notice_counts_for_one_question_and_with_pins_only_by_the_node_key() {
         node.key = Some(node_key(&state).unwrap());
     }
     let [(director, signer), (asker, pins)] = ["lb1", "lb2"].map(|name| {
-        let (state, settings) =
-            (directory.path().join(name), ClusterSettings::new(&config, name).unwrap().unwrap().sync);
+        let state = directory.path().join(name);
+        let settings = ClusterSettings::new(&config, name).unwrap().unwrap().sync;
         pin_keys_of(&state, config.cluster.as_ref().unwrap()).unwrap();
         let trust = Calls::load(&state, &settings).trust().borrow().clone().unwrap();
         (settings, trust)
@@ -50,7 +51,8 @@ fn a_notice_counts_for_one_question_and_with_pins_only_by_the_node_key() {
         let notice = Notice::new(&entry(id), &[nonce; 16], &director, signer);
         notice.verify(entry(2).id, &[0; 16], &asker.peers[0], &asker, pins).is_some()
     };
-    let (signer, pins) = (Some(&*signer), Some(&*pins));
+    let signer = Some(&*signer);
+    let pins = Some(&*pins);
     for pins in [pins, None] {
         assert!(counts(signer, 2, 0, pins));
         assert!(!counts(signer, 11, 0, pins) && !counts(signer, 2, 1, pins));

@@ -15,7 +15,6 @@ use std::time::Duration;
 use failover::keys::{KeyRing, Mac};
 use failover::{ClusterId, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
 
 use super::key_store::KeyStore;
 use super::message::Message;
@@ -111,7 +110,7 @@ impl Calls {
     /// The keys of the heartbeats; `None` without a cluster.
     #[must_use]
     pub fn keys(&self) -> Option<KeyRing> {
-        self.settings.borrow().as_ref().map(|it| it.keys.clone())
+        self.settings.borrow().as_ref().map(|settings| settings.keys.clone())
     }
 
     /// Returns all future connections with this purpose from the addresses that `admits` accepts. `admits` runs on the `sync` thread for each
@@ -137,17 +136,20 @@ impl Calls {
     /// The keys with which this director hashes the secrets that it names in calls to peers; `None` without a cluster.
     #[must_use]
     pub fn pseudonyms(&self) -> Option<Pseudonyms> {
-        self.settings.borrow().as_ref().map(|it| Pseudonyms::new(&it.keys, &it.cluster, it.me))
+        self.settings
+            .borrow()
+            .as_ref()
+            .map(|settings| Pseudonyms::new(&settings.keys, &settings.cluster, settings.me))
     }
 
     /// Sends a request to another director and returns the answer, unless that director cannot be reached, has an earlier release, or is
-    /// silent for longer than `patience`.
+    /// silent for longer than `timeout`.
     pub async fn call(
         &self,
         peer: &Peer,
         topic: Topic,
         request: &[u8],
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<Vec<u8>> {
         let settings = self.settings.borrow().clone()?;
         let first = topic.message()?;
@@ -155,7 +157,7 @@ impl Calls {
             let (mut reader, mut writer) = stream::connect(0, &settings, peer).await?;
             writer.send(&first).await?;
             writer.send_parts(Text::Plain, request).await?;
-            reader.receive_parts(patience).await.map(|(_, answer)| answer)
+            reader.receive_parts(timeout).await.map(|(_, answer)| answer)
         };
         answer
             .await
@@ -167,7 +169,9 @@ impl Calls {
     #[must_use]
     pub fn incoming(&self, topic: Topic) -> mpsc::Receiver<Call> {
         let (callee, calls) = mpsc::channel(MAX_WAITING);
-        self.callees.send_modify(|all| drop(all.insert(topic, callee)));
+        self.callees.send_modify(|callees| {
+            callees.insert(topic, callee);
+        });
         calls
     }
 
@@ -189,7 +193,10 @@ impl Calls {
                 let task = tokio::spawn(async move { self.answer_encrypted(node, reader, writer).await });
                 task.await.unwrap_or(Ok(()))
             }
-            _ => return tracing::debug!(%node, "a director requested what this one does not send"),
+            _ => {
+                tracing::debug!(%node, "a director requested what this one does not send");
+                return;
+            }
         };
         if let Err(error) = result {
             tracing::debug!(%error, %node, "a node gets no answer to its call");
@@ -204,10 +211,10 @@ impl Calls {
         mut writer: Writer,
     ) -> Result<(), PeerError> {
         let Ok(settings) = self.settings() else { return Ok(()) };
-        let Some(caller) = settings.peers.iter().find(|it| it.id == peer) else { return Ok(()) };
-        let Some(place) = self.reserve(topic) else { return Ok(()) };
+        let Some(caller) = settings.peers.iter().find(|director| director.id == peer) else { return Ok(()) };
+        let Some(permit) = self.reserve(topic) else { return Ok(()) };
         let (_, request) = reader.receive_parts(REQUEST_TIMEOUT).await?;
-        match ask(place, &settings, caller, request).await {
+        match ask(permit, &settings, caller, request).await {
             Some(answer) => writer.send_parts(Text::Plain, &answer).await,
             None => Ok(()),
         }
@@ -225,14 +232,14 @@ impl Calls {
 
 /// Passes a request to its handler, and waits for the answer.
 async fn ask(
-    place: mpsc::OwnedPermit<Call>,
+    permit: mpsc::OwnedPermit<Call>,
     settings: &Settings,
     caller: &Peer,
     request: Vec<u8>,
 ) -> Option<Vec<u8>> {
     let (reply, answer) = oneshot::channel();
     let pseudonyms = Pseudonyms::new(&settings.keys, &settings.cluster, caller.id);
-    place.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
+    permit.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
     answer.await.ok()
 }
 
@@ -241,12 +248,12 @@ async fn open(
     settings: &Settings,
     node: &Peer,
     first: Message,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(Vec<u8>, Reader, Writer), CallError> {
     let opened = async {
         let (mut reader, mut writer) = stream::connect(0, settings, node).await?;
         writer.send(&first).await?;
-        match timeout(patience, reader.receive()).await.map_err(|_| PeerError::Silent(patience))?? {
+        match reader.receive_within(timeout).await? {
             Message::Part { is_last: true, part } => Ok((part, reader, writer)),
             _ => Err(PeerError::Malformed),
         }

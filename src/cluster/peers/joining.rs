@@ -35,13 +35,13 @@ pub struct JoinStream(Box<tls::Stream>);
 impl JoinStream {
     pub async fn connect(
         mut stream: TcpStream,
-        own: &Identity,
+        identity: &Identity,
         director: KeyHash,
     ) -> Result<Self, CallError> {
         let handshake = async {
             stream.set_nodelay(true)?;
             stream.write_all(&Purpose::Join.magic()).await?;
-            Box::pin(tls::connect(&own.0, Verifier::Hash(director), stream)).await
+            Box::pin(tls::connect(&identity.0, Verifier::Hash(director), stream)).await
         };
         Ok(Self(handshake.await.map_err(PeerError::Io)?))
     }
@@ -50,7 +50,8 @@ impl JoinStream {
     pub async fn accept(stream: TcpStream, trust: &Trust) -> Option<(Self, [u8; 32])> {
         stream.set_nodelay(true).ok()?;
         let stream = Box::pin(tls::accept(&trust.own, Verifier::Any, stream)).await.ok()?;
-        let key = tls::parse_key(stream.get_ref().1.peer_certificates()?.first()?)?;
+        let (_, session) = stream.get_ref();
+        let key = tls::parse_key(session.peer_certificates()?.first()?)?;
         Some((Self(stream), key))
     }
 
@@ -58,8 +59,8 @@ impl JoinStream {
         Ok(send(&mut self.0, frame).await?)
     }
 
-    /// Receives a frame of at most `limit` bytes, which must begin within `patience`.
-    pub async fn receive(&mut self, limit: usize, patience: Duration) -> Result<Vec<u8>, CallError> {
-        Ok(receive(&mut self.0, limit, patience).await?)
+    /// Receives a frame of at most `limit` bytes, which must begin within `timeout`.
+    pub async fn receive(&mut self, limit: usize, timeout: Duration) -> Result<Vec<u8>, CallError> {
+        Ok(receive(&mut self.0, limit, timeout).await?)
     }
 }

@@ -39,6 +39,13 @@ struct Sources {
     settings: Option<Arc<Settings>>,
 }
 
+impl Sources {
+    fn trust(&self) -> Option<Trust> {
+        let (key, pins) = self.stored.clone()?;
+        Trust::new(key, pins, self.settings.as_ref()?)
+    }
+}
+
 impl KeyStore {
     /// Reads the pins, and writes nothing. Unusable files turn `lvsd apply` off.
     pub(super) fn open(directory: &Path, settings: &Settings) -> Self {
@@ -47,23 +54,24 @@ impl KeyStore {
             None
         });
         let store = Self { directory: Some(Arc::new(Mutex::new(directory.to_owned()))), ..Self::default() };
-        store.update(|it| *it = Sources { stored, settings: Some(Arc::new(settings.clone())) });
+        store.update(|sources| *sources = Sources { stored, settings: Some(Arc::new(settings.clone())) });
         store
     }
 
     /// Trusts the nodes that these settings add, and revokes the keys of the nodes that they lack.
     pub(super) fn configure(&self, settings: Arc<Settings>) {
-        self.update(|it| it.settings = Some(settings));
+        self.update(|sources| sources.settings = Some(settings));
     }
 
     fn update(&self, change: impl FnOnce(&mut Sources)) {
         // The sources stay locked, so that another thread cannot publish an older result later.
         self.sources.send_modify(|sources| {
             change(sources);
-            let both = sources.stored.clone().zip(sources.settings.as_ref());
-            let new = both.and_then(|((own, pins), settings)| Trust::new(own, pins, settings));
-            if self.trust.borrow().as_ref().map(|it| &it.pins) != new.as_ref().map(|it| &it.pins) {
-                self.trust.send_replace(new.map(Arc::new));
+            let trust = sources.trust();
+            let pins = trust.as_ref().map(|trust| &trust.pins);
+            let has_changed = self.trust.borrow().as_ref().map(|current| &current.pins) != pins;
+            if has_changed {
+                self.trust.send_replace(trust.map(Arc::new));
             }
         });
     }
@@ -75,11 +83,11 @@ impl KeyStore {
     pub(super) async fn pin(&self, pins: Pins, settings: Arc<Settings>) -> anyhow::Result<()> {
         let store = self.clone();
         self.access(move |directory| {
-            let own = Arc::new(read_key(directory)?);
-            Trust::new(Arc::clone(&own), pins.clone(), &settings)
+            let own_key = Arc::new(read_key(directory)?);
+            Trust::new(Arc::clone(&own_key), pins.clone(), &settings)
                 .context("the key of this node has just changed; try again")?;
             write_pins(directory, &pins)?;
-            store.update(|it| it.stored = Some((own, pins)));
+            store.update(|sources| sources.stored = Some((own_key, pins)));
             Ok(())
         })
         .await
@@ -90,7 +98,7 @@ impl KeyStore {
         self.access(move |directory| {
             let path = directory.join(PINS_FILE);
             remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
-            store.update(|it| it.stored = None);
+            store.update(|sources| sources.stored = None);
             Ok(File::open(directory)?.sync_all()?)
         })
         .await
@@ -114,7 +122,7 @@ impl KeyStore {
 /// Returns the public key of the node with this state directory. Creates a key if the file is missing or damaged.
 pub fn node_key(directory: &Path) -> anyhow::Result<[u8; 32]> {
     let path = directory.join(KEY_FILE);
-    if let Some(key) = read(&path)?.and_then(|it| NodeKey::parse(&it)) {
+    if let Some(key) = read(&path)?.and_then(|pkcs8| NodeKey::parse(&pkcs8)) {
         return Ok(key.public.0);
     }
     create_key(directory).with_context(|| format!("cannot write {}", path.display()))?;
@@ -123,9 +131,13 @@ pub fn node_key(directory: &Path) -> anyhow::Result<[u8; 32]> {
 
 /// Pins the keys that the nodes have in the configuration. This turns `lvsd apply` on for the next daemon with this state directory.
 pub fn pin_keys_of(directory: &Path, cluster: &Cluster) -> anyhow::Result<()> {
-    let own = read_key(directory)?.public.0;
-    ensure!(cluster.nodes.iter().any(|it| it.key == Some(own)), "[cluster] nodes lacks the key of this node");
-    let nodes = cluster.nodes.iter().filter_map(|it| Some((it.name.to_string(), Pin::new(it.role, it.key?))));
+    let own_key = read_key(directory)?.public.0;
+    ensure!(
+        cluster.nodes.iter().any(|node| node.key == Some(own_key)),
+        "[cluster] nodes lacks the key of this node"
+    );
+    let nodes =
+        cluster.nodes.iter().filter_map(|node| Some((node.name.to_string(), Pin::new(node.role, node.key?))));
     write_pins(directory, &Pins { cluster: cluster.name.to_string(), nodes: nodes.collect() })
 }
 
@@ -140,15 +152,15 @@ fn read_stored(directory: &Path, settings: &Settings) -> anyhow::Result<Option<(
     let Some(json) = read(&path)? else { return Ok(None) };
     let pins: Pins =
         serde_json::from_slice(&json).with_context(|| format!("{} is damaged", path.display()))?;
-    let own = Arc::new(read_key(directory)?);
-    Trust::new(Arc::clone(&own), pins.clone(), settings)
+    let own_key = Arc::new(read_key(directory)?);
+    Trust::new(Arc::clone(&own_key), pins.clone(), settings)
         .with_context(|| format!("{} is for another cluster, node or key", path.display()))?;
-    Ok(Some((own, pins)))
+    Ok(Some((own_key, pins)))
 }
 
 pub(super) fn read_key(directory: &Path) -> anyhow::Result<NodeKey> {
     let path = directory.join(KEY_FILE);
-    let key = read(&path)?.and_then(|it| NodeKey::parse(&it));
+    let key = read(&path)?.and_then(|pkcs8| NodeKey::parse(&pkcs8));
     key.with_context(|| format!("{} is missing or damaged", path.display()))
 }
 

@@ -46,13 +46,13 @@ impl LiveSettings {
     /// Waits until a node is no longer a member.
     pub(super) async fn until_removed(&self, node: &Peer) {
         let mut changes = self.0.subscribe();
-        drop(changes.wait_for(|it| !it.other_nodes().any(|other| other.is_same(node))).await);
+        let _ = changes.wait_for(|settings| !settings.other_nodes().any(|other| other.is_same(node))).await;
     }
 
     /// Waits until a key that a stream uses is no longer valid.
     pub(in crate::cluster) async fn until_revoked(&self, used: KeyRing) {
         let mut changes = self.0.subscribe();
-        drop(changes.wait_for(|it| !it.keys.includes(&used)).await);
+        let _ = changes.wait_for(|settings| !settings.keys.includes(&used)).await;
     }
 
     /// Runs a task for each other director while it is a member, and calls `forget` after its removal. Ends when a task ends.
@@ -61,23 +61,23 @@ impl LiveSettings {
         run: impl Fn(Self, Peer) -> F,
         forget: impl Fn(&Peer),
     ) -> anyhow::Result<()> {
-        let (mut changes, mut tasks) = (self.0.subscribe(), JoinSet::new());
+        let mut changes = self.0.subscribe();
+        let mut tasks = JoinSet::new();
         let mut running: Vec<(Peer, AbortHandle)> = Vec::new();
         loop {
             let settings = Arc::clone(&changes.borrow_and_update());
-            running.retain(|(peer, task)| {
-                let stays = settings.peers.iter().any(|it| it.is_same(peer));
-                if !stays {
-                    task.abort();
-                    forget(peer);
-                }
-                stays
-            });
+            let has_left = |peer: &Peer| !settings.peers.iter().any(|member| member.is_same(peer));
+            for (peer, task) in running.extract_if(.., |(peer, _)| has_left(peer)) {
+                task.abort();
+                forget(&peer);
+            }
             for peer in &settings.peers {
-                if !running.iter().any(|(it, _)| it.is_same(peer)) {
-                    running.push((peer.clone(), tasks.spawn(run(self.clone(), peer.clone()))));
+                if !running.iter().any(|(other, _)| other.is_same(peer)) {
+                    let task = tasks.spawn(run(self.clone(), peer.clone()));
+                    running.push((peer.clone(), task));
                 }
             }
+
             tokio::select! {
                 result = changes.changed() => result?,
                 Some(ended) = tasks.join_next() => match ended {

@@ -132,49 +132,103 @@ pub(in crate::cluster) enum Message {
     Moved { vip: VipId, to: NodeId, synced: u64, total: u64, is_lower_bound: bool },
 }
 
+/// The first byte of each message.
+mod kind {
+    pub(super) const SUBSCRIBE: u8 = 0;
+    pub(super) const RECORDS: u8 = 1;
+    pub(super) const COPY_COMPLETE: u8 = 2;
+    pub(super) const OWNED: u8 = 3;
+    pub(super) const SYNCED: u8 = 4;
+    pub(super) const HAND_OVER: u8 = 5;
+    pub(super) const HANDED_OVER: u8 = 6;
+    pub(super) const RECEIVED: u8 = 7;
+    pub(super) const MOVED: u8 = 8;
+    pub(super) const REMAINING: u8 = 9;
+    pub(super) const FLOWS: u8 = 10;
+    pub(super) const SUBSCRIBE_SUMMARIES: u8 = 11;
+    pub(super) const PART: u8 = 12;
+    pub(super) const CALL: u8 = 13;
+    pub(super) const SUBSCRIBE_REPORTS: u8 = 14;
+    pub(super) const REPORT_PART: u8 = 15;
+    pub(super) const INVENTORY: u8 = 16;
+    pub(super) const COMPARE: u8 = 17;
+    pub(super) const ACTIVE: u8 = 18;
+    pub(super) const DETAILED_FLOWS: u8 = 19;
+    pub(super) const USAGE_CALL: u8 = 20;
+    pub(super) const KEY_CALL: u8 = 21;
+    pub(super) const ENCRYPTED_CALL: u8 = 22;
+    pub(super) const OFFER_POLY1305: u8 = 23;
+    pub(super) const USE_POLY1305: u8 = 24;
+    pub(super) const COPY_INCOMPLETE: u8 = 25;
+    pub(super) const RECALL: u8 = 26;
+    pub(super) const RECALLED: u8 = 27;
+    pub(super) const TRANSLATIONS: u8 = 28;
+    pub(super) const LOCAL: u8 = 29;
+    pub(super) const ENDED: u8 = 30;
+}
+
+// The role of a flow in FTP.
+const NO_FTP: u8 = 0;
+const FTP_CONTROL: u8 = 1;
+const FTP_DATA: u8 = 2;
+
+// The mode of the transfer that an FTP control connection expects.
+const FTP_PASSIVE: u8 = 1;
+const FTP_ACTIVE: u8 = 2;
+
 impl Message {
     pub(in crate::cluster) fn encode(&self) -> Vec<u8> {
-        let vip = |vip: &VipId| vip.bits().to_be_bytes();
+        let vip_bytes = |vip: &VipId| vip.bits().to_be_bytes();
         match self {
-            Self::Subscribe => vec![0],
-            Self::Records(records) => [&[1], &records[..]].concat(),
-            Self::Remaining(records) => [&[9], &records[..]].concat(),
-            Self::Inventory(records) => [&[16], &records[..]].concat(),
-            Self::Compare(vips) => [vec![17], vips.iter().flat_map(vip).collect()].concat(),
-            Self::Flows(flows) => encode_list(10, flows, append_flow),
-            Self::DetailedFlows(flows) => encode_list(19, flows, append_detailed_flow),
-            Self::Translations(flows) => encode_list(28, flows, append_detailed_flow),
-            Self::Ended(connections) => encode_list(30, connections, append_ended),
-            Self::SubscribeSummaries => vec![11],
-            Self::Call => vec![13],
-            Self::UsageCall => vec![20],
-            Self::KeyCall => vec![21],
-            Self::EncryptedCall => vec![22],
-            Self::OfferPoly1305 => vec![23],
-            Self::UsePoly1305 => vec![24],
-            Self::SubscribeReports => vec![14],
-            Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
-            Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
-            Self::CopyComplete => vec![2],
-            Self::CopyIncomplete => vec![25],
-            Self::Recall(vips) => [vec![26], vips.iter().flat_map(vip).collect()].concat(),
-            Self::Recalled(records) => [&[27], &records[..]].concat(),
+            Self::Subscribe => vec![kind::SUBSCRIBE],
+            Self::Records(records) => [&[kind::RECORDS], &records[..]].concat(),
+            Self::Remaining(records) => [&[kind::REMAINING], &records[..]].concat(),
+            Self::Inventory(records) => [&[kind::INVENTORY], &records[..]].concat(),
+            Self::Compare(vips) => [vec![kind::COMPARE], vips.iter().flat_map(vip_bytes).collect()].concat(),
+            Self::Flows(flows) => encode_list(kind::FLOWS, flows, append_flow),
+            Self::DetailedFlows(flows) => encode_list(kind::DETAILED_FLOWS, flows, append_detailed_flow),
+            Self::Translations(flows) => encode_list(kind::TRANSLATIONS, flows, append_detailed_flow),
+            Self::Ended(connections) => encode_list(kind::ENDED, connections, append_ended),
+            Self::SubscribeSummaries => vec![kind::SUBSCRIBE_SUMMARIES],
+            Self::Call => vec![kind::CALL],
+            Self::UsageCall => vec![kind::USAGE_CALL],
+            Self::KeyCall => vec![kind::KEY_CALL],
+            Self::EncryptedCall => vec![kind::ENCRYPTED_CALL],
+            Self::OfferPoly1305 => vec![kind::OFFER_POLY1305],
+            Self::UsePoly1305 => vec![kind::USE_POLY1305],
+            Self::SubscribeReports => vec![kind::SUBSCRIBE_REPORTS],
+            Self::ReportPart { is_last, part } => {
+                [&[kind::REPORT_PART, u8::from(*is_last)], &part[..]].concat()
+            }
+            Self::Part { is_last, part } => [&[kind::PART, u8::from(*is_last)], &part[..]].concat(),
+            Self::CopyComplete => vec![kind::COPY_COMPLETE],
+            Self::CopyIncomplete => vec![kind::COPY_INCOMPLETE],
+            Self::Recall(vips) => [vec![kind::RECALL], vips.iter().flat_map(vip_bytes).collect()].concat(),
+            Self::Recalled(records) => [&[kind::RECALLED], &records[..]].concat(),
             Self::Owned { total, vips } => {
-                let vips: Vec<u8> = vips.iter().flat_map(vip).collect();
-                [&[3], &total.to_be_bytes()[..], &vips].concat()
+                let vips: Vec<u8> = vips.iter().flat_map(vip_bytes).collect();
+                [&[kind::OWNED], &total.to_be_bytes()[..], &vips].concat()
             }
-            Self::Synced(connections) => [&[4], &connections.to_be_bytes()[..]].concat(),
-            Self::Active(connections) => [&[18], &connections.to_be_bytes()[..]].concat(),
-            Self::Local(connections) => [&[29], &connections.to_be_bytes()[..]].concat(),
-            Self::HandOver(id) => [&[5], &vip(id)[..]].concat(),
-            Self::HandedOver(id) => [&[6], &vip(id)[..]].concat(),
-            Self::Received { vip: id, connections } => {
-                [&[7], &vip(id)[..], &connections.to_be_bytes()].concat()
+            Self::Synced(connections) => [&[kind::SYNCED], &connections.to_be_bytes()[..]].concat(),
+            Self::Active(connections) => [&[kind::ACTIVE], &connections.to_be_bytes()[..]].concat(),
+            Self::Local(connections) => [&[kind::LOCAL], &connections.to_be_bytes()[..]].concat(),
+            Self::HandOver(vip) => [&[kind::HAND_OVER], &vip_bytes(vip)[..]].concat(),
+            Self::HandedOver(vip) => [&[kind::HANDED_OVER], &vip_bytes(vip)[..]].concat(),
+            Self::Received { vip, connections } => {
+                [&[kind::RECEIVED], &vip_bytes(vip)[..], &connections.to_be_bytes()].concat()
             }
-            Self::Moved { vip: id, to, synced, total, is_lower_bound } => {
+            Self::Moved { vip, to, synced, total, is_lower_bound } => {
                 let to = u8::try_from(to.index()).unwrap_or(u8::MAX);
                 let flag: &[u8] = if *is_lower_bound { &[1] } else { &[] };
-                [&[8], &vip(id)[..], &[to], &synced.to_be_bytes(), &total.to_be_bytes(), flag].concat()
+                [
+                    &[kind::MOVED],
+                    &vip_bytes(vip)[..],
+                    &[to],
+                    &synced.to_be_bytes(),
+                    &total.to_be_bytes(),
+                    flag,
+                ]
+                .concat()
             }
         }
     }
@@ -187,22 +241,22 @@ impl Message {
     /// Decodes a message from another director. Returns `None` if the body is malformed.
     pub(in crate::cluster) fn decode(mut body: Vec<u8>) -> Option<Self> {
         let (kind, fields) = body.split_first()?;
-        let mut reader = Reader(fields);
-        let message = match kind {
-            0 => Self::Subscribe,
-            1 => return Some(Self::Records(body.split_off(1))),
-            9 => return Some(Self::Remaining(body.split_off(1))),
-            16 => return Some(Self::Inventory(body.split_off(1))),
-            2 => Self::CopyComplete,
-            25 => Self::CopyIncomplete,
-            26 => Self::Recall(reader.vips()?),
-            27 => return Some(Self::Recalled(body.split_off(1))),
-            3 => Self::Owned { total: reader.u64()?, vips: reader.vips()? },
-            4 => Self::Synced(reader.u64()?),
-            5 => Self::HandOver(reader.vip()?),
-            6 => Self::HandedOver(reader.vip()?),
-            7 => Self::Received { vip: reader.vip()?, connections: reader.u64()? },
-            8 => {
+        let mut reader = Reader { unread: fields };
+        let message = match *kind {
+            kind::SUBSCRIBE => Self::Subscribe,
+            kind::RECORDS => return Some(Self::Records(body.split_off(1))),
+            kind::REMAINING => return Some(Self::Remaining(body.split_off(1))),
+            kind::INVENTORY => return Some(Self::Inventory(body.split_off(1))),
+            kind::COPY_COMPLETE => Self::CopyComplete,
+            kind::COPY_INCOMPLETE => Self::CopyIncomplete,
+            kind::RECALL => Self::Recall(reader.vips()?),
+            kind::RECALLED => return Some(Self::Recalled(body.split_off(1))),
+            kind::OWNED => Self::Owned { total: reader.u64()?, vips: reader.vips()? },
+            kind::SYNCED => Self::Synced(reader.u64()?),
+            kind::HAND_OVER => Self::HandOver(reader.vip()?),
+            kind::HANDED_OVER => Self::HandedOver(reader.vip()?),
+            kind::RECEIVED => Self::Received { vip: reader.vip()?, connections: reader.u64()? },
+            kind::MOVED => {
                 let vip = reader.vip()?;
                 let [to] = reader.array()?;
                 let to = NodeId::new(to.into())?;
@@ -214,38 +268,27 @@ impl Message {
                     is_lower_bound: reader.array() == Some([1]),
                 }
             }
-            10 => {
-                let count = reader.0.len() / FLOW_BYTES;
-                Self::Flows((0..count).map(|_| reader.flow()).collect::<Option<_>>()?)
-            }
-            11 => Self::SubscribeSummaries,
-            12 | 15 => {
-                let ([is_last], part) = reader.0.split_first_chunk()?;
-                let (is_last, part) = (*is_last != 0, part.to_vec());
-                return Some(if *kind == 12 {
-                    Self::Part { is_last, part }
-                } else {
-                    Self::ReportPart { is_last, part }
-                });
-            }
-            13 => Self::Call,
-            20 => Self::UsageCall,
-            21 => Self::KeyCall,
-            22 => Self::EncryptedCall,
-            23 => Self::OfferPoly1305,
-            24 => Self::UsePoly1305,
-            14 => Self::SubscribeReports,
-            17 => Self::Compare(reader.vips()?),
-            18 => Self::Active(reader.u64()?),
-            19 => Self::DetailedFlows(reader.detailed_flows()?),
-            30 => {
-                let count = reader.0.len() / ENDED_BYTES;
-                Self::Ended((0..count).map(|_| reader.ended()).collect::<Option<_>>()?)
-            }
-            29 => Self::Local(reader.u64()?),
-            28 => Self::Translations(reader.detailed_flows()?),
+            kind::FLOWS => Self::Flows(reader.list(FLOW_BYTES, Reader::flow)?),
+            kind::SUBSCRIBE_SUMMARIES => Self::SubscribeSummaries,
+            kind::PART => Self::Part { is_last: reader.flag()?, part: reader.unread.to_vec() },
+            kind::REPORT_PART => Self::ReportPart { is_last: reader.flag()?, part: reader.unread.to_vec() },
+            kind::CALL => Self::Call,
+            kind::USAGE_CALL => Self::UsageCall,
+            kind::KEY_CALL => Self::KeyCall,
+            kind::ENCRYPTED_CALL => Self::EncryptedCall,
+            kind::OFFER_POLY1305 => Self::OfferPoly1305,
+            kind::USE_POLY1305 => Self::UsePoly1305,
+            kind::SUBSCRIBE_REPORTS => Self::SubscribeReports,
+            kind::COMPARE => Self::Compare(reader.vips()?),
+            kind::ACTIVE => Self::Active(reader.u64()?),
+            kind::DETAILED_FLOWS => Self::DetailedFlows(reader.detailed_flows()?),
+            kind::ENDED => Self::Ended(reader.list(ENDED_BYTES, Reader::ended)?),
+            kind::LOCAL => Self::Local(reader.u64()?),
+            kind::TRANSLATIONS => Self::Translations(reader.detailed_flows()?),
             _ => return None,
         };
+
+        // Later releases may append fields to a message of fixed length. After a list, remaining bytes are an error.
         let is_list = matches!(
             message,
             Self::Owned { .. }
@@ -256,7 +299,7 @@ impl Message {
                 | Self::Compare(_)
                 | Self::Recall(_)
         );
-        (reader.0.is_empty() || !is_list).then_some(message)
+        (reader.unread.is_empty() || !is_list).then_some(message)
     }
 }
 
@@ -288,16 +331,16 @@ fn append_detailed_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
     bytes.push(flow.is_closed.into());
     match flow.ftp {
         Some(FtpFlow::Control { offsets, expectation }) => {
-            bytes.push(1);
+            bytes.push(FTP_CONTROL);
             bytes.extend(offsets.into_iter().flatten().flat_map(u32::to_be_bytes));
             if let Some(expectation) = expectation {
-                bytes.push(if expectation.is_active { 2 } else { 1 });
+                bytes.push(if expectation.is_active { FTP_ACTIVE } else { FTP_PASSIVE });
                 bytes.extend(expectation.announced_port.to_be_bytes());
                 bytes.extend(expectation.listening_port.to_be_bytes());
             }
         }
         Some(FtpFlow::Data { client, service }) => {
-            bytes.push(2);
+            bytes.push(FTP_DATA);
             append_address(bytes, client);
             append_address(bytes, service);
         }
@@ -315,13 +358,26 @@ fn append_address(bytes: &mut Vec<u8>, address: SocketAddr) {
     bytes.extend(address.port().to_be_bytes());
 }
 
-struct Reader<'a>(&'a [u8]);
+struct Reader<'a> {
+    unread: &'a [u8],
+}
 
 impl Reader<'_> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (field, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
+        let (field, rest) = self.unread.split_first_chunk()?;
+        self.unread = rest;
         Some(*field)
+    }
+
+    fn flag(&mut self) -> Option<bool> {
+        let [byte] = self.array()?;
+        Some(byte != 0)
+    }
+
+    /// Reads as many whole items as remain.
+    fn list<T>(&mut self, item_bytes: usize, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let count = self.unread.len() / item_bytes;
+        (0..count).map(|_| read(self)).collect()
     }
 
     fn u64(&mut self) -> Option<u64> {
@@ -343,24 +399,24 @@ impl Reader<'_> {
     }
 
     fn detailed_flows(&mut self) -> Option<Vec<ServiceFlow>> {
-        let count = self.0.len() / (FLOW_BYTES + DETAIL_BYTES);
-        (0..count).map(|_| self.detailed_flow()).collect()
+        self.list(FLOW_BYTES + DETAIL_BYTES, Self::detailed_flow)
     }
 
     fn detailed_flow(&mut self) -> Option<ServiceFlow> {
-        let (flow, details) = (self.flow()?, self.array::<DETAIL_BYTES>()?);
-        let mut details = Reader(&details);
+        let flow = self.flow()?;
+        let detail_bytes = self.array::<DETAIL_BYTES>()?;
+        let mut details = Reader { unread: &detail_bytes };
         let [is_closed, role] = details.array()?;
         let ftp = match role {
-            0 => None,
-            1 => {
+            NO_FTP => None,
+            FTP_CONTROL => {
                 let mut offsets = [[0; 3]; 2];
                 for offset in offsets.as_flattened_mut() {
                     *offset = u32::from_be_bytes(details.array()?);
                 }
                 Some(FtpFlow::Control { offsets, expectation: details.expectation() })
             }
-            2 => {
+            FTP_DATA => {
                 Some(FtpFlow::Data { client: details.socket_address()?, service: details.socket_address()? })
             }
             _ => return None,
@@ -376,9 +432,9 @@ impl Reader<'_> {
     }
 
     fn expectation(&mut self) -> Option<Expectation> {
-        let [mode @ (1 | 2)] = self.array()? else { return None };
+        let [mode @ (FTP_PASSIVE | FTP_ACTIVE)] = self.array()? else { return None };
         Some(Expectation {
-            is_active: mode == 2,
+            is_active: mode == FTP_ACTIVE,
             announced_port: self.array().map(u16::from_be_bytes)?,
             listening_port: self.array().map(u16::from_be_bytes)?,
         })
@@ -390,7 +446,7 @@ impl Reader<'_> {
     }
 
     fn vips(&mut self) -> Option<Vec<VipId>> {
-        let count = self.0.len() / size_of::<u32>();
+        let count = self.unread.len() / size_of::<u32>();
         (0..count.min(MAX_VIPS)).map(|_| self.vip()).collect()
     }
 
@@ -417,7 +473,8 @@ mod tests {
 
     #[test]
     fn messages_are_read_as_they_were_written() {
-        let (vip, to) = (VipId::of("web"), NodeId::new(2).unwrap());
+        let vip = VipId::of("web");
+        let to = NodeId::new(2).unwrap();
         let flow = |addresses: [&str; 4]| {
             let [client, service, realserver, source] = addresses.map(|address| address.parse().unwrap());
             ServiceFlow {

@@ -69,7 +69,9 @@ impl Handlers {
         admits: Box<dyn Fn(IpAddr) -> bool + Send + Sync>,
     ) -> Strangers {
         let (queue, streams) = mpsc::channel(MAX_WAITING);
-        self.0.send_modify(|all| drop(all.insert(purpose, Handler { admits, queue })));
+        self.0.send_modify(|handlers| {
+            handlers.insert(purpose, Handler { admits, queue });
+        });
         Strangers(streams)
     }
 
@@ -79,15 +81,19 @@ impl Handlers {
 
     /// Takes a connection that begins with a magic. Returns any other connection unread.
     pub(super) async fn dispatch(&self, mut stream: TcpStream) -> io::Result<Option<TcpStream>> {
-        let (from, mut magic) = (stream.peer_addr()?.ip(), [0; 8]);
+        let from = stream.peer_addr()?.ip();
+        let mut magic = [0; 8];
         timeout(CONNECT_TIMEOUT, stream.peek(&mut magic)).await??;
-        let Some(purpose) = [Purpose::Join, Purpose::Inquiry].into_iter().find(|it| it.magic() == magic)
+        let Some(purpose) =
+            [Purpose::Join, Purpose::Inquiry].into_iter().find(|purpose| purpose.magic() == magic)
         else {
             return Ok(Some(stream));
         };
         stream.read_exact(&mut magic).await?;
-        if let Some(handler) = self.0.borrow().get(&purpose).filter(|it| (it.admits)(from)) {
-            drop(handler.queue.try_send(stream.into_std()?));
+        if let Some(handler) = self.0.borrow().get(&purpose)
+            && (handler.admits)(from)
+        {
+            let _ = handler.queue.try_send(stream.into_std()?);
         }
         Ok(None)
     }

@@ -82,21 +82,26 @@ impl Reader {
                 }
                 return Ok(message);
             }
-            if self.stream.read_buf(&mut self.received).await? == 0 {
+
+            let length = self.stream.read_buf(&mut self.received).await?;
+            if length == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
         }
     }
 
-    /// Reassembles the JSON text that [`Writer::send_parts`] has sent in fragments. Fails if the other director is silent for `patience`.
+    pub(super) async fn receive_within(&mut self, limit: Duration) -> Result<Message, PeerError> {
+        timeout(limit, self.receive()).await.map_err(|_| PeerError::Silent(limit))?
+    }
+
+    /// Reassembles the JSON text that [`Writer::send_parts`] has sent in fragments. Fails if the other director is silent for `max_silence`.
     pub(in crate::cluster) async fn receive_parts(
         &mut self,
-        patience: Duration,
+        max_silence: Duration,
     ) -> Result<(Text, Vec<u8>), PeerError> {
         let mut bytes = Vec::new();
         loop {
-            let message =
-                timeout(patience, self.receive()).await.map_err(|_| PeerError::Silent(patience))??;
+            let message = self.receive_within(max_silence).await?;
             let (kind, is_last, part) = match message {
                 Message::Part { is_last, part } => (Text::Plain, is_last, part),
                 Message::ReportPart { is_last, part } => (Text::Report, is_last, part),
@@ -132,7 +137,8 @@ impl Writer {
     pub(in crate::cluster) async fn send_parts(&mut self, kind: Text, text: &[u8]) -> Result<(), PeerError> {
         let mut parts = text.chunks(MAX_PART).peekable();
         while let Some(part) = parts.next() {
-            let (is_last, part) = (parts.peek().is_none(), part.to_vec());
+            let is_last = parts.peek().is_none();
+            let part = part.to_vec();
             let message = match kind {
                 Text::Plain => Message::Part { is_last, part },
                 Text::Report => Message::ReportPart { is_last, part },
@@ -154,12 +160,12 @@ impl Writer {
 }
 
 /// Listens for other directors on one link.
-pub(in crate::cluster) fn listen(settings: &Settings, own: IpAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address((own, 0).into()), Type::STREAM, Some(Protocol::TCP))?;
+pub(in crate::cluster) fn listen(settings: &Settings, local: IpAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address((local, 0).into()), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.set_tcp_mss(MAX_SEGMENT)?;
-    socket.bind(&SocketAddr::new(own, settings.port).into())?;
+    socket.bind(&SocketAddr::new(local, settings.port).into())?;
     socket.listen(16)?;
     TcpListener::from_std(socket.into())
 }
@@ -173,8 +179,9 @@ pub(in crate::cluster) async fn connect(
     let mut result = Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into());
     let links = settings.own.iter().zip(&peer.links);
     let count = links.len();
-    for (own, other) in links.cycle().skip(first % count.max(1)).take(count) {
-        result = connect_on(settings, peer.id, [*own, *other]).await;
+    let start = first % count.max(1);
+    for (local, remote) in links.cycle().skip(start).take(count) {
+        result = connect_on(settings, peer.id, *local, *remote).await;
         if result.is_ok() {
             break;
         }
@@ -185,13 +192,14 @@ pub(in crate::cluster) async fn connect(
 async fn connect_on(
     settings: &Settings,
     peer: NodeId,
-    [own, other]: [IpAddr; 2],
+    local: IpAddr,
+    remote: IpAddr,
 ) -> Result<(Reader, Writer), PeerError> {
-    let socket = if own.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if local.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     SockRef::from(&socket).set_tcp_mss(MAX_SEGMENT)?;
-    socket.bind(SocketAddr::new(own, 0))?;
+    socket.bind(SocketAddr::new(local, 0))?;
     within_time(async {
-        let mut stream = socket.connect(SocketAddr::new(other, settings.port)).await?;
+        let mut stream = socket.connect(SocketAddr::new(remote, settings.port)).await?;
         let greeting = greeting(settings, peer)?;
         stream.write_all(&greeting.encode()).await?;
         let answer = read_greeting(&mut stream).await?;
@@ -206,12 +214,12 @@ pub(in crate::cluster) async fn accept(
     mut stream: TcpStream,
 ) -> Result<(NodeId, Message, Reader, Writer), PeerError> {
     within_time(async {
-        let other = read_greeting(&mut stream).await?;
-        let greeting = greeting(settings, other.sender)?;
+        let peer_greeting = read_greeting(&mut stream).await?;
+        let greeting = greeting(settings, peer_greeting.sender)?;
         stream.write_all(&greeting.encode()).await?;
-        let (mut reader, writer) = begin(settings, stream, &greeting, &other)?;
+        let (mut reader, writer) = begin(settings, stream, &greeting, &peer_greeting)?;
         let first = reader.receive().await?;
-        Ok((other.sender, first, reader, writer))
+        Ok((peer_greeting.sender, first, reader, writer))
     })
     .await
 }
@@ -234,27 +242,27 @@ async fn read_greeting(stream: &mut TcpStream) -> Result<Greeting, PeerError> {
 fn begin(
     settings: &Settings,
     stream: TcpStream,
-    own: &Greeting,
-    other: &Greeting,
+    own_greeting: &Greeting,
+    peer_greeting: &Greeting,
 ) -> Result<(Reader, Writer), PeerError> {
-    if !settings.other_nodes().any(|node| node.id == other.sender) {
+    if !settings.other_nodes().any(|node| node.id == peer_greeting.sender) {
         return Err(StreamError::Stranger.into());
     }
-    let (sealer, opener) = own.begin(other, &settings.keys)?;
+    let (sealer, opener) = own_greeting.begin(peer_greeting, &settings.keys)?;
     stream.set_nodelay(true)?;
     prefer_other_traffic(&stream);
     let (reader, writer) = stream.into_split();
-    let keys = other.used_keys(&settings.keys);
+    let keys = peer_greeting.used_keys(&settings.keys);
     Ok((Reader { stream: reader, opener, received: Vec::new(), keys }, Writer { stream: writer, sealer }))
 }
 
 /// Lets heartbeats overtake this connection. It works without this, but heartbeats can then be late.
 fn prefer_other_traffic(stream: &TcpStream) {
     let socket = SockRef::from(stream);
-    match stream.local_addr() {
-        Ok(SocketAddr::V4(_)) => drop(socket.set_tos_v4(BULK)),
-        _ => drop(socket.set_tclass_v6(BULK)),
-    }
+    let _ = match stream.local_addr() {
+        Ok(SocketAddr::V4(_)) => socket.set_tos_v4(BULK),
+        _ => socket.set_tclass_v6(BULK),
+    };
     let _ = nix::sys::socket::setsockopt(stream, MaxPacingRate, &MAX_RATE);
 }
 

@@ -33,8 +33,7 @@ type Json = Arc<[u8]>;
 #[derive(Clone, Debug, Default)]
 pub struct Summaries {
     own_summary: watch::Sender<Json>,
-    /// This director's report to its peers, and when the event loop last published it.
-    own_report: watch::Sender<(PeerReport, Option<Instant>)>,
+    own_report: watch::Sender<PublishedReport>,
     /// The status summary of each peer, with the time of its arrival.
     received: watch::Sender<BTreeMap<NodeId, (Json, Timestamp)>>,
     peer_reports: watch::Sender<BTreeMap<NodeId, PeerReport>>,
@@ -42,13 +41,22 @@ pub struct Summaries {
     link_failures: watch::Sender<BTreeMap<(NodeId, usize), u64>>,
 }
 
+/// This director's report to its peers.
+#[derive(Clone, Debug, Default)]
+struct PublishedReport {
+    report: PeerReport,
+    /// When the event loop last published the report.
+    at: Option<Instant>,
+}
+
 impl Summaries {
     /// Sends this director's report to all peers if it has changed, or needs a refresh.
     pub fn publish_report(&self, report: PeerReport) {
-        self.own_report.send_if_modified(|(known, at)| {
-            let is_due = *known != report || at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
+        self.own_report.send_if_modified(|published| {
+            let is_due =
+                published.report != report || published.at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
             if is_due {
-                (*known, *at) = (report, Some(Instant::now()));
+                *published = PublishedReport { report, at: Some(Instant::now()) };
             }
             is_due
         });
@@ -60,7 +68,7 @@ impl Summaries {
         if self.own_summary.receiver_count() == 0 {
             return;
         }
-        let report = PeerReport { health: None, ..self.own_report.borrow().0.clone() };
+        let report = PeerReport { health: None, ..self.own_report.borrow().report.clone() };
         let summary = encode(report);
         if summary.len() > MAX_TEXT && self.own_summary.borrow().len() <= MAX_TEXT {
             tracing::warn!(
@@ -85,14 +93,14 @@ impl Summaries {
     /// Ends the stream from a peer if it uses a link on which heartbeats have stopped. An idle stream would not notice the failure, and
     /// the peer's last report would count as current for up to 30 seconds, even after a reboot.
     pub fn on_link_down(&self, peer: NodeId, link: LinkId) {
-        self.link_failures.send_modify(|all| *all.entry((peer, link.0.into())).or_default() += 1);
+        self.link_failures.send_modify(|counts| *counts.entry((peer, link.0.into())).or_default() += 1);
     }
 
     /// Waits for the next failure of a link.
     async fn link_failure(&self, peer: NodeId, link: usize) -> PeerError {
         let mut failures = self.link_failures.subscribe();
-        let known = failures.borrow().get(&(peer, link)).copied();
-        drop(failures.wait_for(|all| all.get(&(peer, link)).copied() != known).await);
+        let count_before = failures.borrow().get(&(peer, link)).copied();
+        let _ = failures.wait_for(|counts| counts.get(&(peer, link)).copied() != count_before).await;
         io::Error::from(io::ErrorKind::NetworkDown).into()
     }
 
@@ -107,22 +115,30 @@ impl Summaries {
         mut reader: Reader,
         mut writer: Writer,
     ) -> Result<Infallible, PeerError> {
-        let (mut summaries, mut reports) = (self.own_summary.subscribe(), self.own_report.subscribe());
-        if reports.borrow().1.is_some_and(|at| at.elapsed() < SILENCE_TIMEOUT) {
+        let mut summaries = self.own_summary.subscribe();
+        let mut reports = self.own_report.subscribe();
+        // A new peer gets the current report at once, unless it has expired.
+        if reports.borrow().at.is_some_and(|at| at.elapsed() < SILENCE_TIMEOUT) {
             reports.mark_changed();
         }
-        let (mut next_summary, mut next_report, mut wants_reports) = (Instant::now(), Instant::now(), false);
+
+        let mut next_summary = Instant::now();
+        let mut next_report = Instant::now();
+        let mut wants_reports = false;
         loop {
             tokio::select! {
-                message = reader.receive(), if !wants_reports => wants_reports = message? == Message::SubscribeReports,
-                (report, _) = next_change(&mut reports, next_report), if wants_reports => {
+                message = reader.receive(), if !wants_reports => {
+                    wants_reports = message? == Message::SubscribeReports;
+                }
+                PublishedReport { report, .. } = next_change(&mut reports, next_report), if wants_reports => {
                     writer.send_parts(Text::Report, &serde_json::to_vec(&report).unwrap_or_default()).await?;
                     next_report = Instant::now() + REPORT_INTERVAL;
                 }
                 summary = next_change(&mut summaries, next_summary) => {
                     // Send `null` instead of an oversized status summary: the peer would close the stream, and so lose this director's
                     // report too.
-                    writer.send_parts(Text::Plain, if summary.len() > MAX_TEXT { b"null" } else { &summary }).await?;
+                    let json: &[u8] = if summary.len() > MAX_TEXT { b"null" } else { &summary };
+                    writer.send_parts(Text::Plain, json).await?;
                     next_summary = Instant::now() + INTERVAL;
                 }
             }
@@ -135,30 +151,34 @@ impl Summaries {
     }
 
     fn forget(&self, peer: &Peer) {
-        self.received.send_if_modified(|all| all.remove(&peer.id).is_some());
-        self.peer_reports.send_if_modified(|all| all.remove(&peer.id).is_some());
+        self.received.send_if_modified(|by_peer| by_peer.remove(&peer.id).is_some());
+        self.peer_reports.send_if_modified(|by_peer| by_peer.remove(&peer.id).is_some());
     }
 
     /// Receives one peer's status summaries and reports, and reconnects whenever the stream ends.
     async fn receive(self, live: LiveSettings, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
-            let (settings, next_attempt) = (live.get(), Instant::now() + INTERVAL);
-            let result = async {
+            let settings = live.get();
+            let next_attempt = Instant::now() + INTERVAL;
+            let session = async {
                 let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
                 writer.send(&Message::SubscribeReports).await?;
-                let (address, keys) = (reader.peer_address()?, reader.keys.clone());
-                first_link = peer.links.iter().position(|it| *it == address).unwrap_or_default();
+                let address = reader.peer_address()?;
+                let keys = reader.keys.clone();
+                first_link = peer.links.iter().position(|link| *link == address).unwrap_or_default();
                 tokio::select! {
                     result = self.read(peer.id, reader) => result,
                     error = self.link_failure(peer.id, first_link) => Err(error),
                     () = live.until_revoked(keys) => Err(PeerError::Revoked),
                 }
             };
-            let Err(error) = result.await;
+            let Err(error) = session.await;
+
             tracing::debug!(%error, peer = peer.name, "no summaries of the status");
             self.forget(&peer);
+            // The next attempt begins with the link after the one that has failed.
             first_link += 1;
             sleep_until(next_attempt).await;
         }
@@ -173,11 +193,15 @@ impl Summaries {
             sends_reports |= kind == Text::Report;
             if kind == Text::Report || !sends_reports {
                 let report: PeerReport = serde_json::from_slice(&json).map_err(|_| PeerError::Malformed)?;
-                self.peer_reports
-                    .send_if_modified(|all| all.insert(peer, report.clone()).unwrap_or_default() != report);
+                self.peer_reports.send_if_modified(|reports| {
+                    let previous = reports.insert(peer, report.clone()).unwrap_or_default();
+                    previous != report
+                });
             }
             if kind == Text::Plain {
-                self.received.send_modify(|all| drop(all.insert(peer, (json.into(), Timestamp::now()))));
+                self.received.send_modify(|summaries| {
+                    summaries.insert(peer, (json.into(), Timestamp::now()));
+                });
             }
         }
     }
@@ -187,7 +211,7 @@ impl Summaries {
 async fn next_change<T: Clone>(values: &mut watch::Receiver<T>, earliest: Instant) -> T {
     sleep_until(earliest).await;
     // The watch channel cannot close: its sender lives as long as the `Summaries` of the caller.
-    drop(values.changed().await);
+    let _ = values.changed().await;
     values.borrow_and_update().clone()
 }
 
@@ -250,7 +274,8 @@ mod tests {
             super::super::Calls::default(),
             serve,
         ));
-        let (settings, receiver) = (settings(1, port), Summaries::default());
+        let settings = settings(1, port);
+        let receiver = Summaries::default();
         tokio::spawn(receiver.clone().receive(Settings::clone(&settings).into(), settings.peers[0].clone()));
         while sender.own_summary.receiver_count() == 0 {
             sleep(Duration::from_millis(10)).await;
@@ -267,13 +292,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_director_gets_reports_and_summaries_until_its_peer_ends() {
-        let (sender, id) = (Summaries::default(), NodeId::new(0).unwrap());
+        let sender = Summaries::default();
+        let id = NodeId::new(0).unwrap();
         sender.publish_report(report(1));
         let (receiver, listening) = follow(&sender, true).await;
-        let (mut reports, mut summaries) = (receiver.reports(), receiver.received.subscribe());
+        let mut reports = receiver.reports();
+        let mut summaries = receiver.received.subscribe();
         reports.wait_for(|all| all.get(&id) == Some(&report(1))).await.unwrap();
         // Both texts need several messages.
-        let (large, summary) = (report(20_000), serde_json::to_vec(&report(20_001)).unwrap());
+        let large = report(20_000);
+        let summary = serde_json::to_vec(&report(20_001)).unwrap();
         sender.publish_report(large.clone());
         reports.wait_for(|all| all[&id] == large).await.unwrap();
         sender.publish_summary(|_| summary.clone());

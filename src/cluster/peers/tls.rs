@@ -23,29 +23,31 @@ use super::trust::{KeyHash, NodeKey, PublicKey, Trust};
 
 pub(super) type Stream = TlsStream<TcpStream>;
 
-pub(super) async fn connect(own: &NodeKey, other: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
-    let own = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&own.tls));
+pub(super) async fn connect(key: &NodeKey, verifier: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let resolver = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&key.tls));
     let mut config = ClientConfig::builder_with_provider(default_provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(other))
-        .with_client_cert_resolver(Arc::new(own));
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_client_cert_resolver(Arc::new(resolver));
     config.resumption = Resumption::disabled();
     let name = ServerName::from(stream.peer_addr()?.ip());
-    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?.into()))
+    let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    Ok(Box::new(encrypted.into()))
 }
 
-pub(super) async fn accept(own: &NodeKey, other: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
-    let own = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&own.tls));
+pub(super) async fn accept(key: &NodeKey, verifier: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let resolver = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&key.tls));
     let mut config = ServerConfig::builder_with_provider(default_provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
-        .with_client_cert_verifier(Arc::new(other))
-        .with_cert_resolver(Arc::new(own));
+        .with_client_cert_verifier(Arc::new(verifier))
+        .with_cert_resolver(Arc::new(resolver));
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await?.into()))
+    let encrypted = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
+    Ok(Box::new(encrypted.into()))
 }
 
 /// The Ed25519 key in a `SubjectPublicKeyInfo`.

@@ -111,19 +111,21 @@ impl Trust {
     /// A `key` in the configuration overrides the stored pin. Returns `None` if the pins are of another cluster, or have another key for
     /// this node.
     pub(super) fn new(own: Arc<NodeKey>, mut pins: Pins, settings: &Settings) -> Option<Self> {
-        pins.nodes.retain(|name, pin| {
-            let role = settings.node_named(name).map(|(_, role)| *role);
-            pin.is_director &= role == Some(Role::Director);
-            role.is_some()
-        });
-        pins.nodes.extend(
-            settings.nodes.iter().filter_map(|(node, role)| {
-                Some((node.name.to_ascii_lowercase(), Pin::new(*role, node.key?)))
-            }),
-        );
+        pins.nodes.retain(|name, _| settings.node_named(name).is_some());
+        for (name, pin) in &mut pins.nodes {
+            pin.is_director &= matches!(settings.node_named(name), Some((_, Role::Director)));
+        }
+        for (node, role) in &settings.nodes {
+            if let Some(key) = node.key {
+                pins.nodes.insert(node.name.to_ascii_lowercase(), Pin::new(*role, key));
+            }
+        }
+
         let trust = Self { own, pins };
-        let pinned = trust.pin(&settings.node(settings.me)?.name)?.key;
-        (trust.pins.cluster == settings.cluster && pinned == trust.own.public).then_some(trust)
+        let me = settings.node(settings.me)?;
+        let pinned_key = trust.pin(&me.name)?.key;
+        let is_valid = trust.pins.cluster == settings.cluster && pinned_key == trust.own.public;
+        is_valid.then_some(trust)
     }
 
     pub(super) fn pin(&self, node: &str) -> Option<&Pin> {

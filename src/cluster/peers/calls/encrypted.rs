@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use failover::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
 
 use super::{CallError, Calls, REQUEST_TIMEOUT, Topic, ask, open};
 use crate::cluster::peers::message::Message;
@@ -25,36 +24,39 @@ pub(super) const MAX_WITNESS_REQUEST: usize = 64 << 10;
 const MIN_RATE: u32 = 250_000;
 
 impl Calls {
-    /// Sends a request with [`Topic::Rollout`] to another node, which can be a witness. That node may take `patience` to begin its answer.
+    /// Sends a request with [`Topic::Rollout`] to another node, which can be a witness. That node may take `timeout` to begin its answer.
     pub async fn call_encrypted(
         &self,
         node: &str,
         request: &[u8],
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<u8>, CallError> {
         let trust = self.keys.trust.borrow().clone().ok_or(CallError::OffHere)?;
         let settings = self.settings()?;
-        let pinned = settings.node_named(node).filter(|_| trust.pin(node).is_some());
-        let (callee, _) = pinned.ok_or(CallError::NotPinned)?;
+        let (callee, _) = settings.node_named(node).ok_or(CallError::NotPinned)?;
+        if trust.pin(node).is_none() {
+            return Err(CallError::NotPinned);
+        }
         let limit = settings.node(settings.me).map_or(0, |me| request_limit(&trust, &me.name));
         if request.len() > limit {
             return Err(CallError::TooLong(limit));
         }
+
         let (has_pins, reader, writer) =
             open(&settings, callee, Message::EncryptedCall, REQUEST_TIMEOUT).await?;
         if has_pins != [1] {
             return Err(CallError::OffThere);
         }
-        let mut stream = within(
-            REQUEST_TIMEOUT,
-            Box::pin(tls::connect(&trust.own, tls::Verifier::of(&trust, node), reader.reunite(writer)?)),
-        )
-        .await?;
+        let verifier = tls::Verifier::of(&trust, node);
+        let handshake = Box::pin(tls::connect(&trust.own, verifier, reader.reunite(writer)?));
+        let mut stream = within(REQUEST_TIMEOUT, handshake).await?;
+        // An empty frame confirms that the callee has accepted this node's key.
         receive(&mut stream, 0, REQUEST_TIMEOUT).await?;
+
         send(&mut stream, request).await?;
         // The end of the request may still be in the socket's buffer.
-        let patience = patience + transfer_time(u32::try_from(request.len()).unwrap_or(u32::MAX));
-        Ok(receive(&mut stream, MAX_FRAME, patience).await?)
+        let timeout = timeout + transfer_time(u32::try_from(request.len()).unwrap_or(u32::MAX));
+        Ok(receive(&mut stream, MAX_FRAME, timeout).await?)
     }
 
     pub(super) async fn answer_encrypted(
@@ -65,22 +67,21 @@ impl Calls {
     ) -> Result<(), PeerError> {
         let Ok(settings) = self.settings() else { return Ok(()) };
         let trust = self.keys.trust.borrow().clone();
-        writer.send_parts(Text::Plain, &[trust.is_some().into()]).await?;
-        let (Some(trust), Some(caller)) = (trust, settings.node(node)) else { return Ok(()) };
-        let mut stream = within(
-            REQUEST_TIMEOUT,
-            Box::pin(tls::accept(
-                &trust.own,
-                tls::Verifier::of(&trust, &caller.name),
-                reader.reunite(writer)?,
-            )),
-        )
-        .await?;
+        let has_pins = trust.is_some();
+        writer.send_parts(Text::Plain, &[has_pins.into()]).await?;
+        let Some(trust) = trust else { return Ok(()) };
+        let Some(caller) = settings.node(node) else { return Ok(()) };
+
+        let verifier = tls::Verifier::of(&trust, &caller.name);
+        let handshake = Box::pin(tls::accept(&trust.own, verifier, reader.reunite(writer)?));
+        let mut stream = within(REQUEST_TIMEOUT, handshake).await?;
+        // An empty frame tells the caller that its key was accepted.
         send(&mut stream, &[]).await?;
+
         let request = receive(&mut stream, request_limit(&trust, &caller.name), REQUEST_TIMEOUT).await?;
         // Take a place in the queue only now, so that a slow witness holds none.
-        let Some(place) = self.reserve(Topic::Rollout) else { return Ok(()) };
-        match ask(place, &settings, caller, request).await {
+        let Some(permit) = self.reserve(Topic::Rollout) else { return Ok(()) };
+        match ask(permit, &settings, caller, request).await {
             Some(answer) => send(&mut stream, &answer).await,
             None => Ok(()),
         }
@@ -107,9 +108,9 @@ pub(in crate::cluster::peers) async fn send(
 pub(in crate::cluster::peers) async fn receive(
     stream: &mut tls::Stream,
     limit: usize,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<u8>, PeerError> {
-    let length = within(patience, stream.read_u32()).await?;
+    let length = within(timeout, stream.read_u32()).await?;
     if length as usize > limit {
         return Err(failover::stream::StreamError::Oversized.into());
     }
@@ -123,5 +124,5 @@ fn transfer_time(bytes: u32) -> Duration {
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T, PeerError> {
-    Ok(timeout(limit, work).await.map_err(|_| PeerError::Silent(limit))??)
+    Ok(tokio::time::timeout(limit, work).await.map_err(|_| PeerError::Silent(limit))??)
 }

@@ -40,7 +40,7 @@ impl CallError {
     pub(super) fn of_opening(error: PeerError, port: u16) -> Self {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
         match &error {
-            PeerError::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) => {
+            PeerError::Io(cause) if matches!(cause.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) => {
                 Self::Closed
             }
             PeerError::Io(_) => Self::Unreachable { port, cause: error.to_string() },
@@ -52,7 +52,7 @@ impl CallError {
 impl From<PeerError> for CallError {
     fn from(error: PeerError) -> Self {
         let PeerError::Io(cause) = &error else { return Self::NoAnswer(error.to_string()) };
-        match cause.get_ref().and_then(|it| it.downcast_ref()) {
+        match cause.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(_)) => Self::OtherKey,
             Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => Self::KeyRefused,
             _ if cause.kind() == io::ErrorKind::UnexpectedEof => {

@@ -30,7 +30,7 @@ impl Calls {
         let settings = self.settings()?;
         let mut nodes = BTreeMap::<String, Pin>::new();
         for (node, role) in &settings.nodes {
-            if without.iter().any(|it| it.eq_ignore_ascii_case(&node.name)) {
+            if without.iter().any(|name| name.eq_ignore_ascii_case(&node.name)) {
                 continue;
             }
             let key = self.key_of(&settings, node, *role).await.with_context(|| node.name.clone())?;
@@ -56,7 +56,7 @@ impl Calls {
     /// signed the current version.
     pub async fn pin(&self, mut pins: Pins) -> anyhow::Result<()> {
         let earlier = self.keys.trust.borrow().clone();
-        for (name, pin) in earlier.iter().flat_map(|it| &it.pins.nodes) {
+        for (name, pin) in earlier.iter().flat_map(|trust| &trust.pins.nodes) {
             pins.nodes.entry(name.clone()).or_insert(*pin);
         }
         self.keys.pin(pins, self.settings()?).await

@@ -194,7 +194,8 @@ async fn the_network_sees_neither_request_nor_answer() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((from.ip(), 0).into()).unwrap();
         let mut server = socket.connect((b.settings.own[0], b.settings.port).into()).await.unwrap();
-        let (client, server) = (client.split(), server.split());
+        let client = client.split();
+        let server = server.split();
         tokio::join!(relay(client.0, server.1), relay(server.0, client.1))
     });
     assert_eq!(answer.unwrap(), "R a password");
@@ -245,7 +246,8 @@ async fn new_settings_revoke_and_trust_keys_at_once() {
 #[tokio::test]
 async fn a_stranger_needs_a_handler_and_the_hash_and_delays_no_member() {
     let ([a, b, _w], _port) = cluster().await;
-    let (directory, trust) = (TempDir::new().unwrap(), a.trust_after_restart().unwrap());
+    let directory = TempDir::new().unwrap();
+    let trust = a.trust_after_restart().unwrap();
     let identity = Identity::open(directory.path()).unwrap();
     let open = async || TcpStream::connect((a.settings.own[0], a.settings.port)).await.unwrap();
     let connect = async |hash| JoinStream::connect(open().await, &identity, hash).await;
