@@ -35,8 +35,9 @@ use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::lease_filter::Lease;
 use crate::kernel::nat::{Outcome as RulesOutcome, Revision, Rules};
+use crate::kernel::neighbour::watch::Claim;
 use crate::kernel::rtnetlink::Error;
-use addresses::{Outcome, VipAddresses};
+use addresses::{LinkChange, Outcome, VipAddresses};
 use hosts::Hosts;
 use interfaces::{Interfaces, Linux};
 use neighbours::{ArpEvent, Neighbours, ProbeResult};
@@ -47,7 +48,8 @@ pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 /// How long a VIP with an address that an unknown host uses is reported as faulty, before this node may try again.
 const ADDRESS_IN_USE_HOLD: Duration = Duration::from_secs(30);
 /// The bounds of the ARP probe timeout, which is 1/15 of the deadtime.
-const PROBE_TIMEOUT: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(5);
+const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the result of an ARP probe for a VIP's addresses is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
 /// The time between two attempts to add an address that a reload gave to an acquired VIP.
@@ -86,8 +88,8 @@ enum ProbeState {
     Early,
     /// An ARP probe that started before the lease was granted has ended, at this time and with this result.
     Finished(BootTime, ProbeResult),
-    /// An ARP probe whose result decides whether the VIP is acquired. `last` if this is the second probe, which is not repeated.
-    Acquiring { last: bool },
+    /// An ARP probe whose result decides whether the VIP is acquired. `is_last` if this is the second probe, which is not repeated.
+    Acquiring { is_last: bool },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,6 +125,7 @@ impl<I: Interfaces> Takeover<I> {
             events: Vec::new(),
         };
         takeover.set_config(config);
+
         for (vip, _) in takeover.leases() {
             takeover.request_rules(vip);
             for address in takeover.addresses.present(vip) {
@@ -141,14 +144,14 @@ impl<I: Interfaces> Takeover<I> {
     fn configure(&mut self, config: &TakeoverConfig) {
         self.addresses.configure(&config.vips);
         self.addresses.set_tcx(config.tcx);
-        self.unheard.retain(|vip, address| self.addresses.missing(vip).any(|it| it.net.addr() == address));
+        self.unheard
+            .retain(|vip, address| self.addresses.missing(vip).any(|missing| missing.net.addr() == address));
         self.forget_removed_addresses();
         self.set_config(config);
     }
 
     fn set_config(&mut self, config: &TakeoverConfig) {
-        let (min, max) = PROBE_TIMEOUT;
-        self.probe_timeout = (config.deadtime / 15).clamp(min, max);
+        self.probe_timeout = (config.deadtime / 15).clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         self.hosts.configure(config);
         self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
         self.unprobed.clone_from(&config.unprobed);
@@ -168,7 +171,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Tells the ARP probes which hosts cannot prevent a takeover, since leases limit them.
     fn set_directors(&mut self) {
         let heard =
-            self.peers.iter().copied().filter(|it| !self.unheard.links.contains_key(&IpAddr::V4(*it)));
+            self.peers.iter().copied().filter(|peer| !self.unheard.links.contains_key(&IpAddr::V4(*peer)));
         self.neighbours.set_directors(heard.collect());
     }
 
@@ -181,15 +184,19 @@ impl<I: Interfaces> Takeover<I> {
         self.addresses.set_lease(vip, lease);
         self.request_rules(vip);
         if self.unheard.links.is_empty() {
-            return self.continue_takeover(vip, now, released);
+            self.continue_takeover(vip, now, released);
+            return;
         }
+
         // Even a released VIP is probed: the DC can have moved it before its previous owner had the verdict.
         let probed =
             self.addresses.missing(vip).filter(|address| !self.unprobed.contains(&address.net.addr()));
         let addresses: Vec<_> =
             probed.map(|address| (address.interface.clone(), address.net.addr())).collect();
-        if addresses.is_empty() && self.addresses.missing(vip).next().is_some() {
-            return self.continue_takeover(vip, now, released);
+        let are_all_unprobed = addresses.is_empty() && self.addresses.missing(vip).next().is_some();
+        if are_all_unprobed {
+            self.continue_takeover(vip, now, released);
+            return;
         }
         self.unheard.probe(vip, &addresses, released, self.probe_timeout);
     }
@@ -198,12 +205,16 @@ impl<I: Interfaces> Takeover<I> {
     fn continue_takeover(&mut self, vip: VipId, now: BootTime, released: bool) {
         let addresses = self.missing_ipv4(vip);
         if addresses.is_empty() || released {
-            return self.add_addresses(vip, now);
+            self.add_addresses(vip, now);
+            return;
         }
-        match self.probes.insert(vip, ProbeState::Acquiring { last: false }) {
+
+        let earlier_probe = self.probes.insert(vip, ProbeState::Acquiring { is_last: false });
+        match earlier_probe {
             Some(ProbeState::Finished(at, result)) if now < at + PROBE_VALID => {
                 self.on_probed(vip, result, now)
             }
+            // The result of the running probe will decide.
             Some(ProbeState::Early) => {}
             _ => self.neighbours.probe(now, vip, &addresses, self.probe_timeout),
         }
@@ -246,21 +257,8 @@ impl<I: Interfaces> Takeover<I> {
         self.in_use.retain(|_, until| now < *until);
         // Adding addresses can be slow, and the announcements of one VIP must not wait until all other VIPs are added.
         let start = Instant::now();
-        let events = self.neighbours.receive(now);
-        let claims =
-            events.iter().filter_map(|it| if let ArpEvent::Claim(claim) = it { Some(claim) } else { None });
-        let claims = claims.filter(|claim| !(claim.is_solicited && self.unprobed.contains(&claim.address)));
-        self.addresses.on_claims(now, claims);
-        for event in events {
-            match event {
-                ArpEvent::Probed(vip, result) if self.additions.contains_key(&vip) => {
-                    self.on_addition_probed(vip, result, now);
-                }
-                ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
-                ArpEvent::Claim(claim) | ArpEvent::Reply(claim) => self.unheard.receive(&claim),
-                ArpEvent::Confirmed(..) => {}
-            }
-        }
+
+        self.process_arp_events(now, start);
         for (vip, verdict) in self.unheard.update(now) {
             match verdict {
                 Verdict::Free { released } => self.continue_takeover(vip, now + start.elapsed(), released),
@@ -273,15 +271,19 @@ impl<I: Interfaces> Takeover<I> {
         for vip in std::mem::take(&mut self.awaiting_rules) {
             self.add_addresses(vip, now + start.elapsed());
         }
+
+        // An error is returned only at the end, so that probes continue while the interfaces cannot be read.
         let links_changed = self.addresses.update(now);
-        if let Ok(true) = links_changed {
+        if let Ok(LinkChange::Changed) = links_changed {
             self.listen();
         }
-        if self.addresses.take_read() || self.next_gateway_lookup <= now {
+        let has_read_addresses = self.addresses.take_read();
+        if has_read_addresses || self.next_gateway_lookup <= now {
             self.next_gateway_lookup = now + GATEWAY_INTERVAL;
             self.hosts.default_gateways = self.addresses.default_gateways();
             self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
         }
+
         self.probe_additions(now);
         for (index, frame) in self.neighbours.poll(now) {
             self.addresses.send(index, &frame);
@@ -289,12 +291,37 @@ impl<I: Interfaces> Takeover<I> {
         for (interface, address) in self.unheard.poll(now + start.elapsed()) {
             self.addresses.send_probe(&interface, address);
         }
-        links_changed.map(drop)
+        links_changed?;
+        Ok(())
+    }
+
+    /// Reads the sockets for ARP and neighbour discovery. `start` is the instant that corresponds to `now`.
+    fn process_arp_events(&mut self, now: BootTime, start: Instant) {
+        let events = self.neighbours.receive(now);
+
+        // The network itself answers requests for unprobed addresses, which is no conflict.
+        let is_expected = |claim: &Claim| claim.is_solicited && self.unprobed.contains(&claim.address);
+        let claims = events.iter().filter_map(|event| match event {
+            ArpEvent::Claim(claim) if !is_expected(claim) => Some(claim),
+            _ => None,
+        });
+        self.addresses.on_claims(now, claims);
+
+        for event in events {
+            match event {
+                ArpEvent::Probed(vip, result) if self.additions.contains_key(&vip) => {
+                    self.on_addition_probed(vip, result, now);
+                }
+                ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
+                ArpEvent::Claim(claim) | ArpEvent::Reply(claim) => self.unheard.receive(&claim),
+                ArpEvent::Confirmed(..) => {}
+            }
+        }
     }
 
     fn on_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
-        let last = match self.probes.remove(&vip) {
-            Some(ProbeState::Acquiring { last }) => last,
+        let is_last = match self.probes.remove(&vip) {
+            Some(ProbeState::Acquiring { is_last }) => is_last,
             Some(ProbeState::Early) => {
                 self.probes.insert(vip, ProbeState::Finished(now, result));
                 return;
@@ -303,7 +330,7 @@ impl<I: Interfaces> Takeover<I> {
         };
         match result {
             // The host that answered may be a realserver whose MAC address is not known yet.
-            ProbeResult::Unknown(..) if !last => {
+            ProbeResult::Unknown(..) if !is_last => {
                 self.neighbours.resolve_realservers(now);
                 self.repeat_probe(vip, now);
             }
@@ -313,7 +340,7 @@ impl<I: Interfaces> Takeover<I> {
             }
             // The other director's lease has expired, so it should have released the address. If it still has not by the next probe, its
             // daemon probably hangs. The VIP is acquired then, since waiting longer would not help the clients.
-            ProbeResult::Director(address, mac) if !last => {
+            ProbeResult::Director(address, mac) if !is_last => {
                 self.events.push(ClusterEvent::StaleOwner(vip, address, mac));
                 self.repeat_probe(vip, now);
             }
@@ -327,7 +354,7 @@ impl<I: Interfaces> Takeover<I> {
 
     fn repeat_probe(&mut self, vip: VipId, now: BootTime) {
         let addresses = self.missing_ipv4(vip);
-        self.probes.insert(vip, ProbeState::Acquiring { last: true });
+        self.probes.insert(vip, ProbeState::Acquiring { is_last: true });
         self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
     }
 
@@ -339,7 +366,8 @@ impl<I: Interfaces> Takeover<I> {
         for vip in incomplete {
             let new = Addition { next_probe: Some(now), last_result: ProbeResult::Free };
             let addition = self.additions.entry(vip).or_insert(new);
-            if addition.next_probe.take_if(|at| *at <= now).is_some() {
+            if addition.next_probe.is_some_and(|at| at <= now) {
+                addition.next_probe = None;
                 self.request_rules(vip);
                 let addresses = self.missing_ipv4(vip);
                 self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
@@ -351,7 +379,9 @@ impl<I: Interfaces> Takeover<I> {
     fn on_addition_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
         let Some(addition) = self.additions.get_mut(&vip) else { return };
         addition.next_probe = Some(now + ADDITION_RETRY);
-        let is_new = std::mem::replace(&mut addition.last_result, result) != result;
+        let is_new = addition.last_result != result;
+        addition.last_result = result;
+
         if matches!(result, ProbeResult::Unknown(..)) {
             // Resolve the realservers' MAC addresses, so that the next ARP probe can tell whether the unknown host is a realserver.
             self.neighbours.resolve_realservers(now);
@@ -388,9 +418,14 @@ impl<I: Interfaces> Takeover<I> {
                 self.awaiting_rules.insert(vip);
                 return;
             }
-            RulesOutcome::Failed(error) => return self.addresses.fail(vip, now, format!("rules: {error}")),
+            RulesOutcome::Failed(error) => {
+                self.addresses.fail(vip, now, format!("rules: {error}"));
+                return;
+            }
         }
-        if !self.addresses.acquire(vip, now) {
+
+        let has_added = self.addresses.acquire(vip, now);
+        if !has_added {
             return;
         }
         for address in self.addresses.present(vip) {
@@ -406,23 +441,19 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn status(&self) -> Status {
-        let in_use = self
-            .in_use
-            .keys()
-            .copied()
-            .chain(self.unheard.blocked())
-            .map(|vip| (vip, VipFault::AddressInUse));
+        let claimed_vips = self.in_use.keys().copied().chain(self.unheard.blocked());
+        let in_use = claimed_vips.map(|vip| (vip, VipFault::AddressInUse));
         let announced = self.addresses.acquired().map(|vip| {
             let times = self.addresses.announcements(vip);
             (vip, Announced { times, ..self.neighbours.confirmed(vip) })
         });
-        let networks = self.addresses.vip_interfaces();
+        let interfaces = self.addresses.vip_interfaces();
         Status {
             faults: in_use.chain(self.addresses.faults()).collect(),
             announced: announced.collect(),
             enforced: self.addresses.acquired().filter(|vip| self.addresses.is_enforced(*vip)).collect(),
             enforcement_error: self.addresses.enforcement_error().cloned(),
-            networks: networks.map(|(vip, interface)| (vip, self.neighbours.network(interface))).collect(),
+            networks: interfaces.map(|(vip, interface)| (vip, self.neighbours.network(interface))).collect(),
             has_untested_link: self.neighbours.has_untested_link(),
         }
     }
@@ -462,7 +493,8 @@ impl<I: Interfaces> Takeover<I> {
 
     /// Removes all VIP addresses and then the SNAT rules, since the daemon ends. Unmanaged and `staying` VIPs keep both.
     fn clear(&mut self, staying: BTreeSet<VipId>) {
-        self.rules.retain_vips(&self.addresses.clear(staying));
+        let remaining = self.addresses.clear(staying);
+        self.rules.retain_vips(&remaining);
     }
 }
 

@@ -57,6 +57,13 @@ impl Outcome {
     }
 }
 
+/// Whether [`VipAddresses::update`] has read the links again because they changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum LinkChange {
+    Unchanged,
+    Changed,
+}
+
 pub(in crate::cluster) struct VipAddresses<I> {
     interfaces: I,
     watch: AddressWatch,
@@ -106,6 +113,21 @@ impl Vip {
         self.lease.is_some_and(|lease| now() < lease.end())
     }
 
+    /// The lease of the previous process, if all addresses are `present` and share a lease that is still valid.
+    fn resumable_lease(
+        &self,
+        leases: &BTreeMap<IpAddr, Lease>,
+        present: &BTreeSet<InterfaceAddress>,
+    ) -> Option<Lease> {
+        let first = self.addresses.first()?;
+        let lease = leases.get(&first.net.addr())?;
+        let is_complete = self
+            .addresses
+            .iter()
+            .all(|address| address.is_in(present) && leases.get(&address.net.addr()) == Some(lease));
+        (is_complete && now() < lease.end()).then_some(*lease)
+    }
+
     /// Whether this node should have the address.
     fn needs(&self, address: &InterfaceAddress) -> bool {
         self.state == VipState::Acquired && self.addresses.contains(address)
@@ -117,11 +139,16 @@ enum VipState {
     #[default]
     Released,
     Acquired,
-    /// The VIP is being released, and some addresses may still be on their interfaces. `failed` if this began because an address could not
-    /// be added.
-    Releasing {
-        failed: bool,
-    },
+    /// The VIP is being released, and some addresses may still be on their interfaces.
+    Releasing(ReleaseCause),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReleaseCause {
+    /// The lease has ended, or a reload has removed the VIP.
+    NoLongerOwned,
+    /// An address or the SNAT rules could not be added.
+    AcquireFailed,
 }
 
 impl<I: Interfaces> VipAddresses<I> {
@@ -156,6 +183,7 @@ impl<I: Interfaces> VipAddresses<I> {
         this.links = this.interfaces.links()?;
         this.configure(vips);
         this.set_realservers(realservers);
+
         let kernel = this.interfaces.read()?;
         this.local_node.follow(&kernel);
         this.resume(&kernel.addresses);
@@ -170,26 +198,22 @@ impl<I: Interfaces> VipAddresses<I> {
     /// Resumes each VIP with all its addresses under one lease that is still valid, and that no other VIP has.
     fn resume(&mut self, present: &BTreeSet<InterfaceAddress>) {
         // If the previous process's leases cannot be read from the kernel, none is resumed.
-        let known = self.interfaces.leased_addresses().unwrap_or_default();
-        let (mut resumed, mut taken) = (Vec::new(), Vec::new());
+        let leases = self.interfaces.leased_addresses().unwrap_or_default();
+        let mut resumed_leases = Vec::new();
         for (id, vip) in &mut self.vips {
-            let mut leases = vip.addresses.iter().map(|address| {
-                let lease = known.get(&address.net.addr()).filter(|lease| now() < lease.end());
-                lease.filter(|_| address.is_in(present))
-            });
-            if let Some(Some(lease)) = leases.next()
-                && leases.all(|other| other == Some(lease))
-                && !taken.contains(lease)
-            {
-                taken.push(*lease);
-                (vip.state, vip.lease) = (VipState::Acquired, Some(*lease));
-                resumed.extend(vip.addresses.iter().map(|address| (address.clone(), *id)));
+            let Some(lease) = vip.resumable_lease(&leases, present) else { continue };
+            if resumed_leases.contains(&lease) {
+                continue;
             }
+            resumed_leases.push(lease);
+            vip.state = VipState::Acquired;
+            vip.lease = Some(lease);
+            for address in &vip.addresses {
+                self.held.insert(address.clone(), *id);
+            }
+            self.local_node.restrict(*id);
         }
-        for (address, id) in resumed {
-            self.held.insert(address, id);
-            self.local_node.restrict(id);
-        }
+
         self.announce(None, now());
         self.repair_enforcement();
         self.doubt_lifetimes();
@@ -204,13 +228,17 @@ impl<I: Interfaces> VipAddresses<I> {
     /// configured any more. New addresses of an acquired VIP are [`missing`](Self::missing) until it is acquired
     /// again.
     pub(in crate::cluster) fn configure(&mut self, vips: &[(VipId, Vec<InterfaceAddress>)]) {
-        self.vips.values_mut().for_each(|vip| vip.addresses.clear());
+        for vip in self.vips.values_mut() {
+            vip.addresses.clear();
+        }
         for (id, addresses) in vips {
             self.vips.entry(*id).or_default().addresses.clone_from(addresses);
         }
+
+        // A VIP that still has no addresses is not configured any more.
         let acquired = self.vips.values_mut().filter(|vip| vip.state == VipState::Acquired);
         for vip in acquired.filter(|vip| vip.addresses.is_empty()) {
-            vip.state = VipState::Releasing { failed: false };
+            vip.state = VipState::Releasing(ReleaseCause::NoLongerOwned);
         }
         // An address that moves from one acquired VIP to another stays on its interface.
         for (address, holder) in &mut self.held {
@@ -249,11 +277,14 @@ impl<I: Interfaces> VipAddresses<I> {
             return false;
         };
         let Some(lease) = lease else { return false };
-        let was_acquired = std::mem::replace(&mut vip.state, VipState::Acquired) == VipState::Acquired;
+
+        let was_acquired = vip.state == VipState::Acquired;
+        vip.state = VipState::Acquired;
         if !was_acquired {
             vip.announcements = 0;
             self.local_node.restrict(id);
         }
+
         let mut changed = !was_acquired;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
             let added = self.add(&address, lease);
@@ -264,14 +295,15 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.held.insert(address, id);
                 changed = true;
             } else if !was_acquired {
-                self.start_release(id, now, true);
+                self.start_release(id, now, ReleaseCause::AcquireFailed);
                 return false;
             }
         }
+
         // The lease can expire between the first check and the last addition, for example if the machine was suspended.
         // Then another node may own the VIP, so the addresses must not stay.
         if self.valid_lease(id).is_none() {
-            self.start_release(id, now, false);
+            self.start_release(id, now, ReleaseCause::NoLongerOwned);
             return false;
         }
         if changed {
@@ -285,18 +317,21 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(in crate::cluster) fn fail(&mut self, id: VipId, now: BootTime, error: String) {
         if !self.acquired().any(|acquired| acquired == id) {
             self.events.push(ClusterEvent::InterfaceError(error));
-            self.start_release(id, now, true);
+            self.start_release(id, now, ReleaseCause::AcquireFailed);
         }
     }
 
     /// Removes the addresses of a VIP. [`Outcome::Released`] follows once the kernel does not list them any more.
     pub(in crate::cluster) fn release(&mut self, id: VipId, now: BootTime) {
-        self.start_release(id, now, false);
+        self.start_release(id, now, ReleaseCause::NoLongerOwned);
     }
 
-    fn start_release(&mut self, id: VipId, now: BootTime, failed: bool) {
-        let Some(vip) = self.vips.get_mut(&id) else { return self.outcomes.push(Outcome::Released(id)) };
-        vip.state = VipState::Releasing { failed };
+    fn start_release(&mut self, id: VipId, now: BootTime, cause: ReleaseCause) {
+        let Some(vip) = self.vips.get_mut(&id) else {
+            self.outcomes.push(Outcome::Released(id));
+            return;
+        };
+        vip.state = VipState::Releasing(cause);
         // Also remove the addresses that could not be added: the kernel may have them nevertheless.
         for address in &vip.addresses {
             self.held.entry(address.clone()).or_insert(id);
@@ -315,39 +350,61 @@ impl<I: Interfaces> VipAddresses<I> {
             self.check_result(address, removed);
         }
         if !released.is_empty() {
-            let present =
-                self.interfaces.read().inspect_err(|_| self.check_by(now + REMOVE_RETRY))?.addresses;
-            let remains = |address: &InterfaceAddress| {
-                !released.contains(address) || present.iter().any(|other| other.is_same_address(address))
-            };
-            self.held.retain(|address, _| remains(address));
-            for ip in released.iter().map(|address| address.net.addr()) {
-                if !self.held.keys().any(|held| held.net.addr() == ip) {
-                    self.removed.insert(ip, now + DROP_AFTER_RELEASE);
-                    self.unenforced.remove(&ip);
-                    self.expiring.remove(&ip);
-                }
-            }
-            if released.iter().any(remains) {
-                self.check_by(now + REMOVE_RETRY);
-            }
+            self.confirm_removals(&released, now)?;
         }
-        for (id, vip) in &mut self.vips {
-            if let VipState::Releasing { failed } = vip.state
-                && !self.held.values().any(|holder| holder == id)
-            {
-                vip.state = VipState::Released;
-                self.outcomes.push(if failed { Outcome::AcquireFailed(*id) } else { Outcome::Released(*id) });
-            }
-        }
-        self.vips.retain(|_, vip| vip.state != VipState::Released || !vip.addresses.is_empty());
+        self.finish_releases();
         Ok(())
     }
 
+    /// Stops holding the `released` addresses that the kernel no longer lists, and schedules a retry for the others.
+    fn confirm_removals(&mut self, released: &[InterfaceAddress], now: BootTime) -> Result<(), Error> {
+        let present = match self.interfaces.read() {
+            Ok(kernel) => kernel.addresses,
+            Err(error) => {
+                self.check_by(now + REMOVE_RETRY);
+                return Err(error);
+            }
+        };
+        for address in released {
+            if present.iter().any(|other| other.is_same_address(address)) {
+                self.check_by(now + REMOVE_RETRY);
+            } else {
+                self.held.remove(address);
+            }
+        }
+
+        for ip in released.iter().map(|address| address.net.addr()) {
+            if !self.held.keys().any(|held| held.net.addr() == ip) {
+                self.removed.insert(ip, now + DROP_AFTER_RELEASE);
+                self.unenforced.remove(&ip);
+                self.expiring.remove(&ip);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports the VIPs whose last address is gone, and forgets the released VIPs that are not configured any more.
+    fn finish_releases(&mut self) {
+        for (id, vip) in &mut self.vips {
+            if let VipState::Releasing(cause) = vip.state
+                && !self.held.values().any(|holder| holder == id)
+            {
+                vip.state = VipState::Released;
+                self.outcomes.push(match cause {
+                    ReleaseCause::NoLongerOwned => Outcome::Released(*id),
+                    ReleaseCause::AcquireFailed => Outcome::AcquireFailed(*id),
+                });
+            }
+        }
+        self.vips.retain(|_, vip| vip.state != VipState::Released || !vip.addresses.is_empty());
+    }
+
     /// Does what is due: retries failed operations, undoes changes that other programs made, and sends announcements.
-    /// Returns whether links changed.
-    pub(in crate::cluster) fn update(&mut self, now: BootTime) -> Result<bool, Error> {
-        let links_changed = self.check(now).inspect_err(|_| self.check_by(now + RETRY));
+    pub(in crate::cluster) fn update(&mut self, now: BootTime) -> Result<LinkChange, Error> {
+        let links_changed = self.check(now);
+        if links_changed.is_err() {
+            self.check_by(now + RETRY);
+        }
         self.remove_leases(now);
         self.lift_restrictions(now);
         self.renew_lifetimes(now);
@@ -355,14 +412,24 @@ impl<I: Interfaces> VipAddresses<I> {
         links_changed
     }
 
-    fn check(&mut self, now: BootTime) -> Result<bool, Error> {
-        let is_due = self.next_check.take_if(|at| *at <= now).is_some();
-        let changes = self.interfaces.changes().inspect_err(|_| self.links_outdated = true)?;
+    fn check(&mut self, now: BootTime) -> Result<LinkChange, Error> {
+        let is_due = self.next_check.is_some_and(|at| at <= now);
+        if is_due {
+            self.next_check = None;
+        }
+        let changes = match self.interfaces.changes() {
+            Ok(changes) => changes,
+            Err(error) => {
+                self.links_outdated = true;
+                return Err(error);
+            }
+        };
         self.links_outdated |= changes.links;
+
         if is_due {
             self.remove_released(now)?;
         }
-        let read_links = changes.links || is_due && self.links_outdated;
+        let read_links = changes.links || (is_due && self.links_outdated);
         if read_links {
             self.links = self.interfaces.links()?;
             self.watch_addresses(now);
@@ -373,9 +440,12 @@ impl<I: Interfaces> VipAddresses<I> {
         if is_due || changes.filters || read_links {
             self.repair_enforcement();
         }
+
         // Clear `links_outdated` last, since the caller does not learn of new interfaces if anything above fails.
-        self.links_outdated &= !read_links;
-        Ok(read_links)
+        if read_links {
+            self.links_outdated = false;
+        }
+        Ok(if read_links { LinkChange::Changed } else { LinkChange::Unchanged })
     }
 
     /// Restores VIP addresses that another program removed, and removes VIP addresses that it added.
@@ -387,6 +457,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let present = kernel.addresses;
         self.own_addresses.clone_from(&present);
         self.was_read = true;
+
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && !address.is_in(&present)
         };
@@ -404,6 +475,7 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.check_by(now + RETRY);
             }
         }
+
         for address in self.unowned(present) {
             let removed = self.interfaces.remove(&address);
             if self.check_result(&address, removed) {
@@ -420,16 +492,19 @@ impl<I: Interfaces> VipAddresses<I> {
         let is_movable = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && self.valid_lease(**id).is_some()
         };
-        let held: BTreeMap<_, _> =
+        let movable: BTreeMap<_, _> =
             self.held.iter().filter(is_movable).map(|(address, id)| (address.clone(), *id)).collect();
-        for address in kernel.misplaced(&held.keys().cloned().collect()) {
+        for address in kernel.misplaced(&movable.keys().cloned().collect()) {
             let mut moved = self.interfaces.remove(&address);
             // Check the lease again, since the removal may have been slow. Without a lease, the address stays off until the next lease.
-            let lease = held.get(&address).and_then(|id| self.valid_lease(*id));
-            if let (Ok(()), Some(lease)) = (&moved, lease) {
+            let lease = movable.get(&address).and_then(|id| self.valid_lease(*id));
+            if moved.is_ok()
+                && let Some(lease) = lease
+            {
                 moved = self.add(&address, lease);
             }
-            if !self.check_result(&address, moved) || lease.is_none() {
+            let has_succeeded = self.check_result(&address, moved);
+            if !has_succeeded || lease.is_none() {
                 self.check_by(now + RETRY);
             }
         }
@@ -461,7 +536,8 @@ impl<I: Interfaces> VipAddresses<I> {
             return true;
         };
         let error = error_text(&error);
-        if self.failures.insert(address.clone(), error.clone()).as_ref() != Some(&error) {
+        let previous = self.failures.insert(address.clone(), error.clone());
+        if previous.as_ref() != Some(&error) {
             self.events.push(ClusterEvent::InterfaceError(error));
         }
         false
@@ -494,8 +570,9 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(in crate::cluster) fn default_gateways(&mut self) -> Vec<(Interface, IpAddr)> {
         let mut gateways = Vec::new();
         for (index, gateway) in self.interfaces.default_gateways() {
-            let link = self.links.iter().find(|(_, link)| link.index == index);
-            gateways.extend(link.map(|(name, _)| (name.clone(), gateway)));
+            if let Some((name, _)) = self.links.iter().find(|(_, link)| link.index == index) {
+                gateways.push((name.clone(), gateway));
+            }
         }
         gateways
     }
@@ -574,21 +651,26 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(in crate::cluster) fn clear(&mut self, mut staying: BTreeSet<VipId>) -> BTreeSet<VipId> {
         // A downgrade can just have removed the pins of filters that must outlive this process.
         self.repair_enforcement();
+
         let is_unmanaged = |vip: &Vip| vip.lease.is_some_and(|lease| lease.end() == BootTime::MAX);
-        // The next process must start before the leases end. That process also removes unused entries from the filter.
         let is_restart = self.vips.iter().any(|(id, vip)| staying.contains(id) && !is_unmanaged(vip));
         staying.extend(self.vips.iter().filter(|(_, vip)| is_unmanaged(vip)).map(|(id, _)| *id));
+
         let configured =
             self.vips.iter().flat_map(|(id, vip)| vip.addresses.iter().map(move |address| (address, id)));
-        let all = configured.chain(&self.held).filter(|(_, id)| !staying.contains(id));
-        for address in all.map(|(address, _)| address.clone()).collect::<BTreeSet<_>>() {
+        let leaving = configured.chain(&self.held).filter(|(_, id)| !staying.contains(id));
+        let addresses: BTreeSet<_> = leaving.map(|(address, _)| address.clone()).collect();
+        for address in addresses {
             match self.interfaces.remove(&address) {
                 Ok(()) if self.removed.contains_key(&address.net.addr()) => {}
                 Ok(()) => self.interfaces.remove_lease(address.net.addr()),
                 Err(error) => tracing::error!(error = error_text(&error), "an address of a vip stays"),
             }
         }
-        if let Some(end) = self.removed.values().max().copied().filter(|_| !is_restart) {
+
+        // Wait until the kernel may forward the packets of released VIPs again. A restart cannot wait, since the next process must start
+        // before the leases end. That process also removes unused entries from the filter.
+        if !is_restart && let Some(&end) = self.removed.values().max() {
             thread::sleep(end.since(now()));
             self.remove_leases(end);
         }

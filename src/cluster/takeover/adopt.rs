@@ -22,18 +22,21 @@ pub(in crate::cluster) fn adopt_vips(
     origin: &str,
 ) -> anyhow::Result<()> {
     let mut interfaces = Addresses::open()?;
-    let (present, links): (BTreeSet<_>, _) = (interfaces.list()?, interfaces.links()?);
-    let known = filter.addresses()?;
-    let used: Vec<Lease> = known.values().copied().collect();
+    let present: BTreeSet<_> = interfaces.list()?;
+    let links = interfaces.links()?;
+    let leased_addresses = filter.addresses()?;
+    let used_leases: Vec<Lease> = leased_addresses.values().copied().collect();
     let leases = filter.leases();
-    let mut free = leases.iter().filter(|lease| !used.contains(lease));
+    let mut free_leases = leases.iter().filter(|lease| !used_leases.contains(lease));
+
     for (_, addresses) in vips {
-        let is_foreign =
-            |address: &InterfaceAddress| address.is_in(&present) && !known.contains_key(&address.net.addr());
+        let is_foreign = |address: &InterfaceAddress| {
+            address.is_in(&present) && !leased_addresses.contains_key(&address.net.addr())
+        };
         if addresses.is_empty() || !addresses.iter().all(is_foreign) {
             continue;
         }
-        let Some(lease) = free.next() else { break };
+        let Some(lease) = free_leases.next() else { break };
         lease.set_end(until);
         for address in addresses {
             tracing::info!("{address}: taken over from {origin}");
@@ -54,7 +57,7 @@ pub(crate) fn pass_addresses(store: &Store, config: &Config) -> anyhow::Result<(
     for vip in &config.vips {
         for &net in &vip.addresses {
             let address = InterfaceAddress { interface: vip.interface.clone(), net };
-            state.addresses.retain(|it| !it.is_same_address(&address));
+            state.addresses.retain(|other| !other.is_same_address(&address));
             state.cluster_addresses.insert(address);
         }
     }

@@ -31,6 +31,7 @@ impl Hosts {
         self.pinged.clone_from(&config.ping_hosts);
         self.configured_gateways.clone_from(&config.gateways);
         self.vips = addresses().map(|address| address.net.addr()).collect();
+
         self.realservers.clear();
         for InterfaceAddress { interface, net } in addresses() {
             let chosen = self.realservers.entry(interface.clone()).or_default();
@@ -43,13 +44,17 @@ impl Hosts {
         }
     }
 
-    /// Whom to ask on each interface with a VIP. `own` has the addresses of this machine.
-    pub(super) fn segments(&self, own: &BTreeSet<InterfaceAddress>) -> BTreeMap<Interface, Segment> {
-        let local: BTreeSet<IpAddr> = own.iter().map(|address| address.net.addr()).collect();
-        let is_remote = |host: &IpAddr| !local.contains(host) && !self.vips.contains(host);
+    /// Whom to ask on each interface with a VIP. `own_addresses` has the addresses of this machine.
+    pub(super) fn segments(
+        &self,
+        own_addresses: &BTreeSet<InterfaceAddress>,
+    ) -> BTreeMap<Interface, Segment> {
+        let local_ips: BTreeSet<IpAddr> = own_addresses.iter().map(|address| address.net.addr()).collect();
+        let is_remote = |host: &IpAddr| !local_ips.contains(host) && !self.vips.contains(host);
+
         let mut segments = BTreeMap::new();
         for (interface, realservers) in &self.realservers {
-            let on_interface = own.iter().filter(|address| address.interface == *interface);
+            let on_interface = own_addresses.iter().filter(|address| address.interface == *interface);
             let mut sources: Vec<_> = on_interface.map(|address| address.net).collect();
             sources.retain(|net| !self.vips.contains(&net.addr()));
             // Without an own address in their network, a probe could disturb realservers that are starting.
@@ -64,8 +69,8 @@ impl Hosts {
 
     /// The hosts that must confirm the new location of an address.
     pub(super) fn confirming(&self, address: &InterfaceAddress) -> Vec<IpAddr> {
-        let known = self.pinged.iter().chain(&self.nodes).copied();
-        let mut hosts: BTreeSet<_> = known.filter(|host| address.net.contains(host)).collect();
+        let candidates = self.pinged.iter().chain(&self.nodes).copied();
+        let mut hosts: BTreeSet<_> = candidates.filter(|host| address.net.contains(host)).collect();
         // The gateway of IPv6 is usually link-local, and thus outside the address's network.
         let is_ipv4 = address.net.addr().is_ipv4();
         hosts.extend(self.gateways(&address.interface).filter(|gateway| gateway.is_ipv4() == is_ipv4));
@@ -73,7 +78,7 @@ impl Hosts {
     }
 
     fn gateways(&self, interface: &Interface) -> impl Iterator<Item = IpAddr> {
-        let all = self.configured_gateways.iter().chain(&self.default_gateways);
-        all.filter(move |(through, _)| through == interface).map(|(_, gateway)| *gateway)
+        let gateways = self.configured_gateways.iter().chain(&self.default_gateways);
+        gateways.filter(move |(through, _)| through == interface).map(|(_, gateway)| *gateway)
     }
 }

@@ -94,23 +94,27 @@ impl Neighbours {
             Some((name.clone(), Port { index: link.index, mac: link.mac?, carrier: link.carrier }))
         });
         let ports: BTreeMap<Interface, Port> = ports.collect();
-        if self.interfaces != ports {
-            for (name, port) in &ports {
-                let had_carrier = self.interfaces.get(name).is_some_and(|before| before.carrier);
-                match (had_carrier, port.carrier) {
-                    (false, true) => self.link_probes.start(name.clone()),
-                    (_, false) => self.link_probes.end(name),
-                    (true, true) => {}
-                }
-            }
-            self.interfaces
-                .keys()
-                .filter(|name| !ports.contains_key(*name))
-                .for_each(|name| self.link_probes.end(name));
-            self.interfaces = ports;
-            self.directors.refresh();
-            self.realservers.refresh();
+        if self.interfaces == ports {
+            return;
         }
+
+        for (name, port) in &ports {
+            let had_carrier = self.interfaces.get(name).is_some_and(|before| before.carrier);
+            if !port.carrier {
+                self.link_probes.end(name);
+            } else if !had_carrier {
+                self.link_probes.start(name.clone());
+            }
+        }
+        for name in self.interfaces.keys() {
+            if !ports.contains_key(name) {
+                self.link_probes.end(name);
+            }
+        }
+
+        self.interfaces = ports;
+        self.directors.refresh();
+        self.realservers.refresh();
     }
 
     /// Sets the addresses of the other directors on all links. They are resolved on every interface: a director
@@ -169,7 +173,8 @@ impl Neighbours {
     /// Cancels a VIP's ARP probe without reporting a result.
     pub(in crate::cluster) fn cancel_probe(&mut self, vip: VipId) {
         self.probes.remove(&vip);
-        self.requests.retain(|it| !matches!(it, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
+        self.requests
+            .retain(|request| !matches!(request, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
     }
 
     /// Notes that this node has an address of a VIP, which allows ARP requests from that address.
@@ -180,7 +185,7 @@ impl Neighbours {
     /// Stops asking neighbours by ARP to confirm the VIP addresses that are not in `present`.
     pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<IpAddr>) {
         let gone: Vec<IpAddr> =
-            self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
+            self.own_addresses.keys().copied().filter(|address| !present.contains(address)).collect();
         for address in gone {
             self.remove_address(address);
         }
@@ -188,8 +193,10 @@ impl Neighbours {
 
     fn remove_address(&mut self, removed: IpAddr) {
         self.own_addresses.remove(&removed);
-        self.requests.retain(|it| !matches!(it, ArpRequest::Confirm { address, .. } if *address == removed));
-        self.confirmations.values_mut().for_each(|confirmation| confirmation.remove_address(removed));
+        self.requests.stop_confirming(removed);
+        for confirmation in self.confirmations.values_mut() {
+            confirmation.remove_address(removed);
+        }
         self.confirmations.retain(|_, confirmation| !confirmation.is_empty());
     }
 
@@ -205,9 +212,7 @@ impl Neighbours {
     ) {
         let Some(interface) = self.own_addresses.get(&address) else { return };
         self.confirmations.entry(vip).or_default().start(address, neighbours);
-        let is_other =
-            |it: &ArpRequest| !matches!(it, ArpRequest::Confirm { address: old, .. } if *old == address);
-        self.requests.retain(is_other);
+        self.requests.stop_confirming(address);
         for neighbour in neighbours.iter().copied() {
             let request = ArpRequest::Confirm { vip, interface: interface.clone(), address, neighbour };
             self.requests.start(now, request, CONFIRM_GAPS.to_vec());
@@ -222,17 +227,18 @@ impl Neighbours {
     /// Handles all frames that have arrived, and then the ARP probes that have ended.
     pub(in crate::cluster) fn receive(&mut self, now: BootTime) -> Vec<ArpEvent> {
         let frames: Vec<(Interface, Arp)> = self.listeners.arp().collect();
-        let mut events: Vec<_> =
-            frames.iter().flat_map(|(interface, arp)| self.handle(interface, arp)).collect();
-        let replies = frames.into_iter().filter(|(interface, arp)| self.is_reply_to_us(interface, arp));
-        events.extend(replies.map(|(interface, arp)| {
-            ArpEvent::Reply(Claim {
-                interface,
-                address: arp.sender.into(),
-                mac: arp.sender_mac,
-                is_solicited: true,
-            })
-        }));
+        let mut events = Vec::new();
+        for (interface, arp) in &frames {
+            events.extend(self.handle(interface, arp));
+        }
+        for (interface, arp) in frames {
+            if self.is_reply_to_us(&interface, &arp) {
+                let claim =
+                    Claim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited: true };
+                events.push(ArpEvent::Reply(claim));
+            }
+        }
+
         let advertisements: Vec<_> = self.listeners.advertisements().collect();
         for (claim, destination) in advertisements {
             events.extend(self.handle_advertisement(claim, destination));
@@ -252,10 +258,14 @@ impl Neighbours {
         self.directors.received(interface, arp);
         self.realservers.received(interface, arp);
         self.handle_probe_reply(interface, arp);
-        let (address, is_solicited) = (arp.sender.into(), self.is_reply_to_us(interface, arp));
-        let claim = || Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
-        let claim = (self.own_addresses.get(&address) == Some(interface)).then(claim);
-        let mut events = Vec::from_iter(claim.map(ArpEvent::Claim));
+
+        let address = arp.sender.into();
+        let is_solicited = self.is_reply_to_us(interface, arp);
+        let mut events = Vec::new();
+        if self.own_addresses.get(&address) == Some(interface) {
+            let claim = Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
+            events.push(ArpEvent::Claim(claim));
+        }
         if is_solicited {
             events.extend(self.handle_confirmation(interface, arp.target.into(), address));
         }
@@ -281,7 +291,9 @@ impl Neighbours {
             return;
         }
         let sender = (interface.clone(), arp.sender);
-        self.probes.values_mut().for_each(|probe| probe.received(&sender, arp.sender_mac));
+        for probe in self.probes.values_mut() {
+            probe.received(&sender, arp.sender_mac);
+        }
     }
 
     /// Handles the reply of a `neighbour` to a request from `address`.
@@ -294,11 +306,15 @@ impl Neighbours {
         if self.own_addresses.get(&address) != Some(interface) {
             return None;
         }
-        let receive = |(vip, it): (&VipId, &mut Confirmation)| Some((*vip, it.received(address, neighbour)?));
-        let (vip, complete) = self.confirmations.iter_mut().find_map(receive)?;
+        let (&vip, confirmation) = self
+            .confirmations
+            .iter_mut()
+            .find(|(_, confirmation)| confirmation.awaits(address, neighbour))?;
+
+        confirmation.received(address, neighbour);
         let interface = interface.clone();
         self.requests.stop(&ArpRequest::Confirm { vip, interface, address, neighbour });
-        complete.then_some(ArpEvent::Confirmed(vip, neighbour))
+        confirmation.is_confirmed_by(neighbour).then_some(ArpEvent::Confirmed(vip, neighbour))
     }
 
     fn is_to_us(&self, interface: &Interface, arp: &Arp) -> bool {
@@ -329,11 +345,12 @@ impl Neighbours {
 
     /// Returns the ARP frames to send now, each with the index of its interface.
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
-        let mut unanswered = self.link_probes.poll(now);
-        unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
-        for request in unanswered {
+        let mut new_requests = self.link_probes.poll(now);
+        new_requests.extend(self.directors.poll(now, self.interfaces.keys()));
+        for request in new_requests {
             self.requests.start(now, request, Vec::new());
         }
+
         let requests = self.requests.poll(now);
         for request in &requests {
             if let ArpRequest::Probe { vip, .. } = request
@@ -342,6 +359,7 @@ impl Neighbours {
                 probe.sent(now);
             }
         }
+
         let frame = |request: &ArpRequest| {
             let port = self.interfaces.get(request.interface())?;
             Some((port.index, request.frame(port.mac)?))
@@ -351,7 +369,7 @@ impl Neighbours {
 
     /// The next ARP timer deadline, by which [`receive`](Self::receive) and [`poll`](Self::poll) must be called.
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
-        let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
+        let directors = if self.interfaces.is_empty() { None } else { self.directors.poll_timeout() };
         let probes = self.probes.values().filter_map(Probe::end);
         let timeouts = [self.requests.poll_timeout(), directors, self.link_probes.poll_timeout()];
         probes.chain(timeouts.into_iter().flatten()).min()

@@ -41,7 +41,8 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
 pub fn is_only_realserver(store: &Store) -> anyhow::Result<bool> {
     let Some(state) = last_state(store)? else { return Ok(false) };
     let kernel = Addresses::open()?.read()?;
-    let is_realserver = kernel.on_loopback().any(|ip| state.addresses.iter().any(|own| own.net.addr() == ip));
+    let is_realserver =
+        kernel.on_loopback().any(|ip| state.addresses.iter().any(|address| address.net.addr() == ip));
     let has_vip = state.of_cluster(&kernel.addresses).next().is_some();
     Ok(is_realserver && !has_vip)
 }
@@ -52,8 +53,8 @@ pub(crate) fn release_removed_vips(store: &Store, settings: Option<&ClusterSetti
     let configured = settings.iter().flat_map(|settings| &settings.vips).flat_map(|(_, addresses)| addresses);
     let configured: BTreeSet<_> = configured.cloned().collect();
     let Some(state) = last_state(store)?.filter(State::has_objects) else { return Ok(()) };
-    remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))
-        .map(drop)
+    remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))?;
+    Ok(())
 }
 
 fn last_state(store: &Store) -> anyhow::Result<Option<State>> {
@@ -77,7 +78,8 @@ fn remove(
     let kernel = addresses.read()?;
     let (kept, expired): (Vec<_>, Vec<_>) =
         state.of_cluster(&kernel.addresses).partition(|address| stays(address));
-    let mut result = Ok(());
+
+    let mut first_error = None;
     let mut removed = Vec::new();
     for address in expired {
         match addresses.remove(&address.interface, address.net) {
@@ -87,18 +89,24 @@ fn remove(
                 );
                 removed.push(address.clone());
             }
-            Err(error) => result = result.and(Err(error)),
+            Err(error) => {
+                first_error.get_or_insert(error);
+            }
         }
     }
-    result.context("remove the addresses that an earlier run left")?;
+    if let Some(error) = first_error {
+        return Err(error).context("remove the addresses that an earlier run left");
+    }
+
     // If some VIPs stay, the next daemon sorts their routes out.
-    if !state.cluster_addresses.is_empty()
-        && !state.vip_routes.is_empty()
+    let has_routes = !state.cluster_addresses.is_empty() && !state.vip_routes.is_empty();
+    if has_routes
         && kept.is_empty()
         && let Err(error) = remove_routing_entries(&kernel, |entry| state.owns_route(entry))
     {
         tracing::warn!(%error, "the routes and rules of vips stay");
     }
+
     // A director that is also a realserver keeps its eBPF lease filters when it stops.
     let has_filters = !state.cluster_addresses.is_empty() || kernel.on_loopback().next().is_some();
     let is_realserver = kernel.on_loopback().any(|ip| vips.iter().any(|vip| vip.net.addr() == ip));

@@ -50,7 +50,8 @@ struct Node {
 impl Node {
     /// A node that has acquired `WEB`.
     fn new(vips: &[(VipId, Vec<InterfaceAddress>)]) -> Self {
-        let (fake, rules) = (Fake::default(), RulesThread::start(fake::Fake::default()).unwrap());
+        let fake = Fake::default();
+        let rules = RulesThread::start(fake::Fake::default()).unwrap();
         let mut takeover = Takeover::new(fake.clone(), &config(vips), rules.rules.clone()).unwrap();
         let lease = lease(BootTime::MAX);
         takeover.acquire(WEB, at(0), true, lease);
@@ -100,7 +101,8 @@ impl Node {
 #[test]
 fn an_address_from_a_reload_is_probed_and_needs_the_lease() {
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
-    let (new, address) = (on_eth0("192.0.2.2/24"), Ipv4Addr::new(192, 0, 2, 2));
+    let new = on_eth0("192.0.2.2/24");
+    let address = Ipv4Addr::new(192, 0, 2, 2);
     node.configure(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24", "2001:db8::1/64"])]);
     node.run(1, 2);
     assert_eq!(node.sent(address), [Arp::probe(OURS, address)], "only a probe is sent");
@@ -119,7 +121,8 @@ fn an_address_from_a_reload_is_probed_and_needs_the_lease() {
 #[test]
 fn an_address_from_a_reload_is_added_once_no_other_host_has_it() {
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
-    let (new, address) = (on_eth0("192.0.2.2/24"), Ipv4Addr::new(192, 0, 2, 2));
+    let new = on_eth0("192.0.2.2/24");
+    let address = Ipv4Addr::new(192, 0, 2, 2);
     node.configure(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])]);
     for now in 1..5000 {
         node.run(now, now + 1);

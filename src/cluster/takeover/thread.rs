@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::JoinHandle;
@@ -33,7 +34,7 @@ pub(in crate::cluster) struct TakeoverThread {
     /// The number of commands sent to the takeover thread so far.
     sent: u64,
     /// The sequence number of the last takeover command for each VIP.
-    last: BTreeMap<VipId, u64>,
+    last_commands: BTreeMap<VipId, u64>,
 }
 
 /// A command to the takeover thread; see the methods of [`Takeover`].
@@ -79,8 +80,8 @@ pub(in crate::cluster) struct Status {
 }
 
 impl TakeoverThread {
-    /// Starts the takeover thread, which wakes `user` after each reply.
-    pub(in crate::cluster) fn start(takeover: Takeover, user: Waker) -> anyhow::Result<Self> {
+    /// Starts the takeover thread, which wakes `cluster_waker` after each reply.
+    pub(in crate::cluster) fn start(takeover: Takeover, cluster_waker: Waker) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::channel();
         let (reply_queue, replies) = mpsc::channel();
         let waker = Waker::new().context("create an eventfd")?;
@@ -90,25 +91,38 @@ impl TakeoverThread {
             waker: waker.clone(),
             timer: Timer::new().context("create a timer")?,
             replies: reply_queue,
-            user,
+            cluster_waker,
             processed: 0,
             status: Status::default(),
             error: None,
             staying: BTreeSet::new(),
         };
         let thread = threads::spawn("takeover", move || worker.run())?;
-        let (sent, last) = (0, BTreeMap::new());
-        Ok(Self { commands: Some(commands), waker, replies, thread: Some(thread), sent, last })
+        Ok(Self {
+            commands: Some(commands),
+            waker,
+            replies,
+            thread: Some(thread),
+            sent: 0,
+            last_commands: BTreeMap::new(),
+        })
     }
 
     pub(in crate::cluster) fn send(&mut self, command: Command) {
         self.sent += 1;
         if let Command::Acquire { vip, .. } | Command::Release(vip) = command {
-            self.last.insert(vip, self.sent);
+            self.last_commands.insert(vip, self.sent);
         }
         // Ignore a failed send: if the takeover thread has ended, `poll` returns the reason.
-        let _ = self.commands.as_ref().map(|commands| commands.send(command));
+        if let Some(commands) = &self.commands {
+            let _ = commands.send(command);
+        }
         self.waker.wake();
+    }
+
+    /// Whether a command for the VIP was sent after the `processed` commands that led to this outcome.
+    fn is_outdated(&self, outcome: Outcome, processed: u64) -> bool {
+        self.last_commands.get(&outcome.vip()).is_some_and(|last| *last > processed)
     }
 
     /// Returns the takeover thread's next reply, if there is one. Skips outcomes for VIPs that have a later command. Fails if the thread
@@ -116,8 +130,7 @@ impl TakeoverThread {
     pub(in crate::cluster) fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
         loop {
             match self.replies.try_recv() {
-                Ok(Reply::Outcome(outcome, processed))
-                    if self.last.get(&outcome.vip()) > Some(&processed) => {}
+                Ok(Reply::Outcome(outcome, processed)) if self.is_outdated(outcome, processed) => {}
                 Ok(reply) => return Ok(Some(reply)),
                 Err(TryRecvError::Empty) => return Ok(None),
                 Err(TryRecvError::Disconnected) => {
@@ -136,7 +149,9 @@ impl Drop for TakeoverThread {
         self.commands = None;
         self.waker.wake();
         // Ignore the takeover thread's result: `poll` has already returned any error that still matters.
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -146,7 +161,7 @@ struct Worker {
     waker: Waker,
     timer: Timer,
     replies: Sender<Reply>,
-    user: Waker,
+    cluster_waker: Waker,
     /// The number of commands that the takeover thread has processed so far.
     processed: u64,
     status: Status,
@@ -161,7 +176,7 @@ impl Worker {
         // The cluster thread already reports a lack of permission for real-time priority.
         let _ = os::raise_priority();
         let result = loop {
-            if !self.process_commands() {
+            if self.process_commands().is_break() {
                 break Ok(());
             }
             self.update();
@@ -174,8 +189,8 @@ impl Worker {
         result
     }
 
-    /// Handles all queued commands. Returns `false` once the command queue is closed.
-    fn process_commands(&mut self) -> bool {
+    /// Handles all queued commands. Breaks once the command queue is closed.
+    fn process_commands(&mut self) -> ControlFlow<()> {
         loop {
             match self.commands.try_recv() {
                 Ok(Command::Configure(config)) => self.takeover.configure(&config),
@@ -188,8 +203,8 @@ impl Worker {
                 Ok(Command::AnnounceAll) => self.takeover.addresses.announce(None, now()),
                 Ok(Command::SetElsewhere(vips)) => self.takeover.addresses.set_elsewhere(vips),
                 Ok(Command::SetUnheard(links)) => self.takeover.set_unheard(links),
-                Err(TryRecvError::Empty) => return true,
-                Err(TryRecvError::Disconnected) => return false,
+                Err(TryRecvError::Empty) => return ControlFlow::Continue(()),
+                Err(TryRecvError::Disconnected) => return ControlFlow::Break(()),
             }
             self.processed += 1;
             self.reply();
@@ -199,7 +214,9 @@ impl Worker {
     /// Runs `Takeover::update`. Reports once if addresses or links cannot be read.
     fn update(&mut self) {
         let error = self.takeover.update(now()).err().map(|error| error_text(&error));
-        if let Some(error) = error.as_ref().filter(|error| self.error.as_ref() != Some(error)) {
+        if let Some(error) = &error
+            && self.error.as_ref() != Some(error)
+        {
             let _ = self.replies.send(Reply::Event(ClusterEvent::InterfaceError(error.clone())));
         }
         self.error = error;
@@ -215,6 +232,7 @@ impl Worker {
             self.status.clone_from(&status);
             replies.push(Reply::Status(status));
         }
+
         if replies.is_empty() {
             return;
         }
@@ -222,16 +240,18 @@ impl Worker {
             // Nobody needs the reply if the cluster thread has ended.
             let _ = self.replies.send(reply);
         }
-        self.user.wake();
+        self.cluster_waker.wake();
     }
 
     fn wait(&mut self) -> anyhow::Result<()> {
         let now = now();
         let timeout = self.takeover.poll_timeout().unwrap_or(now + IDLE);
         self.timer.set(timeout).context("set a timer")?;
-        let own: [&dyn AsFd; 2] = [&self.waker, &self.timer];
-        let fds: Vec<_> = own.into_iter().chain(self.takeover.fds()).collect();
-        if let [true, ..] = os::poll(&fds).context("wait for changes of addresses")?[..] {
+        let waker_and_timer: [&dyn AsFd; 2] = [&self.waker, &self.timer];
+        let fds: Vec<_> = waker_and_timer.into_iter().chain(self.takeover.fds()).collect();
+        let readable = os::poll(&fds).context("wait for changes of addresses")?;
+        let is_woken = readable.first() == Some(&true);
+        if is_woken {
             self.waker.reset();
         }
         Ok(())
@@ -255,7 +275,7 @@ mod tests {
             replies,
             thread: None,
             sent: 0,
-            last: BTreeMap::new(),
+            last_commands: BTreeMap::new(),
         };
         let vips = [1, 2].map(VipId::from_bits);
         thread.send(Command::Release(vips[0]));

@@ -67,11 +67,42 @@ enum State {
 impl Round {
     /// The director that has answered for an address of the VIP, and that address.
     fn owner(&self) -> Option<(NodeId, IpAddr)> {
-        self.replies.iter().find_map(|(link, director)| {
-            let node = self.links.get(link)?;
-            let (address, _) =
-                self.replies.iter().find(|(it, mac)| mac == director && !self.links.contains_key(it))?;
-            Some((*node, *address))
+        for (link, director_mac) in &self.replies {
+            let Some(node) = self.links.get(link) else { continue };
+            for (address, mac) in &self.replies {
+                if mac == director_mac && !self.links.contains_key(address) {
+                    return Some((*node, *address));
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a target is an address of this round's VIP, and not that of a link.
+    fn is_vip_target(&self, target: &Target) -> bool {
+        let (_, address) = target;
+        self.targets.contains(target) && !self.links.contains_key(address)
+    }
+
+    /// The state that follows from the replies after the last probe, or `None` if the VIP is free.
+    fn next_state(&self, unheard: &BTreeMap<IpAddr, NodeId>) -> Option<State> {
+        match self.state {
+            State::Acquiring { .. } => self.owner().map(|(node, _)| State::Blocked(node)),
+            // The director is heard now.
+            State::Blocked(node) if !unheard.values().any(|other| *other == node) => Some(State::Joining),
+            State::Blocked(node) if self.owner().is_some() => Some(State::Blocked(node)),
+            // The machine still runs. A daemon that starts with the cluster's file removes the addresses before it is heard.
+            State::Blocked(_) if !self.replies.is_empty() => Some(State::Joining),
+            State::Blocked(_) | State::Joining => None,
+        }
+    }
+
+    /// The verdict after the last probe, if a takeover waits for one.
+    fn verdict(&self) -> Option<Verdict> {
+        let State::Acquiring { released } = self.state else { return None };
+        Some(match self.owner() {
+            Some((node, address)) => Verdict::Blocked(node, address),
+            None => Verdict::Free { released },
         })
     }
 
@@ -106,7 +137,8 @@ impl UnheardDirectors {
     /// Unblocks the VIPs from which a reload has removed an address.
     pub(super) fn retain(&mut self, is_configured: impl Fn(VipId, IpAddr) -> bool) {
         self.rounds.retain(|vip, round| {
-            let is_known = |(_, it): &Target| round.links.contains_key(it) || is_configured(*vip, *it);
+            let is_known =
+                |(_, address): &Target| round.links.contains_key(address) || is_configured(*vip, *address);
             !round.is_blocked() || round.targets.iter().all(is_known)
         });
     }
@@ -126,35 +158,28 @@ impl UnheardDirectors {
         if !self.unsent.is_empty() {
             return verdicts;
         }
+
+        // A round is kept until its VIP is free.
         self.rounds.retain(|vip, round| {
             if now < round.due {
                 return true;
             }
             if round.remaining == 0 {
-                match (round.state, round.owner()) {
-                    (State::Acquiring { released }, None) => {
-                        verdicts.push((*vip, Verdict::Free { released }));
-                        return false;
-                    }
-                    (State::Acquiring { .. }, Some((node, address))) => {
-                        verdicts.push((*vip, Verdict::Blocked(node, address)));
-                        (round.state, round.gap) = (State::Blocked(node), INTERVAL);
-                    }
-                    (State::Blocked(node), _) if !self.links.values().any(|it| *it == node) => {
-                        (round.state, round.due) = (State::Joining, now + JOIN_TIME);
-                        return true;
-                    }
-                    (State::Blocked(_), Some(_)) => {}
-                    // The machine still runs. A daemon that starts with the cluster's file removes the addresses before it is heard.
-                    (State::Blocked(_), None) if !round.replies.is_empty() => {
-                        (round.state, round.due) = (State::Joining, now + JOIN_TIME);
-                        return true;
-                    }
-                    (State::Blocked(_), None) | (State::Joining, _) => return false,
+                if let Some(verdict) = round.verdict() {
+                    verdicts.push((*vip, verdict));
                 }
+                let Some(state) = round.next_state(&self.links) else { return false };
+                round.state = state;
+                if matches!(state, State::Joining) {
+                    round.due = now + JOIN_TIME;
+                    return true;
+                }
+                // The VIP is blocked, so its probes begin again.
+                round.gap = INTERVAL;
                 round.replies.clear();
                 round.remaining = PROBES;
             }
+
             round.remaining -= 1;
             round.due = now + round.gap;
             self.unsent.extend(round.targets.iter().cloned());
@@ -172,7 +197,7 @@ impl UnheardDirectors {
         let burst: Vec<Target> = iter::from_fn(|| self.unsent.pop_first()).take(BURST).collect();
         // A late probe leaves the full time for its reply. The probes for links are left out, since other rounds repeat them.
         for round in self.rounds.values_mut() {
-            if burst.iter().any(|it| round.targets.contains(it) && !round.links.contains_key(&it.1)) {
+            if burst.iter().any(|target| round.is_vip_target(target)) {
                 round.due = round.due.max(now + round.gap);
             }
         }

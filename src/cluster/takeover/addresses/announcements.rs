@@ -17,7 +17,8 @@ use crate::kernel::neighbour::watch::{Claim, Transmit};
 impl<I: Interfaces> VipAddresses<I> {
     /// Adapts announcements and conflict detection to the addresses of the acquired VIPs and the current interfaces.
     pub(super) fn watch_addresses(&mut self, now: BootTime) {
-        let needed = self.held.iter().filter(|(it, id)| self.vips.get(id).is_some_and(|vip| vip.needs(it)));
+        let needed =
+            self.held.iter().filter(|(address, id)| self.vips.get(id).is_some_and(|vip| vip.needs(address)));
         self.watch.update(now, needed.map(|(address, _)| address), &self.links);
     }
 
@@ -38,12 +39,12 @@ impl<I: Interfaces> VipAddresses<I> {
         let added = std::mem::take(&mut self.just_added);
         for claim in claims.filter(|claim| !added.contains(&claim.address)) {
             // A daemon that continues after a pause still has the addresses of expired leases, and reads the next owner's announcements.
-            if self
+            let is_leased = self
                 .held
                 .iter()
-                .any(|(held, vip)| held.net.addr() == claim.address && self.valid_lease(*vip).is_some())
-            {
-                self.events.extend(self.watch.on_claim(now, claim).map(ClusterEvent::AddressConflict));
+                .any(|(held, vip)| held.net.addr() == claim.address && self.valid_lease(*vip).is_some());
+            if is_leased && let Some(conflict) = self.watch.on_claim(now, claim) {
+                self.events.push(ClusterEvent::AddressConflict(conflict));
             }
         }
     }
@@ -51,11 +52,16 @@ impl<I: Interfaces> VipAddresses<I> {
     /// Sends the announcements and probes that are due, for the VIPs with a valid lease.
     pub(super) fn transmit(&mut self, now: BootTime) {
         for due in self.watch.poll(now) {
-            let vip = self.held.get(&due.0).and_then(|id| self.vips.get_mut(id));
-            if let Some(vip) = vip.filter(|vip| vip.state == VipState::Acquired && vip.has_lease())
+            let (address, kind) = &due;
+            let vip = self.held.get(address).and_then(|id| self.vips.get_mut(id));
+            if let Some(vip) = vip
+                && vip.state == VipState::Acquired
+                && vip.has_lease()
                 && let Some((interface, frames)) = frames(&due, &self.links, &self.own_addresses)
             {
-                vip.announcements += u64::from(due.1 == Transmit::Announcement);
+                if *kind == Transmit::Announcement {
+                    vip.announcements += 1;
+                }
                 for frame in frames {
                     self.send(interface, &frame);
                 }

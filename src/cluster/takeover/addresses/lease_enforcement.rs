@@ -53,12 +53,13 @@ impl<I: Interfaces> VipAddresses<I> {
             self.expiring.remove(&ip);
             return Ok(());
         }
+
         // A permanent IPv6 address would give its new lifetime to the route of its network. So would an address with `FOREVER`.
         if ip.is_ipv6() && self.held.contains_key(address) && !self.expiring.contains(&ip) {
             self.interfaces.remove(address)?;
         }
-        let rest = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
-        let seconds = u32::try_from(rest.as_secs().max(1)).unwrap_or(FOREVER - 1);
+        let lifetime = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
+        let seconds = u32::try_from(lifetime.as_secs().max(1)).unwrap_or(FOREVER - 1);
         self.interfaces.add(address, seconds)?;
         self.expiring.insert(ip);
         Ok(())
@@ -96,9 +97,10 @@ impl<I: Interfaces> VipAddresses<I> {
             self.unenforced.remove(&ip);
             return;
         };
+
         let error = format!("{}: {}", address.interface, error_text(&error));
         let error = not_enforced_text(&error, self.deadtime);
-        if !self.unenforced.values().any(|known| *known == error) {
+        if !self.unenforced.values().any(|reported| *reported == error) {
             self.events.push(ClusterEvent::LeasesNotEnforced(error.clone()));
         }
         self.unenforced.insert(ip, error);
@@ -110,15 +112,17 @@ impl<I: Interfaces> VipAddresses<I> {
         if self.interfaces.lost_lease_filters() {
             self.events.push(ClusterEvent::LeaseFilterRestored);
         }
+
         let vips: Vec<_> = self.vips.values().map(|vip| vip.addresses.as_slice()).collect();
         let mut interfaces = self.interfaces.find_answering(&vips, &self.links);
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);
         }
+
         // A filter that is attached before this step would drop the packets of the local node.
         self.serve();
-        let of_vips = self.vip_interfaces().filter_map(|(_, name)| self.links.get(name));
-        interfaces.extend(of_vips.filter(|link| link.mac.is_some()).map(|link| link.index));
+        let vip_interfaces = self.vip_interfaces().filter_map(|(_, name)| self.links.get(name));
+        interfaces.extend(vip_interfaces.filter(|link| link.mac.is_some()).map(|link| link.index));
         self.interfaces.prepare_lease_filter(&interfaces);
     }
 
@@ -136,9 +140,9 @@ impl<I: Interfaces> VipAddresses<I> {
             }
         }
         // A further interface can answer ARP for a resumed VIP, and has not received an announcement yet.
-        let of_vips = self.interfaces();
+        let vip_interfaces = self.interfaces();
         for (name, link) in self.links.iter().filter(|(_, link)| link.mac.is_some()) {
-            if self.held.is_empty() || of_vips.contains(name) {
+            if self.held.is_empty() || vip_interfaces.contains(name) {
                 self.interfaces.remove_lease_filter(link);
             }
         }

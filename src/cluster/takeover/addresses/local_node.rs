@@ -37,8 +37,11 @@ pub(super) struct LocalNode {
 impl LocalNode {
     pub(super) fn follow(&mut self, kernel: &KernelState) {
         self.on_loopback = kernel.on_loopback().collect();
-        let own = kernel.addresses.iter().filter(|own| self.realservers.contains(&own.net.addr()));
-        self.interfaces.extend(own.map(|own| own.interface.clone()));
+        for address in &kernel.addresses {
+            if self.realservers.contains(&address.net.addr()) {
+                self.interfaces.insert(address.interface.clone());
+            }
+        }
     }
 
     /// Records that this node, as a realserver, accepts a VIP's packets only from the VIP's owner. The eBPF filter starts this restriction
@@ -59,13 +62,19 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Tells the lease filter which VIP addresses this machine serves as a realserver, and on which interfaces.
     pub(super) fn serve(&mut self) {
-        let index = |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
+        let ethernet_index =
+            |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
         let configured = self.vips.values().flat_map(|vip| &vip.addresses);
-        let served = configured.filter(|it| self.local_node.on_loopback.contains(&it.net.addr()));
-        let addresses: BTreeMap<_, _> =
-            served.filter_map(|it| Some((it.net.addr(), index(&it.interface)?))).collect();
-        let others = self.local_node.interfaces.iter().filter(|_| !addresses.is_empty()).filter_map(index);
-        let interfaces = addresses.values().copied().chain(others).collect();
+        let served = configured.filter(|address| self.local_node.on_loopback.contains(&address.net.addr()));
+        let addresses: BTreeMap<_, _> = served
+            .filter_map(|address| Some((address.net.addr(), ethernet_index(&address.interface)?)))
+            .collect();
+
+        let mut interfaces: BTreeSet<_> = addresses.values().copied().collect();
+        if !addresses.is_empty() {
+            interfaces.extend(self.local_node.interfaces.iter().filter_map(ethernet_index));
+        }
+
         let result = self.interfaces.serve(Served { addresses, interfaces });
         self.report_serving(result);
     }
@@ -79,12 +88,17 @@ impl<I: Interfaces> VipAddresses<I> {
         for (id, vip) in &self.vips {
             let Some(end) = restricted.get_mut(id) else { continue };
             let has_moved = vip.state == VipState::Released && elsewhere.contains(id);
-            *end = has_moved.then(|| end.unwrap_or(now + RESTRICTION));
-            if end.is_some_and(|end| end <= now) {
+            if !has_moved {
+                *end = None;
+                continue;
+            }
+            let deadline = *end.get_or_insert(now + RESTRICTION);
+            if deadline <= now {
                 restricted.remove(id);
                 addresses.extend(vip.addresses.iter().map(|address| address.net.addr()));
             }
         }
+
         for address in addresses {
             let result = self.interfaces.accept_from_all(address);
             self.report_serving(result);
@@ -93,9 +107,11 @@ impl<I: Interfaces> VipAddresses<I> {
 
     fn report_serving(&mut self, result: Result<(), lease_filter::Error>) {
         let error =
-            result.err().map(|it| format!("this director cannot be a realserver: {}", error_text(&it)));
+            result.err().map(|error| format!("this director cannot be a realserver: {}", error_text(&error)));
         if error != self.local_node.error {
-            self.events.extend(error.clone().map(ClusterEvent::InterfaceError));
+            if let Some(error) = &error {
+                self.events.push(ClusterEvent::InterfaceError(error.clone()));
+            }
             self.local_node.error = error;
         }
     }

@@ -32,7 +32,7 @@ fn owner(vips: &[(VipId, Vec<InterfaceAddress>)], acquired: &[VipId]) -> (Fake, 
     (fake, addresses)
 }
 
-fn update(addresses: &mut VipAddresses<Fake>, now: BootTime) -> Result<bool, Error> {
+fn update(addresses: &mut VipAddresses<Fake>, now: BootTime) -> Result<LinkChange, Error> {
     addresses.update(now)
 }
 
@@ -160,7 +160,8 @@ fn two_vips_never_resume_the_same_lease() {
 
 #[test]
 fn without_enforced_leases_addresses_expire_before_the_lease() {
-    let (fake, vips) = (Fake::default(), [vip(WEB, &["192.0.2.1/24", "2001:db8::1/64"])]);
+    let fake = Fake::default();
+    let vips = [vip(WEB, &["192.0.2.1/24", "2001:db8::1/64"])];
     fake.state().failing = [Call::EnforceLease].into();
     let mut addresses = VipAddresses::new(fake.clone(), &vips, BTreeSet::new(), DEADTIME).unwrap();
     let lease = lease(now() + Duration::from_secs(1000));
@@ -197,7 +198,8 @@ fn without_enforced_leases_addresses_expire_before_the_lease() {
 fn addresses_have_no_lifetime_if_leases_are_enforced_or_short() {
     // (deadtime, the operations that fail)
     for (deadtime, failing) in [(DEADTIME, vec![]), (Duration::from_secs(4), vec![Call::EnforceLease])] {
-        let (fake, vips) = (Fake::default(), [vip(WEB, &["192.0.2.1/24"])]);
+        let fake = Fake::default();
+        let vips = [vip(WEB, &["192.0.2.1/24"])];
         fake.state().failing = failing.into_iter().collect();
         let mut addresses = VipAddresses::new(fake.clone(), &vips, BTreeSet::new(), deadtime).unwrap();
         addresses.set_lease(WEB, lease(now() + Duration::from_secs(1000)));

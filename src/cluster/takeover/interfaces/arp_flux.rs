@@ -41,17 +41,24 @@ impl ArpFlux {
             let Some((ip, link)) = first else { continue };
             targets.insert(ip, link.index);
             // The parent of a macvlan receives the broadcasts of other hosts, but not the announcements of this machine.
-            self.found.extend(link.macvlan_parent.map(|parent| (parent, link.index)));
+            if let Some(parent) = link.macvlan_parent {
+                self.found.insert((parent, link.index));
+            }
         }
-        self.found.retain(|(further, own)| {
+
+        self.found.retain(|(further, vip_interface)| {
             let exists = links.values().any(|link| link.index == *further && link.mac.is_some());
-            exists && targets.values().any(|index| index == own)
+            exists && targets.values().any(|index| index == vip_interface)
         });
+
         if !targets.keys().eq(self.targets.keys()) {
-            let listener = PacketListener::arp_for(targets.keys().copied());
-            let warn =
-                |error: &_| tracing::warn!(%error, "cannot find further interfaces that answer ARP for vips");
-            self.listener = listener.inspect_err(warn).ok();
+            self.listener = match PacketListener::arp_for(targets.keys().copied()) {
+                Ok(listener) => Some(listener),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot find further interfaces that answer ARP for vips");
+                    None
+                }
+            };
         }
         self.targets = targets;
     }
@@ -59,7 +66,7 @@ impl ArpFlux {
     /// Reads the waiting frames. Returns whether they reveal another interface.
     pub(super) fn receive(&mut self) -> bool {
         let Some(listener) = &self.listener else { return false };
-        let known = self.found.len();
+        let count_before = self.found.len();
         let mut frame = [0; 64];
         for _ in 0..BATCH {
             let Ok((length, Some(arrival))) = recvfrom::<LinkAddr>(listener.as_fd().as_raw_fd(), &mut frame)
@@ -68,14 +75,14 @@ impl ArpFlux {
             };
             if arrival.pkttype() == libc::PACKET_BROADCAST
                 && let Some(arp) = frame.get(..length).and_then(Arp::parse)
-                && let Some(own) = self.targets.get(&arp.target)
+                && let Some(vip_interface) = self.targets.get(&arp.target)
                 && let Ok(interface) = u32::try_from(arrival.ifindex())
-                && interface != *own
+                && interface != *vip_interface
             {
-                self.found.insert((interface, *own));
+                self.found.insert((interface, *vip_interface));
             }
         }
-        self.found.len() > known
+        self.found.len() > count_before
     }
 
     pub(super) fn answering(&self, links: &BTreeMap<Interface, Link>) -> BTreeSet<Answering> {

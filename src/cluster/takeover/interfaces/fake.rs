@@ -117,7 +117,8 @@ impl Interfaces for Fake {
 
     fn read(&mut self) -> Result<KernelState, Error> {
         let state = self.state();
-        let (addresses, secondary) = (state.addresses.clone(), state.secondary.clone());
+        let addresses = state.addresses.clone();
+        let secondary = state.secondary.clone();
         Ok(KernelState { addresses, secondary, ..KernelState::default() })
     }
 

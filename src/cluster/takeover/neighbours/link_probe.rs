@@ -59,9 +59,11 @@ impl Segment {
             return sources
                 .find(|source| matches!(source, IpAddr::V6(source) if source.is_unicast_link_local()));
         }
-        let candidates = self.sources.iter().filter(|net| net.addr().is_ipv4());
+
+        let mut ipv4_sources = self.sources.iter().filter(|net| net.addr().is_ipv4());
+        let in_same_network = ipv4_sources.clone().find(|net| net.contains(&host));
+        let best = in_same_network.or_else(|| ipv4_sources.next());
         // The unspecified source is the last resort: a host that is just starting takes such a probe for an address conflict.
-        let best = candidates.min_by_key(|net| !net.contains(&host));
         Some(best.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpNet::addr))
     }
 }
@@ -146,11 +148,13 @@ impl LinkProbes {
                 continue;
             }
             probe.begin_round(now);
-            let is_sparing =
-                probe.misses >= SPARING_AFTER && !segment.sources.iter().any(|net| net.addr().is_ipv4());
+
+            let has_ipv4_source = segment.sources.iter().any(|net| net.addr().is_ipv4());
+            let is_sparing = probe.misses >= SPARING_AFTER && !has_ipv4_source;
             if is_sparing && !probe.misses.is_multiple_of(SPARING_ROUNDS) {
                 continue;
             }
+
             let request = |host, mac| {
                 Some(ArpRequest::Test {
                     interface: interface.clone(),
@@ -173,18 +177,21 @@ impl LinkProbes {
 
     /// The running probes that have a host to ask.
     fn active(&self) -> impl Iterator<Item = (&Segment, &LinkProbe)> {
-        let all = self.running.iter().filter_map(|(name, probe)| Some((self.segments.get(name)?, probe)));
-        all.filter(|(segment, _)| segment.hosts().next().is_some())
+        let probes = self.running.iter().filter_map(|(name, probe)| Some((self.segments.get(name)?, probe)));
+        probes.filter(|(segment, _)| segment.hosts().next().is_some())
     }
 }
 
 impl LinkProbe {
     /// Rounds are counted instead of time, since a thread that the kernel has delayed has asked nobody.
     fn begin_round(&mut self, now: BootTime) {
-        if self.waiting_since.replace(now).is_some() {
+        let is_last_round_unanswered = self.waiting_since.is_some();
+        self.waiting_since = Some(now);
+        if is_last_round_unanswered {
             self.misses = self.misses.saturating_add(1);
             self.responder = None;
         }
+
         if self.misses >= DOUBT_AFTER {
             self.answers = 0;
         }
@@ -193,8 +200,11 @@ impl LinkProbe {
         } else if self.answers >= REACHED_AFTER {
             self.has_been_silent = false;
         }
-        self.is_tested |= now >= *self.first_round.get_or_insert(now) + TIMEOUT;
-        self.next_round = now + if self.misses < SILENT_AFTER { RETRY } else { INTERVAL };
+
+        let first_round = *self.first_round.get_or_insert(now);
+        self.is_tested |= now >= first_round + TIMEOUT;
+        let pause = if self.misses < SILENT_AFTER { RETRY } else { INTERVAL };
+        self.next_round = now + pause;
     }
 
     const fn network(&self) -> Network {

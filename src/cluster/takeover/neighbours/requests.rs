@@ -46,20 +46,20 @@ impl ArpRequest {
     }
 
     /// Builds the request's frame for an interface with this MAC address. `None` if the addresses have different families.
-    pub(super) fn frame(&self, own: MacAddr) -> Option<Vec<u8>> {
+    pub(super) fn frame(&self, own_mac: MacAddr) -> Option<Vec<u8>> {
         let (from, to, target_mac) = match *self {
             Self::Probe { address, .. } | Self::Resolve { address, .. } => {
-                return Some(Arp::probe(own, address).broadcast());
+                return Some(Arp::probe(own_mac, address).broadcast());
             }
             Self::Confirm { address, neighbour, .. } => (address, neighbour, None),
             Self::Test { source, host, mac, .. } => (source, host, mac),
         };
         match (from, to, target_mac) {
-            (IpAddr::V4(from), IpAddr::V4(to), None) => Some(Arp::request(own, from, to).broadcast()),
+            (IpAddr::V4(from), IpAddr::V4(to), None) => Some(Arp::request(own_mac, from, to).broadcast()),
             (IpAddr::V4(from), IpAddr::V4(to), Some(target_mac)) => {
-                Some(Arp { target_mac, ..Arp::request(own, from, to) }.unicast())
+                Some(Arp { target_mac, ..Arp::request(own_mac, from, to) }.unicast())
             }
-            (IpAddr::V6(from), IpAddr::V6(to), _) => Some(solicitation(from, own, to)),
+            (IpAddr::V6(from), IpAddr::V6(to), _) => Some(solicitation(from, own_mac, to)),
             _ => None,
         }
     }
@@ -91,6 +91,11 @@ impl ArpRequests {
         self.pending.remove(request);
     }
 
+    /// Stops asking neighbours to confirm an address of a VIP.
+    pub(super) fn stop_confirming(&mut self, source: IpAddr) {
+        self.retain(|request| !matches!(request, ArpRequest::Confirm { address, .. } if *address == source));
+    }
+
     pub(super) fn retain(&mut self, keep: impl Fn(&ArpRequest) -> bool) {
         self.pending.retain(|request, _| keep(request));
     }
@@ -105,6 +110,7 @@ impl ArpRequests {
             }
             self.sent.push_back(now);
             requests.push(request.clone());
+            // A request stays pending while it has another retransmission.
             let gap = schedule.gaps.next();
             schedule.due = now + gap.unwrap_or_default();
             gap.is_some()
@@ -114,8 +120,10 @@ impl ArpRequests {
 
     pub(super) fn poll_timeout(&self) -> Option<BootTime> {
         let due = self.pending.values().map(|schedule| schedule.due).min()?;
-        let limit = self.sent.front().filter(|_| self.sent.len() == BURST).map(|at| *at + BURST_INTERVAL);
-        Some(limit.map_or(due, |limit| limit.max(due)))
+        match self.sent.front() {
+            Some(oldest) if self.sent.len() == BURST => Some(due.max(*oldest + BURST_INTERVAL)),
+            _ => Some(due),
+        }
     }
 }
 
@@ -167,7 +175,8 @@ impl Probe {
 
     pub(super) fn received(&mut self, sender: &(Interface, Ipv4Addr), mac: MacAddr) {
         if self.addresses.contains(sender) && self.replies.len() < MAX_REPLIES {
-            self.replies.insert((sender.1, mac));
+            let (_, address) = sender;
+            self.replies.insert((*address, mac));
         }
     }
 
@@ -208,12 +217,21 @@ impl Confirmation {
         self.0.is_empty()
     }
 
-    /// Records a neighbour's ARP reply. Returns whether the neighbour has now confirmed all addresses of the VIP, or `None` if the reply
-    /// was not expected.
-    pub(super) fn received(&mut self, address: IpAddr, neighbour: IpAddr) -> Option<bool> {
-        let replied = self.0.get_mut(&neighbour)?;
-        *replied.get_mut(&address).filter(|replied| !**replied)? = true;
-        Some(is_complete(replied))
+    /// Whether a neighbour still has to reply to a request from `address`.
+    pub(super) fn awaits(&self, address: IpAddr, neighbour: IpAddr) -> bool {
+        self.0.get(&neighbour).is_some_and(|replied| replied.get(&address) == Some(&false))
+    }
+
+    /// Records an ARP reply that this confirmation [`awaits`](Self::awaits).
+    pub(super) fn received(&mut self, address: IpAddr, neighbour: IpAddr) {
+        if let Some(replied) = self.0.get_mut(&neighbour) {
+            replied.insert(address, true);
+        }
+    }
+
+    /// Whether a neighbour has confirmed all addresses of the VIP.
+    pub(super) fn is_confirmed_by(&self, neighbour: IpAddr) -> bool {
+        self.0.get(&neighbour).is_some_and(is_complete)
     }
 
     pub(super) fn announced(&self) -> Announced {

@@ -25,7 +25,8 @@ impl Node {
     fn new() -> Self {
         enter_new_network();
         let neighbour = Neighbour::new();
-        let (neighbours, socket) = (Neighbours::default(), PacketSocket::open().unwrap());
+        let neighbours = Neighbours::default();
+        let socket = PacketSocket::open().unwrap();
         let mut node = Self { neighbour, neighbours, socket, start: Instant::now() };
         node.listen();
         assert_eq!(node.neighbours.fds().count(), 2, "ARP and neighbour discovery");
