@@ -136,6 +136,7 @@ impl Handle {
             sync.vips.clone(),
             watchdog,
         )?;
+
         Ok(Self {
             commands: Some(Arc::new(commands)),
             waker: driver.waker.clone(),
@@ -152,10 +153,10 @@ impl Handle {
     /// Starts the cluster thread. From now on, this node takes part in the cluster.
     pub fn start(&mut self) -> io::Result<()> {
         self.resume_sync();
-        let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Thread::Prepared(driver)) = place.take() {
+        let state = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Thread::Prepared(driver)) = state.take() {
             let thread = threads::spawn("cluster", move || driver.run())?;
-            *place = Some(Thread::Running(thread));
+            *state = Some(Thread::Running(thread));
         }
         Ok(())
     }
@@ -175,7 +176,8 @@ impl Handle {
 
     /// Sends a command to the cluster thread. Logs an error if the thread has ended.
     pub fn send(&self, command: Command) {
-        if self.commands.as_ref().is_some_and(|commands| commands.try_send(command).is_ok()) {
+        let is_queued = self.commands.as_ref().is_some_and(|commands| commands.try_send(command).is_ok());
+        if is_queued {
             self.waker.wake();
         } else {
             tracing::error!("the cluster thread does not respond");
@@ -198,8 +200,8 @@ impl Handle {
 
     /// Why the cluster thread ended. Call it only after [`events`](Self::events) was closed, since it waits for the thread.
     pub fn failure(&mut self) -> anyhow::Error {
-        let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
-        match place.take() {
+        let state = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
+        match state.take() {
             Some(Thread::Running(thread)) => match thread.join() {
                 Ok(Err(error)) => error,
                 Ok(Ok(())) => anyhow!("it ended without an error"),
@@ -212,10 +214,11 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
+        // Closing the command queue ends the thread.
         self.commands = None;
         self.waker.wake();
-        let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if let Some(Thread::Running(thread)) = place.take()
+        let state = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Thread::Running(thread)) = state.take()
             && let Ok(Err(error)) = thread.join()
         {
             tracing::error!(error = format!("{error:#}"), "the cluster thread failed");

@@ -30,7 +30,14 @@ impl Batch {
         let mut headers = MultiHeaders::<()>::preallocate(BATCH, None);
         let mut slices = self.0.each_mut().map(|buffer| [IoSliceMut::new(buffer)]);
         match recvmmsg(socket.as_raw_fd(), &mut headers, &mut slices, MsgFlags::MSG_DONTWAIT, None) {
-            Ok(all) => Ok(all.map(|it| handle(it.iovs().next().unwrap_or_default())).count() == BATCH),
+            Ok(datagrams) => {
+                let mut count = 0;
+                for datagram in datagrams {
+                    handle(datagram.iovs().next().unwrap_or_default());
+                    count += 1;
+                }
+                Ok(count == BATCH)
+            }
             Err(Errno::EAGAIN) => Ok(false),
             Err(errno) => Err(errno.into()),
         }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use failover::{
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::handovers::Handovers;
+use super::handovers::{FinishedHandover, Handovers};
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
 use super::os::{self, Timer, Waker, now};
@@ -114,17 +115,19 @@ impl Driver {
         watchdog: Watchdog,
     ) -> anyhow::Result<(Self, watch::Receiver<Arc<Report>>)> {
         let waker = Waker::new()?;
-        let foreign = settings.peers.iter().map(|(node, _)| *node).filter(|_| settings.adopt).collect();
-        let (leases, takeover, lease_filter_error) = if settings.is_witness() {
-            (HeldLeases::new(Leases::unenforced(), Vec::new()), None, None)
+        let foreign = if settings.adopt {
+            settings.peers.iter().map(|(node, _)| *node).collect()
         } else {
-            let (leases, takeover, error) = start_takeover(&settings, &foreign, rules, waker.clone())?;
-            (leases, Some(takeover), error)
+            BTreeSet::new()
         };
+        let StartedTakeover { leases, takeover, lease_filter_error } =
+            start_takeover(&settings, &foreign, rules, waker.clone())?;
+
         let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
         let (storage, recovered) = Storage::open(directory, &identity, &waker)
             .context("open the files of the vote and the document")?;
         let Recovered { hard_state, documents, rejected } = recovered;
+
         let now = now();
         let seed = u64::from_ne_bytes(random()?);
         let mut handovers = Handovers::new(vips, waker.clone());
@@ -133,18 +136,8 @@ impl Driver {
             core.resume(vip, lease.end());
             handovers.acquired(vip, lease);
         }
-        let session = BootId::of(&boot_id()?).session(u64::from_ne_bytes(random()?));
-        let members: Vec<_> = settings.core.members().collect();
-        let links = u8::try_from(settings.core.links).unwrap_or(u8::MAX);
-        let channel = Channel::new(
-            settings.core.me,
-            &settings.cluster,
-            &members,
-            links,
-            session,
-            random()?,
-            &settings.keys,
-        );
+        let channel = new_channel(&settings)?;
+
         let resumed: Vec<_> = leases.iter().map(|(vip, _)| (vip, Announced::default())).collect();
         let report = Report {
             at: now,
@@ -161,6 +154,7 @@ impl Driver {
         };
         let voters = voters(&report.view.document);
         let (report, reports) = watch::channel(Arc::new(report));
+
         let driver = Self {
             core,
             channel,
@@ -217,33 +211,38 @@ impl Driver {
         if let Some(error) = self.lease_filter_error.clone() {
             self.send_event(ClusterEvent::LeasesNotEnforced(error));
         }
+
         let result = loop {
             match self.run_once() {
-                Ok(true) => {}
-                Ok(false) => break Ok(()),
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => break Ok(()),
                 Err(error) => break Err(error),
             }
         };
+
         let staying = self.staying().collect();
         self.leases.end_all_except(&staying);
         self.send_to_takeover(takeover::Command::KeepAtExit(staying));
         result
     }
 
-    /// Runs one iteration of the event loop. Returns whether to continue.
-    fn run_once(&mut self) -> anyhow::Result<bool> {
+    /// Runs one iteration of the event loop.
+    fn run_once(&mut self) -> anyhow::Result<ControlFlow<()>> {
         // Datagrams come before the timeout: if this thread could not run for a while, heartbeats are waiting, and
         // their senders must not be declared dead.
         let start = now();
-        let flooded = start >= self.paused_until && self.receive();
+        let is_paused = start < self.paused_until;
+        let flooded = if is_paused { false } else { self.receive() };
         self.links.maintain(start);
-        if !self.process_commands() {
-            return Ok(false);
+
+        if self.process_commands().is_break() {
+            return Ok(ControlFlow::Break(()));
         }
         self.process_written();
         self.process_takeover()?;
         self.process_handovers();
         self.update_status();
+
         if self.core.poll_timeout().is_none_or(|at| at <= now()) {
             self.core.handle(now(), Event::Timeout);
             let only_heartbeats = self.process_outputs();
@@ -253,13 +252,14 @@ impl Driver {
                 self.paused_until = now() + self.settings.core.keepalive / ANSWER_TIME_DIVISOR;
             }
         }
+
         self.leases.renew(&self.core);
         self.publish();
         if flooded {
             self.pause(start);
         }
         self.wait()?;
-        Ok(true)
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Stops reading datagrams for as long as this round has taken. Otherwise a flood would keep this thread busy,
@@ -270,22 +270,29 @@ impl Driver {
     }
 
     fn wait(&mut self) -> anyhow::Result<()> {
-        let now = now();
-        let pause = Some(self.paused_until).filter(|end| now < *end);
-        let report = self.next_report + REPORT_DELAY;
-        let timeouts = [self.core.poll_timeout(), self.handovers.poll_timeout(), Some(report), pause];
+        let is_paused = now() < self.paused_until;
+        let pause_end = is_paused.then_some(self.paused_until);
+        let report_deadline = self.next_report + REPORT_DELAY;
+        let timeouts =
+            [self.core.poll_timeout(), self.handovers.poll_timeout(), Some(report_deadline), pause_end];
         if let Some(at) = timeouts.into_iter().flatten().min() {
             self.timer.set(at).context("set a timer")?;
         }
-        let own: [&dyn AsFd; 2] = [&self.timer, &self.waker];
-        let links = self.links.fds().filter(|_| pause.is_none());
-        let fds: Vec<&dyn AsFd> = own.into_iter().chain(links).collect();
-        let readable = os::poll(&fds).context("wait")?;
-        let (own, links) = readable.split_at(own.len());
-        if let [_, true] = own {
-            self.waker.reset();
+
+        let mut fds: Vec<&dyn AsFd> = Vec::new();
+        fds.push(&self.timer);
+        fds.push(&self.waker);
+        if !is_paused {
+            fds.extend(self.links.fds());
         }
-        self.readable = pause.is_none().then(|| links.to_vec());
+        let readable = os::poll(&fds).context("wait")?;
+
+        if let [_timer, is_woken, links @ ..] = readable.as_slice() {
+            if *is_woken {
+                self.waker.reset();
+            }
+            self.readable = if is_paused { None } else { Some(links.to_vec()) };
+        }
         Ok(())
     }
 
@@ -315,39 +322,48 @@ impl Driver {
                 }
                 Output::Committed(document) => self.on_committed(document),
                 Output::ProposalDone(ticket, result) => {
-                    self.proposal_results.extend(self.proposals.remove(&ticket).map(|reply| (reply, result)));
-                    self.next_report = BootTime::default();
-                }
-                Output::Acquire(vip) => {
-                    let released = self.core.was_released_by_owner(vip);
-                    match self.leases.begin(vip, self.core.lease(vip).unwrap_or_default()) {
-                        Some(lease) => {
-                            self.handovers.acquired(vip, lease);
-                            let is_synced = released && self.settings.sync.connections;
-                            let resets = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
-                            lease.drop_resets(resets);
-                            self.send_to_takeover(takeover::Command::Acquire { vip, released, lease })
-                        }
-                        None => self.core.handle(now(), Event::AcquireFailed(vip)),
+                    if let Some(reply) = self.proposals.remove(&ticket) {
+                        self.proposal_results.push((reply, result));
                     }
+                    self.request_report();
                 }
-                Output::Release(vip) => {
-                    self.leases.renew(&self.core);
-                    self.send_to_takeover(takeover::Command::Release(vip));
-                    let enforced = &mut self.takeover_status.enforced;
-                    if let Some(index) = enforced.iter().position(|other| *other == vip) {
-                        enforced.remove(index);
-                        // The kernel drops the VIP's traffic from now on, so another node need not wait until the addresses are gone.
-                        self.on_stopped(vip);
-                    }
-                }
+                Output::Acquire(vip) => self.acquire(vip),
+                Output::Release(vip) => self.stop_serving(vip),
                 Output::Probe(vip) => self.send_to_takeover(takeover::Command::Probe(vip)),
                 Output::Announce => self.send_to_takeover(takeover::Command::AnnounceAll),
-                Output::RoutedVipsChanged => self.next_report = BootTime::default(),
+                Output::RoutedVipsChanged => self.request_report(),
                 Output::Notice(notice) => self.on_notice(notice),
             }
         }
         only_messages
+    }
+
+    /// Begins the lease of a VIP, and has its addresses added.
+    fn acquire(&mut self, vip: VipId) {
+        let released = self.core.was_released_by_owner(vip);
+        let lease_end = self.core.lease(vip).unwrap_or_default();
+        let Some(lease) = self.leases.begin(vip, lease_end) else {
+            self.core.handle(now(), Event::AcquireFailed(vip));
+            return;
+        };
+
+        self.handovers.acquired(vip, lease);
+        let is_synced = released && self.settings.sync.connections;
+        let drop_resets_until = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
+        lease.drop_resets(drop_resets_until);
+        self.send_to_takeover(takeover::Command::Acquire { vip, released, lease });
+    }
+
+    /// Passes the end of a VIP's lease to the kernel, and has its addresses removed.
+    fn stop_serving(&mut self, vip: VipId) {
+        self.leases.renew(&self.core);
+        self.send_to_takeover(takeover::Command::Release(vip));
+        let enforced = &mut self.takeover_status.enforced;
+        if let Some(index) = enforced.iter().position(|other| *other == vip) {
+            enforced.remove(index);
+            // The kernel drops the VIP's traffic from now on, so another node need not wait until the addresses are gone.
+            self.on_stopped(vip);
+        }
     }
 
     fn send_to_takeover(&mut self, command: takeover::Command) {
@@ -374,7 +390,7 @@ impl Driver {
     }
 
     fn process_handovers(&mut self) {
-        for (vip, is_transferred) in self.handovers.finish(now()) {
+        for FinishedHandover { vip, is_transferred } in self.handovers.finish(now()) {
             if !is_transferred {
                 self.send_event(ClusterEvent::ConnectionsLate(vip));
             }
@@ -388,11 +404,12 @@ impl Driver {
     }
 
     fn on_notice(&mut self, notice: Notice) {
-        if let Notice::NodeUp(node) = notice
-            && self.foreign.remove(&node)
-        {
-            let config = self.settings.takeover_config(&self.foreign);
-            self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
+        if let Notice::NodeUp(node) = notice {
+            let was_foreign = self.foreign.remove(&node);
+            if was_foreign {
+                let config = self.settings.takeover_config(&self.foreign);
+                self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
+            }
         }
         match notice {
             // Other hosts may have been partitioned together with the returning node, and so have missed the announcements of VIPs.
@@ -402,7 +419,7 @@ impl Driver {
             _ => {}
         }
         self.send_event(ClusterEvent::Notice(notice));
-        self.next_report = BootTime::default();
+        self.request_report();
     }
 
     /// Reads and handles a batch of datagrams. Returns whether more may be waiting.
@@ -416,6 +433,7 @@ impl Driver {
             Ok(Received::Hello { from, link, reply: Some(reply) }) => replies.push((from, link, reply)),
             Ok(Received::Hello { .. }) | Err(_) => {}
         });
+
         for (from, link, reply) in replies {
             self.links.send(from, link, &reply);
         }
@@ -430,8 +448,8 @@ impl Driver {
     fn update_unheard(&mut self) {
         let heard = self.channel.ever_heard();
         let peers = self.settings.peers.iter().filter(|(node, _)| {
-            (self.foreign.contains(node) || !heard.contains(*node))
-                && self.settings.core.role(*node) == Role::Director
+            let is_unheard = self.foreign.contains(node) || !heard.contains(*node);
+            is_unheard && self.settings.core.role(*node) == Role::Director
         });
         let unheard = peers.flat_map(|(node, links)| links.iter().map(|link| (*link, *node))).collect();
         if unheard != self.unheard {
@@ -440,8 +458,8 @@ impl Driver {
         }
     }
 
-    /// Handles all queued commands. Returns `false` once the director has closed the command queue.
-    fn process_commands(&mut self) -> bool {
+    /// Handles all queued commands. Breaks once the director has closed the command queue.
+    fn process_commands(&mut self) -> ControlFlow<()> {
         loop {
             match self.commands.try_recv() {
                 Ok(Command::SetStatus(status)) => {
@@ -462,8 +480,8 @@ impl Driver {
                 }
                 Ok(Command::Leave(shutdown)) => self.handle(Event::Leave(shutdown)),
                 Ok(Command::Reconfigure(settings)) => self.reconfigure(*settings),
-                Err(TryRecvError::Empty) => return true,
-                Err(TryRecvError::Disconnected) => return false,
+                Err(TryRecvError::Empty) => return ControlFlow::Continue(()),
+                Err(TryRecvError::Disconnected) => return ControlFlow::Break(()),
             }
         }
     }
@@ -477,7 +495,7 @@ impl Driver {
         let core = Box::new(settings.core.clone());
         self.settings = settings;
         self.handle(Event::Reconfigured(core));
-        self.next_report = BootTime::default();
+        self.request_report();
     }
 
     fn on_committed(&mut self, document: Document) {
@@ -512,7 +530,9 @@ impl Driver {
 
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
-        status.not_ready = self.watchdog.hung().map(|_| NotReady::Hung).or(status.not_ready);
+        if self.watchdog.hung().is_some() {
+            status.not_ready = Some(NotReady::Hung);
+        }
         status.verdicts = self.monitors.verdicts(now());
         status.config_digest = self.settings.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
@@ -525,7 +545,9 @@ impl Driver {
     }
 
     fn process_takeover(&mut self) -> anyhow::Result<()> {
-        while let Some(reply) = self.takeover.as_mut().map_or(Ok(None), TakeoverThread::poll)? {
+        while let Some(takeover) = &mut self.takeover
+            && let Some(reply) = takeover.poll()?
+        {
             match reply {
                 Reply::Outcome(Outcome::Released(vip), _) => {
                     // Keep the lease if the VIP was acquired again while its addresses were being removed.
@@ -542,10 +564,10 @@ impl Driver {
                 }
                 Reply::Event(event) => self.send_event(event),
                 Reply::Status(status) => {
-                    let [new, known] =
-                        [&status, &self.takeover_status].map(|it| it.announced.iter().map(|(vip, _)| vip));
-                    if new.ne(known) {
-                        self.next_report = BootTime::default();
+                    let announced = status.announced.iter().map(|(vip, _)| vip);
+                    let announced_before = self.takeover_status.announced.iter().map(|(vip, _)| vip);
+                    if !announced.eq(announced_before) {
+                        self.request_report();
                     }
                     self.takeover_status = status;
                     self.update_reachability();
@@ -557,8 +579,11 @@ impl Driver {
 
     /// Sends an event to the director without blocking. Events that do not fit into the queue are dropped and counted.
     fn send_event(&mut self, event: ClusterEvent) {
-        if self.lost_events > 0 && self.events.try_send(ClusterEvent::EventsLost(self.lost_events)).is_ok() {
-            self.lost_events = 0;
+        if self.lost_events > 0 {
+            let sent = self.events.try_send(ClusterEvent::EventsLost(self.lost_events));
+            if sent.is_ok() {
+                self.lost_events = 0;
+            }
         }
         if self.events.try_send(event).is_err() {
             self.lost_events += 1;
@@ -567,7 +592,7 @@ impl Driver {
 
     fn follow_placement(&mut self, view: &View) {
         let is_elsewhere =
-            |vip: &&VipView| view.quorate && vip.owner.is_some_and(|it| it != self.settings.core.me);
+            |vip: &&VipView| view.quorate && vip.owner.is_some_and(|owner| owner != self.settings.core.me);
         let elsewhere = view.vips.iter().filter(is_elsewhere).map(|vip| vip.id).collect();
         if elsewhere != self.elsewhere {
             self.elsewhere.clone_from(&elsewhere);
@@ -586,6 +611,11 @@ impl Driver {
         self.leases.iter().map(|(vip, _)| vip).filter(|vip| self.core.stays(*vip)).filter(is_safe)
     }
 
+    /// Makes the next report due at once.
+    fn request_report(&mut self) {
+        self.next_report = BootTime::default();
+    }
+
     fn publish(&mut self) {
         let at = now();
         if at < self.next_report {
@@ -593,6 +623,7 @@ impl Driver {
         }
         self.next_report = at + REPORT_INTERVAL;
         self.watchdog.report(Component::Cluster);
+
         let dropped = self.links.dropped();
         let rejections = self.channel.rejections().map(|(reason, count)| (reason.name(), count));
         let report = Report {
@@ -608,11 +639,14 @@ impl Driver {
             left: self.core.has_left(),
             staying: self.staying().collect(),
         };
+
         self.follow_placement(&report.view);
-        let known = self.report.borrow().duplicates;
-        for node in report.duplicates.iter().filter(|node| !known.contains(*node)) {
+        let reported_duplicates = self.report.borrow().duplicates;
+        for node in report.duplicates.iter().filter(|node| !reported_duplicates.contains(*node)) {
             self.send_event(ClusterEvent::Duplicate(node));
         }
+
+        // Receivers always find the latest report, but are not woken for timestamps and counters.
         let steady = Some(report.clone().steady());
         let has_news = steady != self.steady_report;
         self.steady_report = steady;
@@ -630,36 +664,58 @@ fn voters(document: &Document) -> Vec<String> {
     document.cib().voters.iter().flat_map(|voters| voters.nodes.values().cloned()).collect()
 }
 
-/// Starts the thread that adds and removes addresses. Also returns the leases of the last run that are still valid, and why the kernel
-/// cannot enforce any.
+fn new_channel(settings: &ClusterSettings) -> anyhow::Result<Channel> {
+    let boot = BootId::of(&boot_id()?);
+    let session = boot.session(u64::from_ne_bytes(random()?));
+    let members: Vec<_> = settings.core.members().collect();
+    let links = u8::try_from(settings.core.links).unwrap_or(u8::MAX);
+    Ok(Channel::new(settings.core.me, &settings.cluster, &members, links, session, random()?, &settings.keys))
+}
+
+struct StartedTakeover {
+    /// The leases of the last run that are still valid.
+    leases: HeldLeases,
+    /// `None` on a witness.
+    takeover: Option<TakeoverThread>,
+    /// Why the kernel cannot enforce any lease.
+    lease_filter_error: Option<String>,
+}
+
+/// Starts the thread that adds and removes addresses, unless this node is a witness.
 fn start_takeover(
     settings: &ClusterSettings,
     foreign: &BTreeSet<NodeId>,
     rules: Rules,
     waker: Waker,
-) -> anyhow::Result<(HeldLeases, TakeoverThread, Option<String>)> {
-    let (mut filter, error) = match LeaseFilter::open() {
-        Ok(mut filter) => {
-            filter.set_tcx(settings.tcx);
-            (Some(filter), None)
+) -> anyhow::Result<StartedTakeover> {
+    if settings.is_witness() {
+        let leases = HeldLeases::new(Leases::unenforced(), Vec::new());
+        return Ok(StartedTakeover { leases, takeover: None, lease_filter_error: None });
+    }
+
+    let opened = LeaseFilter::open();
+    let lease_filter_error =
+        opened.as_ref().err().map(|error| not_enforced_text(&error_text(error), settings.core.deadtime));
+    let mut filter = opened.ok();
+    if let Some(filter) = &mut filter {
+        filter.set_tcx(settings.tcx);
+        if !foreign.is_empty() {
+            // Leases on adopted VIPs must outlast `initdead`: other nodes that start at the same time grant leases only after that.
+            let end = now() + settings.core.initdead * 2;
+            adopt_vips(filter, &settings.vips, end, "another program")
+                .context("take over vips of another program")?;
         }
-        Err(error) => (None, Some(not_enforced_text(&error_text(&error), settings.core.deadtime))),
-    };
-    if let Some(filter) = filter.as_mut().filter(|_| !foreign.is_empty()) {
-        // Leases on adopted VIPs must outlast `initdead`: other nodes that start at the same time grant leases only after that.
-        let end = now() + settings.core.initdead * 2;
-        adopt_vips(filter, &settings.vips, end, "another program")
-            .context("take over vips of another program")?;
+        if settings.was_standalone {
+            adopt_vips(filter, &settings.vips, BootTime::MAX, "the daemon without a cluster")
+                .context("keep the vips")?;
+        }
     }
-    if let Some(filter) = filter.as_mut().filter(|_| settings.was_standalone) {
-        adopt_vips(filter, &settings.vips, BootTime::MAX, "the daemon without a cluster")
-            .context("keep the vips")?;
-    }
-    let leases = filter.as_ref().map_or_else(Leases::unenforced, LeaseFilter::leases);
+
+    let lease_table = filter.as_ref().map_or_else(Leases::unenforced, LeaseFilter::leases);
     let takeover = Linux::open(filter)
         .and_then(|interfaces| Ok(Takeover::new(interfaces, &settings.takeover_config(foreign), rules)?))
         .context("remove the addresses of all vips")?;
-    let leases = HeldLeases::new(leases, takeover.leases());
-    let takeover = TakeoverThread::start(takeover, waker).context("start a thread")?;
-    Ok((leases, takeover, error))
+    let leases = HeldLeases::new(lease_table, takeover.leases());
+    let thread = TakeoverThread::start(takeover, waker).context("start a thread")?;
+    Ok(StartedTakeover { leases, takeover: Some(thread), lease_filter_error })
 }

@@ -23,11 +23,24 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Handovers {
     vips: Vips,
     waker: Waker,
-    /// The VIP handovers in progress, each with its sequence number and deadline.
-    pending: BTreeMap<VipId, (u64, BootTime)>,
+    /// The VIP handovers in progress.
+    pending: BTreeMap<VipId, PendingHandover>,
     count: u64,
     sender: UnboundedSender<(VipId, u64)>,
     transferred: UnboundedReceiver<(VipId, u64)>,
+}
+
+struct PendingHandover {
+    /// Tells this handover from earlier ones of the same VIP, whose transfers may still finish.
+    number: u64,
+    deadline: BootTime,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct FinishedHandover {
+    pub(super) vip: VipId,
+    /// `false` if the handover has timed out.
+    pub(super) is_transferred: bool,
 }
 
 impl Handovers {
@@ -59,30 +72,37 @@ impl Handovers {
         if self.pending.contains_key(&vip) {
             return;
         }
+
         self.count += 1;
-        let (number, sender, waker) = (self.count, self.sender.clone(), self.waker.clone());
-        self.pending.insert(vip, (number, now + (deadtime / 2).min(MAX_TIMEOUT)));
+        let number = self.count;
+        let deadline = now + (deadtime / 2).min(MAX_TIMEOUT);
+        self.pending.insert(vip, PendingHandover { number, deadline });
+
+        let sender = self.sender.clone();
+        let waker = self.waker.clone();
         self.vips.hand_over(vip, to, format_level, move || {
             let _ = sender.send((vip, number));
             waker.wake();
         });
     }
 
-    /// Returns the VIPs whose connections were transferred or whose handover has timed out, and whether they were transferred.
-    pub(super) fn finish(&mut self, now: BootTime) -> Vec<(VipId, bool)> {
+    /// Returns the VIPs whose connections were transferred or whose handover has timed out.
+    pub(super) fn finish(&mut self, now: BootTime) -> Vec<FinishedHandover> {
         let transferred: Vec<_> = std::iter::from_fn(|| self.transferred.try_recv().ok()).collect();
         let mut finished = Vec::new();
-        self.pending.retain(|vip, (number, limit)| {
-            let is_transferred = transferred.contains(&(*vip, *number));
-            let is_finished = is_transferred || *limit <= now;
-            finished.extend(is_finished.then_some((*vip, is_transferred)));
+        self.pending.retain(|vip, handover| {
+            let is_transferred = transferred.contains(&(*vip, handover.number));
+            let is_finished = is_transferred || handover.deadline <= now;
+            if is_finished {
+                finished.push(FinishedHandover { vip: *vip, is_transferred });
+            }
             !is_finished
         });
         finished
     }
 
     pub(super) fn poll_timeout(&self) -> Option<BootTime> {
-        self.pending.values().map(|(_, limit)| *limit).min()
+        self.pending.values().map(|handover| handover.deadline).min()
     }
 }
 
@@ -96,7 +116,9 @@ mod tests {
     fn a_vip_is_released_when_its_connections_were_transferred_or_the_time_is_up() {
         let (vips, mut requests) = Vips::channel();
         let mut handovers = Handovers::new(vips, Waker::new().unwrap());
-        let (web, mail, to) = (VipId::of("web"), VipId::of("mail"), NodeId::new(1).unwrap());
+        let web = VipId::of("web");
+        let mail = VipId::of("mail");
+        let to = NodeId::new(1).unwrap();
         let start = BootTime::from_origin(Duration::from_secs(1));
         handovers.begin(web, to, 0, start, DEADTIME);
         handovers.begin(web, to, 0, start + DEADTIME, DEADTIME);
@@ -105,11 +127,11 @@ mod tests {
         assert!(requests.try_recv().is_err(), "it begins only once");
         assert_eq!(handovers.finish(start), []);
         drop(first);
-        assert_eq!(handovers.finish(start), [(web, true)]);
+        assert_eq!(handovers.finish(start), [FinishedHandover { vip: web, is_transferred: true }]);
 
         let end = handovers.poll_timeout().unwrap();
         assert_eq!(end, start + DEADTIME / 2);
-        assert_eq!(handovers.finish(end), [(mail, false)]);
+        assert_eq!(handovers.finish(end), [FinishedHandover { vip: mail, is_transferred: false }]);
         handovers.begin(mail, to, 0, end, DEADTIME);
         drop(late);
         assert_eq!(handovers.finish(end), [], "this was the previous move");

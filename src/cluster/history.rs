@@ -82,24 +82,30 @@ impl History {
     }
 
     /// Starts the history of a new member, whose slot may have belonged to a former member.
-    pub(crate) fn on_joined(&mut self, node: NodeId, links: usize, now: Timestamp) {
+    pub(crate) fn on_joined(&mut self, node: NodeId, link_count: usize, now: Timestamp) {
         self.previous_owners.retain(|_, owner| *owner != node);
-        let links = (0..).take(links).map(|link| Subject::Link(node, LinkId(link)));
-        self.changes
-            .extend(links.chain([Subject::Node(node)]).map(|it| (it, Changes { count: 0, last: now })));
+        let links = (0..).take(link_count).map(|link| Subject::Link(node, LinkId(link)));
+        for subject in links.chain([Subject::Node(node)]) {
+            self.changes.insert(subject, Changes { count: 0, last: now });
+        }
     }
 
     /// Records which live nodes select different realservers for a routed VIP than this node does.
     pub(crate) fn compare_selections(&mut self, view: &View, me: NodeId, now: Timestamp) {
-        let own = view.node(me).map(|own| &own.status.routed_vips[..]).unwrap_or_default();
-        let nodes = view.nodes().filter(|(_, node)| node.state.is_heard());
-        let vips = nodes.flat_map(|(id, node)| node.status.routed_vips.iter().map(move |vip| (id, vip)));
-        let mismatches = vips
-            .filter(|(_, vip)| own.iter().any(|own| own.vip == vip.vip && own.selection != vip.selection));
+        let local_vips = view.node(me).map(|node| &node.status.routed_vips[..]).unwrap_or_default();
         let mut earlier = std::mem::take(&mut self.selection_mismatches);
-        let mismatches = mismatches.map(|(node, vip)| (vip.vip, node));
-        self.selection_mismatches =
-            mismatches.map(|key| (key, earlier.remove(&key).unwrap_or(now))).collect();
+        for (id, node) in view.nodes().filter(|(_, node)| node.state.is_heard()) {
+            for remote in &node.status.routed_vips {
+                let differs = local_vips
+                    .iter()
+                    .any(|local| local.vip == remote.vip && local.selection != remote.selection);
+                if differs {
+                    let key = (remote.vip, id);
+                    let since = earlier.remove(&key).unwrap_or(now);
+                    self.selection_mismatches.insert(key, since);
+                }
+            }
+        }
     }
 
     pub(crate) fn selection_mismatch(&self, vip: VipId, node: NodeId) -> Option<Timestamp> {

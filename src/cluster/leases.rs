@@ -37,9 +37,9 @@ impl HeldLeases {
         let is_free = |lease: &Lease| !self.held.values().any(|held| held == lease);
         // Allocate lease table entries round-robin to delay reuse: the kernel drops a released VIP's packets for a moment longer, based on
         // its old entry.
-        let all = self.all.iter();
-        let mut next = all.clone().chain(all).skip(self.begun % self.all.iter().count());
-        let lease = self.held.get(&vip).copied().or_else(|| next.find(is_free))?;
+        let start = self.begun % self.all.iter().count();
+        let mut candidates = self.all.iter().chain(self.all.iter()).skip(start);
+        let lease = self.held.get(&vip).copied().or_else(|| candidates.find(is_free))?;
         self.begun += 1;
         lease.set_end(end);
         self.held.insert(vip, lease);
@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn a_lease_is_not_used_again_soon() {
         let mut leases = HeldLeases::new(Leases::unenforced(), Vec::new());
-        let (web, mail) = (VipId::of("web"), VipId::of("mail"));
+        let web = VipId::of("web");
+        let mail = VipId::of("mail");
         let first = leases.begin(web, BootTime::MAX).unwrap();
         leases.remove(web);
         assert_ne!(leases.begin(mail, BootTime::MAX).unwrap(), first);

@@ -51,11 +51,11 @@ struct Link {
     own: IpAddr,
     /// The catch-all socket, which drops and counts datagrams that are not from a peer.
     other_senders: Option<CountingSocket>,
-    peers: Vec<Peer>,
+    peers: Vec<LinkPeer>,
 }
 
 #[derive(Debug)]
-struct Peer {
+struct LinkPeer {
     node: NodeId,
     address: IpAddr,
     socket: Option<CountingSocket>,
@@ -85,14 +85,14 @@ impl Links {
 
     /// Replaces the peers. The remaining peers keep their sockets, with the datagrams that wait there.
     pub(super) fn set_peers(&mut self, now: BootTime, peers: &[(NodeId, Vec<IpAddr>)]) {
-        for (at, link) in self.all.iter_mut().enumerate() {
-            let mut former = std::mem::take(&mut link.peers);
-            link.peers.extend(peers.iter().filter_map(|(node, addresses)| {
-                let address = *addresses.get(at)?;
-                let socket =
-                    former.iter_mut().find(|it| it.address == address).and_then(|it| it.socket.take());
-                Some(Peer { node: *node, address, socket })
-            }));
+        for (index, link) in self.all.iter_mut().enumerate() {
+            let mut former_peers = std::mem::take(&mut link.peers);
+            for (node, addresses) in peers {
+                let Some(&address) = addresses.get(index) else { continue };
+                let former = former_peers.iter_mut().find(|peer| peer.address == address);
+                let socket = former.and_then(|peer| peer.socket.take());
+                link.peers.push(LinkPeer { node: *node, address, socket });
+            }
         }
         self.next_maintenance = now;
         self.maintain(now);
@@ -105,22 +105,8 @@ impl Links {
             return;
         }
         self.next_maintenance = now + MAINTENANCE_INTERVAL;
-        let port = self.port;
         for link in self.all.iter_mut().filter(|link| !link.is_complete()) {
-            link.share_port(true);
-            let own = SocketAddr::new(link.own, port);
-            if link.other_senders.is_none() {
-                link.other_senders = CountingSocket::open_filtered(own).ok();
-            }
-            for peer in link.peers.iter_mut().filter(|peer| peer.socket.is_none()) {
-                let socket = CountingSocket::open_connected(own, SocketAddr::new(peer.address, port));
-                peer.socket = socket
-                    .inspect_err(
-                        |error| tracing::debug!(%error, own = %link.own, peer = %peer.address, "no link"),
-                    )
-                    .ok();
-            }
-            link.share_port(false);
+            link.open_missing_sockets(self.port);
         }
         self.count_dropped();
     }
@@ -132,7 +118,7 @@ impl Links {
         if let Some(CountingSocket { socket, .. }) = socket {
             // Retry once: a pending ICMP error about an earlier datagram makes `send` fail without sending.
             if socket.send(datagram).is_err() {
-                drop(socket.send(datagram));
+                let _ = socket.send(datagram);
             }
         }
     }
@@ -180,34 +166,49 @@ impl Link {
         self.other_senders.is_some() && self.peers.iter().all(|peer| peer.socket.is_some())
     }
 
+    fn open_missing_sockets(&mut self, port: u16) {
+        self.share_port(true);
+        let local = SocketAddr::new(self.own, port);
+        if self.other_senders.is_none() {
+            self.other_senders = CountingSocket::open_filtered(local).ok();
+        }
+        for peer in self.peers.iter_mut().filter(|peer| peer.socket.is_none()) {
+            match CountingSocket::open_connected(local, SocketAddr::new(peer.address, port)) {
+                Ok(socket) => peer.socket = Some(socket),
+                Err(error) => tracing::debug!(%error, own = %self.own, peer = %peer.address, "no link"),
+            }
+        }
+        self.share_port(false);
+    }
+
     /// Sets `SO_REUSEPORT`, which all sockets of a port must have while another one binds it. At other times it is
     /// off, so that no other process can bind the port and receive heartbeats.
     fn share_port(&self, shared: bool) {
         let peers = self.peers.iter().filter_map(|peer| peer.socket.as_ref());
         for counting in peers.chain(&self.other_senders) {
-            drop(counting.socket.set_reuse_port(shared));
+            let _ = counting.socket.set_reuse_port(shared);
         }
     }
 }
 
 impl CountingSocket {
     /// Opens a socket that receives only from `peer`.
-    fn open_connected(own: SocketAddr, peer: SocketAddr) -> io::Result<Self> {
-        let socket = open(own)?;
+    fn open_connected(local: SocketAddr, peer: SocketAddr) -> io::Result<Self> {
+        let socket = open(local)?;
         // `SO_RCVBUFFORCE` exceeds `net.core.rmem_max`, but needs `CAP_NET_ADMIN`.
         if setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER).is_err() {
-            drop(socket.set_recv_buffer_size(RECEIVE_BUFFER));
+            let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
         }
-        socket.bind(&own.into())?;
+        socket.bind(&local.into())?;
         socket.connect(&peer.into())?;
         Ok(Self { socket, dropped: 0 })
     }
 
     /// Opens a socket that drops all it receives. The kernel prefers connected sockets, so peers are not affected.
-    fn open_filtered(own: SocketAddr) -> io::Result<Self> {
-        let socket = open(own)?;
+    fn open_filtered(local: SocketAddr) -> io::Result<Self> {
+        let socket = open(local)?;
         socket.attach_filter(&DROP_ALL)?;
-        socket.bind(&own.into())?;
+        socket.bind(&local.into())?;
         Ok(Self { socket, dropped: 0 })
     }
 
@@ -231,15 +232,17 @@ getsockopt_impl!(
     nix::sys::socket::sockopt::GetStruct<[u32; 9]>
 );
 
-fn open(own: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(own), Type::DGRAM, Some(Protocol::UDP))?;
+fn open(local: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_nonblocking(true)?;
     socket.set_reuse_port(true)?;
-    match own {
-        SocketAddr::V4(_) => drop(socket.set_tos_v4(NETWORK_CONTROL)),
+    match local {
+        SocketAddr::V4(_) => {
+            let _ = socket.set_tos_v4(NETWORK_CONTROL);
+        }
         SocketAddr::V6(_) => {
             socket.set_only_v6(true)?;
-            drop(socket.set_tclass_v6(NETWORK_CONTROL));
+            let _ = socket.set_tclass_v6(NETWORK_CONTROL);
         }
     }
     Ok(socket)

@@ -18,29 +18,30 @@ impl Names {
     #[must_use]
     pub fn of(config: &Config) -> Self {
         let nodes = config.cluster.iter().flat_map(Cluster::slots);
-        let vip = |name: &Name| (VipId::of(name.as_str()), name.to_string());
+        let with_id = |name: &Name| (VipId::of(name.as_str()), name.to_string());
         let monitors = config.vips.iter().flat_map(|vip| {
-            let leader = config.vips.iter().find(|it| vip.with.as_ref() == Some(&it.name)).unwrap_or(vip);
-            leader.monitors.iter().map(|it| (VipId::of(vip.name.as_str()), it.clone()))
+            let leader =
+                config.vips.iter().find(|other| vip.with.as_ref() == Some(&other.name)).unwrap_or(vip);
+            leader.monitors.iter().map(|monitor| (VipId::of(vip.name.as_str()), monitor.clone()))
         });
         Self {
             monitors: monitors.collect(),
             nodes: nodes.map(|(id, node)| (id, node.name.to_string())).collect(),
-            vips: config.vips.iter().map(|it| vip(&it.name)).collect(),
-            routed_vips: config.routed_vips.iter().map(|it| vip(&it.name)).collect(),
+            vips: config.vips.iter().map(|vip| with_id(&vip.name)).collect(),
+            routed_vips: config.routed_vips.iter().map(|vip| with_id(&vip.name)).collect(),
         }
     }
 
     #[must_use]
     pub fn node(&self, node: NodeId) -> String {
-        let known = self.nodes.iter().find(|(id, _)| *id == node);
-        known.map_or_else(|| "a former node".to_owned(), |(_, name)| name.clone())
+        let entry = self.nodes.iter().find(|(id, _)| *id == node);
+        entry.map_or_else(|| "a former node".to_owned(), |(_, name)| name.clone())
     }
 
     /// The node with this name, in upper or lower case.
     #[must_use]
     pub fn node_named(&self, name: &str) -> Option<NodeId> {
-        self.nodes.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(id, _)| *id)
+        self.nodes.iter().find(|(_, node)| node.eq_ignore_ascii_case(name)).map(|(id, _)| *id)
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
@@ -58,8 +59,8 @@ impl Names {
 
     #[must_use]
     pub fn vip(&self, vip: VipId) -> String {
-        let known = self.vips.iter().chain(&self.routed_vips).find(|(id, _)| *id == vip);
-        known.map_or_else(
+        let entry = self.vips.iter().chain(&self.routed_vips).find(|(id, _)| *id == vip);
+        entry.map_or_else(
             || format!("a vip that is not in the file ({:08x})", vip.bits()),
             |(_, name)| name.clone(),
         )
@@ -69,12 +70,12 @@ impl Names {
     #[must_use]
     pub fn reason(&self, vip: VipId, reason: PlacementReason, tense: Tense) -> String {
         let has = if tense == Tense::Past { "had" } else { "has" };
-        let monitors = || self.monitors.iter().filter(|(id, _)| *id == vip).map(|(_, it)| it);
-        let all: Vec<_> = monitors().map(VipMonitor::name).collect();
-        let required: Vec<_> = monitors().filter(|it| it.required).map(VipMonitor::name).collect();
+        let monitors = || self.monitors.iter().filter(|(id, _)| *id == vip).map(|(_, monitor)| monitor);
+        let names: Vec<_> = monitors().map(VipMonitor::name).collect();
+        let required: Vec<_> = monitors().filter(|monitor| monitor.required).map(VipMonitor::name).collect();
         match reason {
-            PlacementReason::Fault(node, VipFault::Monitor) if !all.is_empty() => {
-                format!("the monitor {} failed on {}", all.join(" or "), self.node(node))
+            PlacementReason::Fault(node, VipFault::Monitor) if !names.is_empty() => {
+                format!("the monitor {} failed on {}", names.join(" or "), self.node(node))
             }
             PlacementReason::NoCandidate if !required.is_empty() => {
                 format!("no director can own it; it requires the monitor {}", required.join(" and "))

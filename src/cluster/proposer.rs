@@ -44,13 +44,10 @@ impl Proposer {
     /// Proposes a CIB that replaces version `base`, and waits for the result.
     pub async fn propose(&self, base: Version, document: Document) -> Result<Version, ProposalError> {
         let (reply, result) = oneshot::channel();
-        let sent = self
-            .commands
-            .upgrade()
-            .is_some_and(|commands| commands.try_send(Command::Propose { base, document, reply }).is_ok());
-        if !sent {
-            return Err(ProposalError::NoQuorum);
-        }
+        let commands = self.commands.upgrade().ok_or(ProposalError::NoQuorum)?;
+        commands.try_send(Command::Propose { base, document, reply }).map_err(|_| ProposalError::NoQuorum)?;
+        // A sender that is held while waiting would keep the cluster thread running.
+        drop(commands);
         self.waker.wake();
         result.await.unwrap_or(Err(ProposalError::Uncertain))
     }
@@ -71,10 +68,12 @@ impl Proposer {
                 cib.version = base.next_epoch();
                 Document::write(&cib)?
             };
+
             match self.propose(base, document).await {
                 Err(ProposalError::Conflict(_)) if attempts > 1 => attempts -= 1,
                 result => return Ok(result?),
             }
+            // The next attempt needs the version that was committed first.
             let newer = self.report.wait_for(|report| report.view.latest_document().version() != base);
             let _ = tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await;
         }

@@ -22,24 +22,23 @@ pub(crate) fn path(state_directory: &Path, original: &[u8]) -> PathBuf {
 
 /// Returns the received configuration in place of the operator's, if `node` is a witness and has a valid one.
 pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Config {
-    if config.cluster.as_ref().and_then(|it| it.node(node)).is_none_or(|it| it.role != Role::Witness) {
+    let member = config.cluster.as_ref().and_then(|cluster| cluster.node(node));
+    if member.is_none_or(|member| member.role != Role::Witness) {
         return config;
     }
     let path = path(state_directory, config.text.expose());
     let Ok(text) = read_limited(&path, MAX_BYTES) else {
         return config;
     };
-    let received = Config::parse_for(&config.purpose, &config.path, &text).ok();
-    received.filter(|it| ClusterSettings::refuse_change(&config, it, node, true).is_ok()).unwrap_or_else(
-        || {
-            tracing::warn!(
-                "{} is not valid here, so this witness uses {}",
-                path.display(),
-                config.path.display()
-            );
-            config
-        },
-    )
+
+    let is_version = true;
+    if let Ok(received) = Config::parse_for(&config.purpose, &config.path, &text)
+        && ClusterSettings::refuse_change(&config, &received, node, is_version).is_ok()
+    {
+        return received;
+    }
+    tracing::warn!("{} is not valid here, so this witness uses {}", path.display(), config.path.display());
+    config
 }
 
 /// The path of the file that stands in for the operator's keys after `lvsd cluster rotate-key`, and the keys that count.
@@ -52,19 +51,22 @@ pub(crate) fn keys(state_directory: &Path, original: &KeyRing) -> (PathBuf, KeyR
 /// Gives a witness the received keys in place of the operator's.
 pub(crate) fn prefer_keys(mut settings: ClusterSettings, state_directory: &Path) -> ClusterSettings {
     if settings.is_witness() {
-        (_, settings.keys) = keys(state_directory, &settings.keys);
-        settings.sync.keys = settings.keys.clone();
+        let (_, preferred) = keys(state_directory, &settings.keys);
+        settings.sync.keys = preferred.clone();
+        settings.keys = preferred;
     }
     settings
 }
 
 /// Removes all received files, except the file that stands in for `original`.
 pub(crate) fn remove(state_directory: &Path, original: Option<&[u8]>) {
-    let current = original.map(|it| path(state_directory, it));
-    let files =
-        fs::read_dir(state_directory).into_iter().flatten().flatten().filter(|it| Some(it.path()) != current);
-    for file in files.filter(|it| it.file_name().to_string_lossy().starts_with(PREFIX)) {
-        drop(fs::remove_file(file.path()));
+    let current = original.map(|text| path(state_directory, text));
+    let Ok(files) = fs::read_dir(state_directory) else { return };
+    for file in files.flatten() {
+        let is_received = file.file_name().to_string_lossy().starts_with(PREFIX);
+        if is_received && Some(file.path()) != current {
+            let _ = fs::remove_file(file.path());
+        }
     }
 }
 

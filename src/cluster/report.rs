@@ -122,11 +122,17 @@ impl Report {
     /// are notified only if the rest has changed.
     pub(super) fn steady(mut self) -> Self {
         self.at = BootTime::default();
-        (self.rejections, self.unknown_senders) = Default::default();
-        self.announced.iter_mut().for_each(|(_, progress)| *progress = Announced::default());
+        self.rejections = Vec::new();
+        self.unknown_senders = 0;
+        for (_, progress) in &mut self.announced {
+            *progress = Announced::default();
+        }
         for node in &mut self.view.nodes {
             node.silence = None;
-            node.links.iter_mut().for_each(|link| (link.received, link.lost) = (0, 0));
+            for link in &mut node.links {
+                link.received = 0;
+                link.lost = 0;
+            }
         }
         for vip in &mut self.view.vips {
             if let LeaseState::Held { until, .. } = &mut vip.lease

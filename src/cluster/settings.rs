@@ -7,6 +7,7 @@ use std::time::Duration;
 use failover::core::Settings;
 use failover::keys::{self, KeyRing};
 use failover::{NodeId, Role, VipId};
+use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 
 use super::{Names, peers};
@@ -116,12 +117,12 @@ impl ClusterSettings {
             node: node.to_owned(),
             present: names.nodes().map(str::to_owned).collect(),
         };
-        let own = cluster.node(node).ok_or_else(not_a_member)?;
-        let (me, role) = (own.id.slot(), own.role);
-        let others = || cluster.nodes.iter().filter(|node| node.id != own.id);
+        let member = cluster.node(node).ok_or_else(not_a_member)?;
         let path = cluster.keys.display().to_string();
-        let keys =
-            config.files.keys(&cluster.keys, role).map_err(|cause| SettingsError::Keys { path, cause })?;
+        let keys = config
+            .files
+            .keys(&cluster.keys, member.role)
+            .map_err(|cause| SettingsError::Keys { path, cause })?;
 
         let mut vips = Vec::new();
         for vip in &config.vips {
@@ -131,53 +132,20 @@ impl ClusterSettings {
                 vip.addresses.iter().map(|net| InterfaceAddress { interface: interface.clone(), net: *net });
             vips.push((id, addresses.collect()));
         }
-        let core = Settings {
-            me,
-            links: own.links.len(),
-            keepalive: cluster.keepalive,
-            warntime: cluster.warntime,
-            deadtime: cluster.deadtime,
-            initdead: cluster.initdead,
-            declaration: cluster.declares(&config.vips),
-            ids: cluster.nodes.iter().map(|node| node.id).filter(|_| cluster.has_ids).collect(),
-            tie_break: cluster.tie_break.is_some(),
-            pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
-            dampen: cluster.dampen(),
-        };
+        let core = core_settings(config, cluster, member);
+        let sync = sync_settings(config, cluster, member, &names, keys.clone());
+
+        let others = cluster.nodes.iter().filter(|other| other.id != member.id);
         let servers = config.services.iter().flat_map(VirtualService::servers);
-        let peer = |node: &Node| peers::Peer {
-            id: node.id.slot(),
-            member: node.id,
-            key: node.key,
-            name: node.name.to_string(),
-            links: node.links.clone(),
-        };
-        let is_peer = |node: &&Node| role == Role::Director && node.role == Role::Director;
-        let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| peers::Vip {
-            id: *id,
-            name: names.vip(*id),
-            addresses: addresses.iter().map(|address| address.net.addr()).collect(),
-        };
-        let sync = peers::Settings {
-            cluster: cluster.name.to_string(),
-            me,
-            keys: keys.clone(),
-            port: cluster.port,
-            own: own.links.clone(),
-            peers: others().filter(is_peer).map(peer).collect(),
-            nodes: cluster.nodes.iter().map(|node| (peer(node), node.role)).collect(),
-            vips: vips.iter().map(vip).collect(),
-            connections: role == Role::Director && config.syncs_connections(),
-        };
         let routes = config.vips.iter().flat_map(|vip| &vip.routes);
         Ok(Some(Self {
             cluster: cluster.name.to_string(),
-            node: names.node(me),
+            node: names.node(member.id.slot()),
             core,
             keys,
             port: cluster.port,
-            own: own.links.clone(),
-            peers: others().map(|node| (node.id.slot(), node.links.clone())).collect(),
+            own: member.links.clone(),
+            peers: others.map(|node| (node.id.slot(), node.links.clone())).collect(),
             vips,
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
@@ -243,40 +211,106 @@ impl ClusterSettings {
         if !allows_nodes(before, after, node, is_version) {
             return Err(SettingsError::Nodes);
         }
-        let fixed = [
-            ("name", before.name != after.name),
-            ("port", before.port != after.port),
-            ("deadtime", before.deadtime != after.deadtime),
-        ];
-        let changed: Vec<_> = fixed.into_iter().filter_map(|(key, differs)| differs.then_some(key)).collect();
+
+        let mut changed = Vec::new();
+        if before.name != after.name {
+            changed.push("name");
+        }
+        if before.port != after.port {
+            changed.push("port");
+        }
+        if before.deadtime != after.deadtime {
+            changed.push("deadtime");
+        }
         if changed.is_empty() { Ok(()) } else { Err(SettingsError::Fixed(changed)) }
     }
 }
 
-fn allows_nodes(before: &Cluster, after: &Cluster, node: &str, is_version: bool) -> bool {
-    if !is_version || !(before.has_ids || after.has_ids) {
-        return (before.has_ids, &before.nodes) == (after.has_ids, &after.nodes);
+fn core_settings(config: &Config, cluster: &Cluster, member: &Node) -> Settings {
+    let ids = if cluster.has_ids { cluster.nodes.iter().map(|node| node.id).collect() } else { Vec::new() };
+    Settings {
+        me: member.id.slot(),
+        links: member.links.len(),
+        keepalive: cluster.keepalive,
+        warntime: cluster.warntime,
+        deadtime: cluster.deadtime,
+        initdead: cluster.initdead,
+        declaration: cluster.declares(&config.vips),
+        ids,
+        tie_break: cluster.tie_break.is_some(),
+        pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
+        dampen: cluster.dampen(),
     }
-    let [old, new] = [before, after].map(|cluster| cluster.node(node).map(|it| (it.id, it.role, &it.links)));
+}
+
+fn sync_settings(
+    config: &Config,
+    cluster: &Cluster,
+    member: &Node,
+    names: &Names,
+    keys: KeyRing,
+) -> peers::Settings {
+    let is_director = member.role == Role::Director;
+    let peer = |node: &Node| peers::Peer {
+        id: node.id.slot(),
+        member: node.id,
+        key: node.key,
+        name: node.name.to_string(),
+        links: node.links.clone(),
+    };
+    let other_directors =
+        cluster.nodes.iter().filter(|node| node.id != member.id && node.role == Role::Director);
+    let vips = config.vips.iter().map(|vip| {
+        let id = VipId::of(vip.name.as_str());
+        peers::Vip { id, name: names.vip(id), addresses: vip.addresses.iter().map(IpNet::addr).collect() }
+    });
+
+    peers::Settings {
+        cluster: cluster.name.to_string(),
+        me: member.id.slot(),
+        keys,
+        port: cluster.port,
+        own: member.links.clone(),
+        peers: if is_director { other_directors.map(peer).collect() } else { Vec::new() },
+        nodes: cluster.nodes.iter().map(|node| (peer(node), node.role)).collect(),
+        vips: vips.collect(),
+        connections: is_director && config.syncs_connections(),
+    }
+}
+
+/// Whether a running `node` can change from one list of nodes to the other.
+fn allows_nodes(before: &Cluster, after: &Cluster, node: &str, is_version: bool) -> bool {
+    let members_can_change = is_version && (before.has_ids || after.has_ids);
+    if !members_can_change {
+        return before.has_ids == after.has_ids && before.nodes == after.nodes;
+    }
+
+    let me_before = before.node(node).map(|me| (me.id, me.role, &me.links));
+    let me_after = after.node(node).map(|me| (me.id, me.role, &me.links));
     let keeps_name = |new: &Node| before.nodes.iter().all(|old| old.id != new.id || old.name == new.name);
-    old == new && after.nodes.iter().all(keeps_name)
+    me_before == me_after && after.nodes.iter().all(keeps_name)
 }
 
 /// A hash of this node's configuration, by which peers notice that their configurations differ.
 fn config_digest(config: &Config) -> u64 {
-    let start = |digest: &[u8]| digest.first_chunk().map_or(0, |start| u64::from_be_bytes(*start));
-    let file = start(&config.digest());
+    let first_u64 = |digest: &[u8]| digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+    let file_hash = first_u64(&config.digest());
     if config.discovered.is_empty() {
-        return file;
+        return file_hash;
     }
+
     // Hash the discovered realservers but not the paths of their files, which can differ between directors. Without SRV records, the hashed
     // text is the same in all releases.
-    let endpoints =
-        |servers: &Vec<Server>| servers.iter().map(|it| (it.address, it.port)).collect::<Vec<_>>();
+    let endpoints = |servers: &Vec<Server>| {
+        servers.iter().map(|server| (server.address, server.port)).collect::<Vec<_>>()
+    };
     let mut realservers = format!("{:?}", config.discovered.values().map(endpoints).collect::<Vec<_>>());
     let preferences = config.discovered.values().flatten().filter_map(|server| server.preference);
-    realservers.extend(preferences.map(|it| format!(" {} {}", it.priority, it.weight)));
-    file ^ start(&Sha256::digest(realservers)) << 32
+    realservers
+        .extend(preferences.map(|preference| format!(" {} {}", preference.priority, preference.weight)));
+    let realservers_hash = first_u64(&Sha256::digest(realservers));
+    // The lower half depends only on the file.
+    file_hash ^ (realservers_hash << 32)
 }
 
 pub(super) const fn v4(address: &IpAddr) -> Option<Ipv4Addr> {

@@ -66,12 +66,18 @@ pub(crate) fn rewrite_cib(
     for file in rejected {
         tracing::warn!("{file}");
     }
+
     // Other nodes may have committed the accepted document.
     let latest = accepted.or(committed).unwrap_or_else(Document::empty);
     let (mut votes, hard_state) = HardStateFile::open(directory.join(HARD_STATE), identity.clone());
-    let term = Term(hard_state.map_or(0, |it| it.term.0).max(latest.id().term.0).saturating_add(1));
-    let document = Document::write(&change(latest.cib())?)?.with_term(term);
-    votes.write(HardState { term, vote: None, lease: hard_state.map(|it| it.lease).unwrap_or_default() })?;
+    let stored_term = hard_state.map_or(Term(0), |state| state.term);
+    let Term(highest_term) = stored_term.max(latest.id().term);
+    let term = Term(highest_term.saturating_add(1));
+    let cib = change(latest.cib())?;
+    let document = Document::write(&cib)?.with_term(term);
+
+    let lease = hard_state.map(|state| state.lease).unwrap_or_default();
+    votes.write(HardState { term, vote: None, lease })?;
     for file in [ACCEPTED, COMMITTED] {
         write_document(&directory.join(file), &identity, &document)?;
     }
@@ -125,19 +131,20 @@ impl Storage {
         let (mut file, hard_state) = HardStateFile::open(directory.join(HARD_STATE), identity.clone());
         let recovered = Recovered { hard_state, documents, rejected };
 
-        let hard_state = Writer::start("votes", waker, move || {
+        let votes = Writer::start("votes", waker, move || {
             file.reserve();
             move |hard_state: &HardState| file.write(*hard_state)
         })?;
         let document_writer = |thread, file| {
-            let (path, owner) = (directory.join(file), identity.clone());
+            let path = directory.join(file);
+            let owner = identity.clone();
             Writer::start(thread, waker, || {
                 move |document: &Document| write_document(&path, &owner, document)
             })
         };
         let accepted = document_writer("accepted", ACCEPTED)?;
         let committed = document_writer("committed", COMMITTED)?;
-        Ok((Self { hard_state, accepted, committed, errors: BTreeMap::new() }, recovered))
+        Ok((Self { hard_state: votes, accepted, committed, errors: BTreeMap::new() }, recovered))
     }
 
     /// Returns the result of the next completed write of a state file, without blocking.
@@ -197,12 +204,14 @@ impl<T: Clone + Send + 'static> Writer<T> {
         let thread = background::LatestWriter::start(name, move || {
             // Use real-time priority, since the cluster waits for these writes. The cluster thread already reports a lack of permission.
             let _ = os::raise_priority();
-            let (mut write, mut has_failed) = (open(), false);
+            let mut write = open();
+            let mut has_failed = false;
             move |value: &T| {
                 let result = write(value).map(|()| value.clone());
-                let is_reported = std::mem::replace(&mut has_failed, result.is_err());
-                if !(is_reported && has_failed) {
-                    drop(results.send(result));
+                let is_repeated_failure = has_failed && result.is_err();
+                has_failed = result.is_err();
+                if !is_repeated_failure {
+                    let _ = results.send(result);
                     waker.wake();
                 }
                 !has_failed
@@ -222,16 +231,19 @@ fn read_documents(
     identity: &Identity,
     rejected: &mut Vec<String>,
 ) -> io::Result<StoredDocuments> {
-    let accepted = directory.join(ACCEPTED);
-    let mut documents = StoredDocuments {
-        accepted: read_document(&accepted, identity, rejected)?,
-        committed: read_document(&directory.join(COMMITTED), identity, rejected)?,
+    let accepted_path = directory.join(ACCEPTED);
+    let mut accepted = read_document(&accepted_path, identity, rejected)?;
+    let committed = read_document(&directory.join(COMMITTED), identity, rejected)?;
+
+    let is_outdated = match (&accepted, &committed) {
+        (Some(accepted), Some(committed)) => committed.id() > accepted.id(),
+        _ => false,
     };
-    let id = |document: &Option<Document>| document.as_ref().map(Document::id);
-    if id(&documents.committed) > id(&documents.accepted) && documents.accepted.take().is_some() {
-        set_aside(&accepted, "a newer document was committed", rejected)?;
+    if is_outdated {
+        accepted = None;
+        set_aside(&accepted_path, "a newer document was committed", rejected)?;
     }
-    Ok(documents)
+    Ok(StoredDocuments { accepted, committed })
 }
 
 fn read_document(
@@ -247,19 +259,25 @@ fn read_document(
     };
     match document {
         Ok(document) => Ok(Some(document)),
-        Err(reason) => set_aside(path, &reason, rejected).map(|()| None),
+        Err(reason) => {
+            set_aside(path, &reason, rejected)?;
+            Ok(None)
+        }
     }
 }
 
 fn parse_document(content: &[u8], identity: &Identity) -> Result<Document, String> {
     let damaged = || "it is damaged: its SHA-256 does not match".to_owned();
     let text = std::str::from_utf8(content).map_err(|_| damaged())?;
-    let (_, rest) =
-        header(text, "sha256").filter(|(digest, rest)| *digest == sha256(rest)).ok_or_else(damaged)?;
+    let (digest, rest) = header(text, "sha256").ok_or_else(damaged)?;
+    if digest != sha256(rest) {
+        return Err(damaged());
+    }
+
     let (cluster, rest) = header(rest, "cluster").ok_or_else(damaged)?;
     let (node, rest) = header(rest, "node").ok_or_else(damaged)?;
     let (term, rest) = header(rest, "term").ok_or_else(damaged)?;
-    if (cluster, node) != (&identity.cluster, &identity.node) {
+    if cluster != identity.cluster || node != identity.node {
         return Err(format!("it belongs to node {node} of cluster {cluster}"));
     }
     let term = Term(term.parse().map_err(|_| damaged())?);

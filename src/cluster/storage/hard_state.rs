@@ -43,12 +43,12 @@ struct Stored {
 impl HardStateFile {
     /// Reads the vote file and returns the latest Raft hard state, unless the file is missing, damaged or of another node.
     pub(super) fn open(path: PathBuf, identity: Identity) -> (Self, Option<HardState>) {
-        let slots = File::open(&path).ok().into_iter().flat_map(|file| {
-            let slot = |slot| read(&file, slot, &identity);
-            (0..SLOTS).filter_map(slot).collect::<Vec<_>>()
-        });
+        let copies = match File::open(&path) {
+            Ok(file) => (0..SLOTS).filter_map(|slot| read(&file, slot, &identity)).collect(),
+            Err(_) => Vec::new(),
+        };
         // Term, vote and lease only ever increase in this sort order, so the greatest of the stored copies is the latest.
-        let latest = slots.max_by_key(|state| (state.term, state.vote.is_some(), state.lease));
+        let latest = copies.into_iter().max_by_key(|state| (state.term, state.vote.is_some(), state.lease));
         (Self { path, identity, file: None }, latest)
     }
 
@@ -62,6 +62,7 @@ impl HardStateFile {
             Some(file) => file,
             None => self.allocate()?,
         };
+
         let stored = Stored {
             cluster: self.identity.cluster.clone(),
             node: self.identity.node.clone(),
@@ -75,6 +76,8 @@ impl HardStateFile {
             return Err(io::Error::other("the names of the cluster and the node are too long"));
         }
         slot.resize(SLOT, b' ');
+
+        // Each slot is on disk before the next is written, so that a crash leaves one intact.
         let file = self.file.insert(file);
         for index in 0..SLOTS {
             file.write_all_at(&slot, index * SLOT as u64)?;
@@ -90,7 +93,9 @@ impl HardStateFile {
         if missing > 0 {
             file.write_all(&vec![b' '; usize::try_from(missing).unwrap_or_default()])?;
             file.sync_all()?;
-            self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
+            if let Some(directory) = self.path.parent() {
+                File::open(directory)?.sync_all()?;
+            }
         }
         // Reopen without `O_APPEND`, with which Linux's `pwrite` ignores the offset and appends.
         OpenOptions::new().write(true).open(&self.path)
@@ -100,10 +105,16 @@ impl HardStateFile {
 fn read(file: &File, slot: u64, identity: &Identity) -> Option<HardState> {
     let mut bytes = vec![0; SLOT];
     let length = file.read_at(&mut bytes, slot * SLOT as u64).ok()?;
-    let mut lines = std::str::from_utf8(bytes.get(..length)?).ok()?.split_inclusive('\n');
-    let (digest, json) = (lines.next()?.trim_end(), lines.next()?);
-    let stored: Stored = serde_json::from_str(json).ok().filter(|_| digest == sha256(json))?;
-    if (&stored.cluster, &stored.node) != (&identity.cluster, &identity.node) {
+    let text = std::str::from_utf8(bytes.get(..length)?).ok()?;
+    let mut lines = text.split_inclusive('\n');
+    let digest = lines.next()?.trim_end();
+    let json = lines.next()?;
+    if digest != sha256(json) {
+        return None;
+    }
+
+    let stored: Stored = serde_json::from_str(json).ok()?;
+    if stored.cluster != identity.cluster || stored.node != identity.node {
         return None;
     }
     let vote = match stored.vote {
