@@ -364,7 +364,7 @@ impl HealthTracker {
         if change.from != change.to {
             record.health = change.to;
             record.since = now;
-            record.cause = change.cause.clone();
+            record.cause.clone_from(&change.cause);
         }
         record.agent_report = change.findings.agent_report;
         record.path = change.findings.path;
