@@ -68,7 +68,7 @@ impl Plan {
         let later = retiring(&desired, &state, &before)
             .map(|(id, endpoint)| format!("drain destination {endpoint} of {id} when others serve"))
             .collect();
-        Self { paths, later, desired, state, before, changes, rules, cut }
+        Self { paths, desired, state, before, changes, rules, later, cut }
     }
 
     /// The effects on the host and on other services of the sysctls that this plan sets.
