@@ -168,20 +168,16 @@ impl Vips {
 
     /// Tells the sync thread with which lease this node owns a VIP, if it does.
     pub fn set_owned(&self, vip: VipId, lease: Option<Lease>) {
-        drop(self.0.send(Request::SetOwned(vip, lease)));
+        let _ = self.0.send(Request::SetOwned(vip, lease));
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
     /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
     pub fn hand_over(&self, vip: VipId, to: NodeId, format_level: u8, done: impl FnOnce() + Send + 'static) {
-        drop(self.0.send(Request::HandOver(Handover {
-            vip,
-            to,
-            format_level,
-            syn_log: None,
-            ftp_sessions: 0,
-            done: Some(Box::new(done)),
-        })));
+        let handover =
+            Handover { vip, to, format_level, syn_log: None, ftp_sessions: 0, done: Some(Box::new(done)) };
+        // If the sync thread has ended, the handover is dropped here, which calls `done`.
+        let _ = self.0.send(Request::HandOver(handover));
     }
 }
 
@@ -249,9 +245,14 @@ impl SyncThread {
                 }
                 live.set(settings);
             }
-            (_, settings) => {
-                self.reporter.reset(settings.as_ref().filter(|it| it.connections).map(|it| &it.peers[..]));
-                mode.send_replace(settings.map_or(Mode::Disabled, |it| Mode::Enabled(it.into())));
+            (_, Some(settings)) => {
+                let sync_peers = if settings.connections { Some(&settings.peers[..]) } else { None };
+                self.reporter.reset(sync_peers);
+                mode.send_replace(Mode::Enabled(settings.into()));
+            }
+            (_, None) => {
+                self.reporter.reset(None);
+                mode.send_replace(Mode::Disabled);
             }
         }
     }
@@ -271,7 +272,7 @@ impl Drop for SyncThread {
     fn drop(&mut self) {
         self.settings = None;
         if let Some(thread) = self.thread.take() {
-            drop(thread.join());
+            let _ = thread.join();
         }
     }
 }
@@ -372,6 +373,7 @@ impl Worker {
                 streams = self.start_streams(&current);
                 mode = current;
             }
+
             let result = match &mode {
                 Mode::Enabled(live) if live.get().connections => self.synchronise(live.clone()).await,
                 Mode::Starting => self.process_requests(None).await,
@@ -381,6 +383,7 @@ impl Worker {
                 },
             };
             self.connections.send_replace(None);
+
             if let Err(error) = result {
                 self.feed = None;
                 self.reporter.fail(format!("{error:#}"));
@@ -389,7 +392,8 @@ impl Worker {
                     () = tokio::time::sleep(RETRY) => {}
                 }
             }
-            if self.settings.has_changed().is_err() {
+            let is_handle_dropped = self.settings.has_changed().is_err();
+            if is_handle_dropped {
                 return;
             }
         }
@@ -400,11 +404,18 @@ impl Worker {
         let mut tasks = JoinSet::new();
         self.summaries.forget_others();
         let Mode::Enabled(live) = mode else { return tasks };
-        let shared = (self.connections.subscribe(), self.summaries.clone(), self.calls.clone());
+
+        let connections = self.connections.subscribe();
+        let summaries = self.summaries.clone();
+        let calls = self.calls.clone();
+        // The first message of a stream says what the peer wants.
         let serve = move |peer, first, reader, writer| {
-            let (mut connections, summaries, calls) = shared.clone();
+            let mut connections = connections.clone();
+            let summaries = summaries.clone();
+            let calls = calls.clone();
             async move {
-                let context = connections.borrow_and_update().clone().filter(|_| first == Message::Subscribe);
+                let context =
+                    if first == Message::Subscribe { connections.borrow_and_update().clone() } else { None };
                 if let Some(context) = context {
                     tokio::select! {
                         () = sender::serve(&context, peer, reader, writer) => {}
@@ -419,8 +430,9 @@ impl Worker {
                 }
             }
         };
-        for own in live.get().own.clone() {
-            tasks.spawn(listener::listen(live.clone(), own, self.calls.clone(), serve.clone()));
+
+        for own_link in live.get().own.clone() {
+            tasks.spawn(listener::listen(live.clone(), own_link, self.calls.clone(), serve.clone()));
         }
         tasks.spawn(self.summaries.clone().receive_all(live.clone()));
         tasks
@@ -434,14 +446,17 @@ impl Worker {
             _ => Arc::new(Feed::open(daemons.interface())?),
         };
         self.feed = Some(Arc::clone(&feed));
+
         let settings = live.get();
         let addresses: BTreeSet<_> =
             settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
         feed.doubt(|address| !addresses.contains(address));
         let counters = CounterReader::open(Arc::clone(&feed)).await?;
+        // If the kernel has no connections, the mirror cannot lack any.
         if counters.latest().entries == 0 {
             feed.confirm(&addresses);
         }
+
         let context = Arc::new(Context {
             owned: self.owned.subscribe(),
             inputs: self.inputs.clone(),
@@ -458,6 +473,7 @@ impl Worker {
             reporter: self.reporter.clone(),
             settings,
         });
+
         // Dropping the `JoinSet` aborts all tasks.
         let mut tasks = JoinSet::new();
         tasks.spawn(feed::relay(Arc::clone(&context)));
@@ -474,6 +490,7 @@ impl Worker {
         tasks.spawn(translations::ftp::audit(Arc::clone(&context)));
         tasks.spawn(translations::standby::verify(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
+
         self.connections.send_replace(Some(Arc::clone(&context)));
         tokio::select! {
             result = self.process_requests(Some(&context)) => result,
@@ -529,19 +546,20 @@ impl Context {
             self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
         handover.ftp_sessions = translations::ftp::count_sessions(self, handover.vip);
         let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
-        let (vip, to) = (handover.vip, handover.to);
-        if stream.is_none_or(|stream| stream.handovers.try_send(handover).is_err()) {
-            tokio::spawn(former_owner::without_stream(Arc::clone(self), [vip].into()));
-            let total = self.total(&[vip].into()).all;
-            self.report_moved(Moved {
-                vip,
-                to,
-                at: Instant::now(),
-                synced: 0,
-                total,
-                is_verified: total == 0,
-            });
+        let Handover { vip, to, .. } = handover;
+        // A handover that is not queued is dropped, which lets the next owner acquire the VIP.
+        if let Some(stream) = stream {
+            let is_queued = stream.handovers.try_send(handover).is_ok();
+            if is_queued {
+                return;
+            }
+        } else {
+            drop(handover);
         }
+
+        tokio::spawn(former_owner::without_stream(Arc::clone(self), [vip].into()));
+        let total = self.total(&[vip].into()).all;
+        self.report_moved(Moved { vip, to, at: Instant::now(), synced: 0, total, is_verified: total == 0 });
     }
 
     fn streams(&self) -> MutexGuard<'_, BTreeMap<NodeId, Stream>> {
@@ -573,7 +591,7 @@ impl Context {
             moved.is_verified = false;
         }
         self.reporter.moved(&self.settings, moved.clone());
-        drop(self.updates.send(Update::Moved(moved)));
+        let _ = self.updates.send(Update::Moved(moved));
     }
 
     /// Returns a filter that matches the IPVS connections of the given VIPs.
@@ -598,16 +616,16 @@ impl Context {
 
     /// The connections that both the mirror and the kernel have.
     fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
-        let own = self.own_connections(vips);
-        let mirrored = self.feed.mirror().tally(|group| own.contains(group));
-        mirrored.saturating_sub(self.counters.latest().lacks(&own))
+        let vip_filter = self.own_connections(vips);
+        let mirrored = self.feed.mirror().tally(|group| vip_filter.contains(group));
+        mirrored.saturating_sub(self.counters.latest().lacks(&vip_filter))
     }
 
     /// The connections of [`count`](Self::count) that have no conntrack entry with which they could change their director.
     fn untranslated(&self, vips: &BTreeSet<VipId>) -> Tally {
-        let own = self.own_connections(vips);
+        let vip_filter = self.own_connections(vips);
         let counters = self.counters.latest();
-        let untranslated = self.feed.mirror().untranslated(|group| own.contains(group));
+        let untranslated = self.feed.mirror().untranslated(|group| vip_filter.contains(group));
         let tallies = untranslated.into_iter().map(|(target, count)| {
             // A connection that its realserver has reset lacks both entries.
             let ended = counters.lacking.get(&target).copied().unwrap_or_default();
@@ -633,7 +651,7 @@ impl Context {
     fn broadcast(&self, records: Vec<u8>, update: fn(Arc<[u8]>) -> Update) {
         for part in connections::split(records) {
             // Sending fails only if no peer is connected, and then nobody needs the records.
-            drop(self.updates.send(update(part.into())));
+            let _ = self.updates.send(update(part.into()));
         }
     }
 
@@ -653,14 +671,13 @@ impl Context {
     }
 }
 
-async fn watch_daemons(context: Arc<Context>, daemons: Daemons) -> anyhow::Result<()> {
+async fn watch_daemons(context: Arc<Context>, mut daemons: Daemons) -> anyhow::Result<()> {
     // Test the sync daemons with a flush, which fails if the backup daemon does not process its messages.
     context.flush_daemons().await?;
     context.reporter.recover();
-    let mut daemons = Some(daemons);
-    while let Some(mut current) = daemons.take() {
+    loop {
         tokio::time::sleep_until(schedule::next_read()).await;
-        daemons = Some(tokio::task::spawn_blocking(move || current.check().map(|()| current)).await??);
+        // The check blocks, so another thread takes the daemons and returns them.
+        daemons = tokio::task::spawn_blocking(move || daemons.check().map(|()| daemons)).await??;
     }
-    Ok(())
 }

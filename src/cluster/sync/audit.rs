@@ -64,7 +64,7 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
         list(context, unlisted, Purpose::Explain).await?;
         unlisted.clear();
     }
-    let mut since = Instant::now();
+    let mut surplus_since = Instant::now();
     // A table with many buckets is slow even with few entries.
     let mut last_duration = Duration::ZERO;
     loop {
@@ -72,12 +72,12 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
         let vips = context.owned();
         let duration = listing_time(context.counters.latest().entries).max(last_duration);
         if context.surplus(&vips).all == 0 {
-            since = Instant::now();
-        } else if since.elapsed() >= (duration * PAUSE_FACTOR).max(MIN_PAUSE) {
+            surplus_since = Instant::now();
+        } else if surplus_since.elapsed() >= (duration * PAUSE_FACTOR).max(MIN_PAUSE) {
             let start = Instant::now();
             list(context, &vips, Purpose::Explain).await?;
             last_duration = start.elapsed();
-            since = Instant::now();
+            surplus_since = Instant::now();
         }
     }
 }
@@ -85,7 +85,8 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
 /// Repeats the listing while it finds something, within the limits of [`connection_table::passes`].
 pub(super) async fn list(context: &Context, vips: &BTreeSet<VipId>, purpose: Purpose) -> anyhow::Result<()> {
     for read_size in connection_table::passes() {
-        if !listing::pass(context, vips, read_size, purpose).await?.needs_another {
+        let pass = listing::pass(context, vips, read_size, purpose).await?;
+        if !pass.needs_another {
             break;
         }
     }
@@ -130,29 +131,31 @@ async fn until_counts_agree(context: &Context, vips: &BTreeSet<VipId>) -> anyhow
     }
 }
 
+/// Returns whether the mirror is complete. If all passes fail to prove that, pauses before it returns.
 async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<bool> {
     let start = Instant::now();
     let read_sizes: Vec<usize> = connection_table::passes().collect();
-    let mut was_clean = false;
+    let mut follows_clean_pass = false;
     for read_size in read_sizes.into_iter().cycle().take(MAX_PASSES) {
         let losses = context.feed.subscribe();
         let pass = listing::pass(context, vips, read_size, Purpose::Confirm).await?;
         if pass.needs_another || losses.has_changed()? {
-            was_clean = false;
+            follows_clean_pass = false;
             continue;
         }
+
         let counters = context.counters.read().await?;
-        let own = context.own_connections(vips);
+        let vip_filter = context.own_connections(vips);
         // The sums are compared, because the listing does not tell to which service with a firewall mark a connection belongs.
-        let mirrored = context.feed.mirror().tally(|group| own.contains(group));
-        let surplus = own.tally(&counters.listing).saturating_sub(mirrored);
+        let mirrored = context.feed.mirror().tally(|group| vip_filter.contains(group));
+        let surplus = vip_filter.tally(&counters.listing).saturating_sub(mirrored);
         // The number of half-open connections varies, and the pass can have skipped some. Flows and templates outlast their lifetime by
         // seconds, so that only a second pass tells them from skipped entries.
-        let is_explained = was_clean && surplus.active <= 2 * pass.unmirrored + UNSENT;
+        let is_explained = follows_clean_pass && surplus.active <= 2 * pass.unmirrored + UNSENT;
         if surplus == Tally::default() || is_explained {
             return Ok(true);
         }
-        was_clean = true;
+        follows_clean_pass = true;
     }
     sleep(start.elapsed().max(MIN_PAUSE)).await;
     Ok(false)

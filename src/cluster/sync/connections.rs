@@ -32,32 +32,44 @@ impl OwnConnections {
             return self.addresses.contains(&address);
         }
         let group = template_mark(address).and_then(|id| self.marks.get(&id));
-        group.map_or(!self.addresses.is_empty(), |it| self.addresses.contains(&it.address))
+        group.map_or(!self.addresses.is_empty(), |group| self.addresses.contains(&group.address))
     }
 
     /// The kernel's counters. They include half-open connections, and closed connections of a fwmark service that can have UDP.
     pub(super) fn tally(&self, listing: &Listing) -> Tally {
         let mut tally = Tally::default();
-        for service in &listing.services {
+        for service in listing.services.iter().filter(|service| self.contains_service(service.id)) {
             // IPVS counts established and half-open connections as active. UDP has neither state, so its flows count as inactive.
-            let counts_inactive = match service.id {
-                ServiceId::Address { endpoint, .. } if !self.addresses.contains(&endpoint.address()) => {
-                    continue;
+            let counts_inactive = self.can_have_udp(service.id);
+            for destination in &service.destinations {
+                tally.templates += u64::from(destination.persistent);
+                tally.active += u64::from(destination.active);
+                tally.all += u64::from(destination.active);
+                if counts_inactive {
+                    tally.all += u64::from(destination.inactive);
                 }
-                ServiceId::Mark { .. } if self.addresses.is_empty() || is_path_check(service.id) => continue,
-                ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
-                ServiceId::Mark { .. } => match self.marks.get(&service.id) {
-                    Some(group) if !self.addresses.contains(&group.address) => continue,
-                    group => group.is_none_or(|it| it.ports.protocols.contains(&Protocol::Udp)),
-                },
-            };
-            for it in &service.destinations {
-                tally.templates += u64::from(it.persistent);
-                tally.active += u64::from(it.active);
-                tally.all += u64::from(it.active) + if counts_inactive { it.inactive.into() } else { 0 };
             }
         }
         tally
+    }
+
+    fn contains_service(&self, id: ServiceId) -> bool {
+        if let ServiceId::Address { endpoint, .. } = id {
+            return self.addresses.contains(&endpoint.address());
+        }
+        if self.addresses.is_empty() || is_path_check(id) {
+            return false;
+        }
+        self.marks.get(&id).is_none_or(|group| self.addresses.contains(&group.address))
+    }
+
+    fn can_have_udp(&self, id: ServiceId) -> bool {
+        match id {
+            ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
+            ServiceId::Mark { .. } => {
+                self.marks.get(&id).is_none_or(|group| group.ports.protocols.contains(&Protocol::Udp))
+            }
+        }
     }
 }
 
@@ -76,19 +88,19 @@ pub(super) struct Services {
 impl Services {
     pub(super) fn new(listing: &Listing, own_marks: &Marks) -> Self {
         let mut services = Self::default();
-        for ServiceListing { id, destinations, .. } in
-            listing.services.iter().filter(|it| !is_path_check(it.id))
-        {
-            services
-                .destinations
-                .insert(*id, destinations.iter().map(|it| (it.endpoint, it.destination.forward)).collect());
-            services.serving.extend(
-                destinations.iter().any(|it| it.destination.weight != Weight::QUIESCED).then_some(*id),
-            );
+        for ServiceListing { id, destinations, .. } in &listing.services {
+            if is_path_check(*id) {
+                continue;
+            }
+            let methods = destinations.iter().map(|server| (server.endpoint, server.destination.forward));
+            services.destinations.insert(*id, methods.collect());
+            if destinations.iter().any(|server| server.destination.weight != Weight::QUIESCED) {
+                services.serving.insert(*id);
+            }
             if let Some(group) = own_marks.get(id) {
                 services.own_marks.entry(group.address).or_default().push((*id, group.clone()));
             } else if id.endpoint().is_none() {
-                services.marks.extend(destinations.iter().map(|it| (it.endpoint, *id)));
+                services.marks.extend(destinations.iter().map(|server| (server.endpoint, *id)));
             }
         }
         services
@@ -102,8 +114,8 @@ impl Services {
     fn by_address(&self, protocol: Protocol, endpoint: Endpoint) -> Option<ServiceId> {
         let marks = self.own_marks.get(&endpoint.address()).into_iter().flatten();
         let marks = marks.filter(|(_, group)| group.contains(protocol, endpoint)).map(|(id, _)| *id);
-        let [port, all_ports] =
-            [endpoint, endpoint.any_port()].map(|endpoint| ServiceId::Address { protocol, endpoint });
+        let port = ServiceId::Address { protocol, endpoint };
+        let all_ports = ServiceId::Address { protocol, endpoint: endpoint.any_port() };
         let exists = |id: &ServiceId| self.destinations.contains_key(id);
         // After a reload, a draining service and its successor can have the same port. Choosing the successor ends nothing.
         marks
@@ -116,28 +128,30 @@ impl Services {
     /// The forwarding method and firewall mark of a connection. A destination that the table lacks gets the method of another destination
     /// of its service, or NAT. The other director uses its own table if it can.
     pub(super) fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
-        let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
+        let virtual_endpoint = entry.virtual_endpoint();
+        let destination = entry.destination();
         let service = match entry.protocol() {
-            Some(protocol) => self.by_address(protocol, virtual_),
-            None => template_mark(virtual_.address()),
+            Some(protocol) => self.by_address(protocol, virtual_endpoint),
+            None => template_mark(virtual_endpoint.address()),
         };
         let by_destination =
             || self.marks.get(&destination).or_else(|| self.marks.get(&destination.any_port())).copied();
         // The connection's port may have left the list of its service.
         let by_vip = || {
-            let mut marks = self.own_marks.get(&virtual_.address())?.iter().map(|(id, _)| *id);
+            let mut marks = self.own_marks.get(&virtual_endpoint.address())?.iter().map(|(id, _)| *id);
             marks.find(|id| self.forward(*id, destination).is_some())
         };
         let Some(service) = service.or_else(by_destination).or_else(by_vip) else {
             return (Forward::Masquerade, 0);
         };
-        let forward = self
-            .forward(service, destination)
-            .or_else(|| self.destinations.get(&service)?.values().next().copied());
-        (
-            forward.unwrap_or(Forward::Masquerade),
-            if let ServiceId::Mark { mark, .. } = service { mark.get() } else { 0 },
-        )
+
+        let any_method = || self.destinations.get(&service)?.values().next().copied();
+        let forward = self.forward(service, destination).or_else(any_method).unwrap_or(Forward::Masquerade);
+        let mark = match service {
+            ServiceId::Mark { mark, .. } => mark.get(),
+            ServiceId::Address { .. } => 0,
+        };
+        (forward, mark)
     }
 }
 
@@ -231,7 +245,8 @@ pub(super) mod tests {
 
     #[test]
     fn the_table_tells_how_packets_are_forwarded() {
-        let (listing, mut found) = (listing(), Vec::new());
+        let listing = listing();
+        let mut found = Vec::new();
         let removed = "TCP C6336401 03E8 C0000201 0050 C00002FF 1F90 ESTABLISHED 900";
         let removed_direct = "TCP C6336401 03E8 C0000202 0050 C00002FF 0050 ESTABLISHED 900";
         let marked = "TCP C6336401 03E8 C0000203 0050 C000020B 0050 ESTABLISHED 900";

@@ -35,7 +35,9 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     loop {
         let vips: BTreeSet<VipId> = owned.borrow_and_update().keys().copied().collect();
         let doubtful = context.doubtful();
-        done.retain(|vip| vips.contains(vip) && (doubtful.contains(vip) || !partial.contains(vip)));
+        let has_become_complete = |vip: &VipId| partial.contains(vip) && !doubtful.contains(vip);
+        done.retain(|vip| vips.contains(vip) && !has_become_complete(vip));
+
         let pending = &vips - &done;
         let inherit =
             async { tokio::join!(add_entries(&context, &pending), takeover::inherit(&context, &pending)) };
@@ -69,11 +71,11 @@ async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()
     if tracked.services.is_empty() {
         return Ok(());
     }
-    let own = context.own_connections(vips);
+    let vip_filter = context.own_connections(vips);
     let mut room = room();
     let mut omitted = 0;
     for protocol in [Protocol::Tcp, Protocol::Udp] {
-        omitted += add_latest(context, &tracked, &own, protocol, &mut room).await?;
+        omitted += add_latest(context, &tracked, &vip_filter, protocol, &mut room).await?;
     }
     if omitted > 0 {
         return Err(io::Error::other(format!("{omitted} do not fit; raise net.netfilter.nf_conntrack_max")));
@@ -87,29 +89,34 @@ async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()
 async fn add_latest(
     context: &Context,
     tracked: &Tracked,
-    own: &OwnConnections,
+    vip_filter: &OwnConnections,
     protocol: Protocol,
     room: &mut u64,
 ) -> io::Result<u64> {
-    let cursor = || -> Cursor {
-        context
-            .feed
-            .mirror()
-            .cursor(|group| group.is_connection && group.protocol == Some(protocol) && own.contains(group))
+    let new_cursor = || -> Cursor {
+        context.feed.mirror().cursor(|group| {
+            group.is_connection && group.protocol == Some(protocol) && vip_filter.contains(group)
+        })
     };
+
+    // If not all connections fit, a first pass finds the remaining lifetime that a connection needs to get an entry.
     let mut shortest = 0;
-    if context.feed.mirror().tally(|group| own.contains(group)).all > *room {
+    if context.feed.mirror().tally(|group| vip_filter.contains(group)).all > *room {
         let mut lifetimes = BTreeMap::new();
         let mut count = |entry: Entry<'_>| {
             let fields = entry.fields();
-            *lifetimes.entry(fields.timeout).or_default() += u64::from(tracked.flow(&fields).is_some());
+            let connections = lifetimes.entry(fields.timeout).or_default();
+            if tracked.flow(&fields).is_some() {
+                *connections += 1;
+            }
         };
-        let mut cursor = cursor();
+        let mut cursor = new_cursor();
         while context.feed.visit(&mut cursor, &mut count).await {}
         shortest = shortest_lifetime(&lifetimes, *room);
     }
+
     let start = Instant::now();
-    let mut cursor = cursor();
+    let mut cursor = new_cursor();
     let mut omitted = 0;
     loop {
         let mut flows = Vec::new();
@@ -174,7 +181,8 @@ impl Tracked {
     }
 
     fn flow(&self, fields: &Fields<'_>) -> Option<ServiceFlow> {
-        if !(fields.is_open() || fields.is_half_open()) || !fields.is_nat() {
+        let is_alive = fields.is_open() || fields.is_half_open();
+        if !is_alive || !fields.is_nat() {
             return None;
         }
         let (service, _) = Target::of(fields).destination(&self.kernel)?;
@@ -183,7 +191,10 @@ impl Tracked {
             Protocol::Udp => (IpProtocol::Udp, fields.timeout.min(UDP_TIMEOUT)),
             Protocol::Sctp => return None,
         };
-        self.services.contains(&service).then(|| ServiceFlow {
+        if !self.services.contains(&service) {
+            return None;
+        }
+        Some(ServiceFlow {
             protocol: protocol.number(),
             client: fields.client,
             service: fields.virtual_,

@@ -42,8 +42,9 @@ impl Counters {
         let mut entries = 0;
         for service in listing.services.iter().filter(|service| !is_path_check(service.id)) {
             for counters in &service.destinations {
-                let sum: u64 =
-                    [counters.active, counters.inactive, counters.persistent].map(u64::from).iter().sum();
+                let sum = u64::from(counters.active)
+                    + u64::from(counters.inactive)
+                    + u64::from(counters.persistent);
                 if sum > 0 {
                     let all = Unclaimed {
                         active: counters.active,
@@ -55,13 +56,17 @@ impl Counters {
                 entries += sum;
             }
         }
+
+        // Subtract what the kernel counts from the counts of the mirror. The kernel lacks the rest.
         mirrored.retain(|target, count| {
             let destination = target.destinations().find(|destination| unclaimed.contains_key(destination));
             if let Some(counters) = destination.and_then(|destination| unclaimed.get_mut(&destination)) {
-                let counter = match target.group.protocol {
-                    _ if !target.group.is_connection => &mut counters.templates,
-                    Some(Protocol::Udp) => &mut counters.inactive,
-                    _ => &mut counters.active,
+                let counter = if !target.group.is_connection {
+                    &mut counters.templates
+                } else if target.group.protocol == Some(Protocol::Udp) {
+                    &mut counters.inactive
+                } else {
+                    &mut counters.active
                 };
                 let confirmed = (*count).min(*counter);
                 *counter -= confirmed;
@@ -72,8 +77,8 @@ impl Counters {
         Self { listing, entries, lacking: mirrored }
     }
 
-    pub(super) fn lacks(&self, own: &OwnConnections) -> Tally {
-        let lacking = self.lacking.iter().filter(|(target, _)| own.contains(&target.group));
+    pub(super) fn lacks(&self, vip_filter: &OwnConnections) -> Tally {
+        let lacking = self.lacking.iter().filter(|(target, _)| vip_filter.contains(&target.group));
         lacking.map(|(target, count)| target.group.tally((*count).into())).sum()
     }
 }

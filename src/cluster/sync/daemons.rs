@@ -110,11 +110,13 @@ fn daemon(role: Role) -> SyncDaemon {
 impl Daemons {
     /// Starts the IPVS sync daemons, unless an earlier process has left them running.
     pub(super) fn start() -> Result<Self, Error> {
-        let (mut ipvs, mut addresses) = (Connection::open()?, Addresses::open()?);
+        let mut ipvs = Connection::open()?;
+        let mut addresses = Addresses::open()?;
         let name = interface();
-        let existed = addresses.links()?.contains_key(&name);
+        let had_interface = addresses.links()?.contains_key(&name);
         addresses.add_dummy(&name)?;
         addresses.add(&name, IpNet::V4(ADDRESS.into()))?;
+
         let running = ipvs.daemons()?;
         for role in [Role::Master, Role::Backup] {
             let wanted = daemon(role);
@@ -123,13 +125,14 @@ impl Daemons {
                     return Err(Error::Foreign(role, present.interface.clone()));
                 }
                 let has_length = |length| present.max_length == Some(length);
-                if existed && present.sync_id == SYNC_ID && wanted.max_length.is_none_or(has_length) {
+                if had_interface && present.sync_id == SYNC_ID && wanted.max_length.is_none_or(has_length) {
                     continue;
                 }
                 ipvs.stop_daemon(role)?;
             }
             ipvs.start_daemon(&wanted).map_err(|error| Error::Start(role, error))?;
         }
+
         let link = addresses.links()?.get(&name).copied();
         let interface = link.ok_or(Error::Stopped)?.index;
         Ok(Self { ipvs, addresses, interface })
@@ -152,7 +155,8 @@ impl Daemons {
 
 /// Stops the IPVS sync daemons and removes their interface, if they exist.
 pub fn remove() -> Result<(), Error> {
-    let (name, mut addresses) = (interface(), Addresses::open()?);
+    let name = interface();
+    let mut addresses = Addresses::open()?;
     if addresses.links()?.contains_key(&name) {
         let mut ipvs = Connection::open()?;
         for daemon in ipvs.daemons()?.iter().filter(|daemon| daemon.interface.as_str() == INTERFACE) {
@@ -183,8 +187,12 @@ impl MasterSocket {
     /// Waits for messages of the master sync daemon, and passes all that have arrived to `handle`.
     pub(super) async fn receive(&mut self, mut handle: impl FnMut(&[u8])) -> io::Result<()> {
         let mut ready = self.listener.readable().await?;
-        let mut handle = |frame: &[u8]| payload(frame).into_iter().for_each(&mut handle);
-        while self.batch.receive(ready.get_inner(), &mut handle)? {}
+        let mut on_frame = |frame: &[u8]| {
+            if let Some(message) = payload(frame) {
+                handle(message);
+            }
+        };
+        while self.batch.receive(ready.get_inner(), &mut on_frame)? {}
         ready.clear_ready();
         Ok(())
     }
@@ -227,21 +235,25 @@ pub(super) struct BackupSocket {
 
 impl BackupSocket {
     pub(super) fn open() -> io::Result<Self> {
-        let new = || Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP));
-        let (socket, observer) = (new()?, new()?);
+        let new_socket = || Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP));
+        let socket = new_socket()?;
+        let observer = new_socket()?;
         socket.bind(&SocketAddr::from((ADDRESS, 0)).into())?;
         socket.set_multicast_if_v4(&ADDRESS)?;
         socket.set_multicast_loop_v4(true)?;
         // With TTL 0, the sync messages do not leave this machine, and the packet socket does not see them.
         socket.set_multicast_ttl_v4(0)?;
+
         // The backup daemon also binds this port with `SO_REUSEADDR`.
         observer.set_reuse_address(true)?;
         observer.bind_device(Some(INTERFACE.as_bytes()))?;
         observer.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)).into())?;
         observer.join_multicast_v4(&GROUP, &ADDRESS)?;
         let _ = setsockopt(&observer, RcvBufForce, &RECEIVE_BUFFER);
-        let [socket, observer] = [socket, observer].map(|socket| UdpSocket::from_std(socket.into()));
-        Ok(Self { socket: socket?, observer: observer?, queued: 0, flush_port: FLUSH_PORTS.start })
+
+        let socket = UdpSocket::from_std(socket.into())?;
+        let observer = UdpSocket::from_std(observer.into())?;
+        Ok(Self { socket, observer, queued: 0, flush_port: FLUSH_PORTS.start })
     }
 
     pub(super) async fn deliver(&mut self, messages: Messages) -> io::Result<()> {
@@ -270,6 +282,7 @@ impl BackupSocket {
         let ports = self.flush_port..self.flush_port + FLUSH_RECORDS;
         self.flush_port =
             if ports.end + FLUSH_RECORDS <= FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
+
         let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
         let source = endpoint(socket.local_addr()?.port())?;
         let mut connections = Vec::new();
@@ -277,17 +290,18 @@ impl BackupSocket {
             let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
             connection.append_record(Forward::Local, 0, &mut connections);
         }
-        let all = || records(&connections).map_while(Result::ok).collect();
-        self.deliver(all()).await?;
+        let dummy_messages = || records(&connections).map_while(Result::ok).collect();
+        self.deliver(dummy_messages()).await?;
         self.drain().await?;
         for port in ports.clone() {
             // The datagram only has to pass through IPVS. Usually nothing listens on the port.
             let _ = socket.send_to(&[], (address, port)).await;
         }
+
         let arrived = last.wait_for(|port| ports.contains(port));
         let is_flushed = timeout(FLUSH_TIMEOUT, arrived).await.is_ok();
         // The datagrams have extended the timeouts of the dummy connections, so deliver the records again to shorten them.
-        self.deliver(all()).await?;
+        self.deliver(dummy_messages()).await?;
         Ok(is_flushed)
     }
 
@@ -298,11 +312,13 @@ impl BackupSocket {
     }
 
     async fn until_received(&mut self) -> io::Result<()> {
-        let own = self.socket.local_addr()?;
+        let own_address = self.socket.local_addr()?;
         // On a busy machine, messages arrive in the backup daemon's queue some time after they were sent.
         while self.queued > 0 {
             let (_, sender) = self.observer.recv_from(&mut []).await?;
-            self.queued -= usize::from(sender == own);
+            if sender == own_address {
+                self.queued -= 1;
+            }
         }
         // The daemon usually needs less time than the shortest sleep, but it may be waiting for this processor.
         for _ in 0..DRAIN_YIELDS {

@@ -45,6 +45,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
     let mut messages = Messages::default();
     let own_servers = OwnServers::new(&inputs);
     let mut targets = BTreeSet::new();
+
     for fields in connections {
         if inputs.has_source_nat && local::is_from_vip(context, &inputs, fields) {
             continue;
@@ -62,9 +63,11 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
         if may_be_translated(&inputs, fields) {
             standby::on_record(context, &inputs, &mut mirror, fields, translation, ended);
         }
-        if targets.insert(target.key()) && target.destination(&inputs.kernel).is_none() {
+        let is_new_target = targets.insert(target.key());
+        if is_new_target && target.destination(&inputs.kernel).is_none() {
             context.unbound().insert(target);
         }
+
         // The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves. After a takeover, the entry
         // would lead to the dead realserver for ever.
         if fields.is_udp() && target.destinations().any(|destination| inputs.removed.contains(&destination)) {

@@ -107,5 +107,5 @@ pub(super) async fn reset(select: impl FnOnce() -> Vec<Established>) {
 /// This kind of tickle does not harm a new connection from the same port.
 pub(super) async fn send_tickles(connections: Vec<Established>) {
     let send = move || tickle::send_all(&[Tickle::SynAck], &connections, &BTreeSet::new());
-    drop(tokio::task::spawn_blocking(send).await);
+    let _ = tokio::task::spawn_blocking(send).await;
 }

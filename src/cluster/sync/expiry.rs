@@ -20,7 +20,7 @@ pub(super) async fn answer(context: Arc<Context>, request: Request) {
             let connections = find(&context, &destinations).await;
             let is_complete =
                 is_flushed && destinations.iter().all(|(service, _)| is_confirmed(&context, *service));
-            drop(reply.send(Found { connections, is_complete }));
+            let _ = reply.send(Found { connections, is_complete });
         }
         Request::Forget(destinations) => forget(&context, &destinations).await,
         Request::Doubt(destinations) => {
@@ -53,10 +53,10 @@ fn address_of(context: &Context, service: ServiceId) -> Option<IpAddr> {
 
 /// A service for all ports or with a mark can have the same realserver as the service of the target.
 fn belongs_to(target: &Target, destinations: &Destinations, kernel: &KernelState) -> bool {
-    let own = target
+    let bound_to = target
         .destinations()
         .find(|candidate| destinations.contains(candidate) || kernel.has_destination(*candidate));
-    own.is_some_and(|destination| destinations.contains(&destination))
+    bound_to.is_some_and(|destination| destinations.contains(&destination))
 }
 
 fn targets(context: &Context, destinations: &Destinations) -> BTreeSet<Target> {
@@ -83,18 +83,18 @@ async fn find(context: &Context, destinations: &Destinations) -> Vec<Established
 async fn forget(context: &Context, destinations: &Destinations) {
     let kernel = Arc::clone(&context.inputs.borrow().kernel);
     let realservers: BTreeSet<_> = destinations.iter().map(|(_, realserver)| realserver.address()).collect();
-    let ended = BootTime::now();
+    let ended_at = BootTime::now();
     // A realserver that returns at once has new connections before the cursor is at its end.
     let keeps = |entry: &Entry<'_>| {
         let target = entry.target();
-        entry.observed() > ended
+        entry.observed() > ended_at
             || !realservers.contains(&target.realserver.ip())
             || !belongs_to(target, destinations, &kernel)
     };
     let mut cursor = context.feed.mirror().cursor(|_| true);
     while !cursor.is_at_end() {
         let mut clients = Vec::new();
-        context.feed.mirror().retain(&mut cursor, ended, |entry| {
+        context.feed.mirror().retain(&mut cursor, ended_at, |entry| {
             if keeps(&entry) {
                 return true;
             }
@@ -104,7 +104,7 @@ async fn forget(context: &Context, destinations: &Destinations) {
             }
             false
         });
-        context.feed.ended.remember(ended, clients);
+        context.feed.ended.remember(ended_at, clients);
         tokio::task::yield_now().await;
     }
 }

@@ -99,18 +99,19 @@ pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
         if lost > 0 {
             let owned = context.settings.addresses(&context.owned());
             context.feed.doubt(|address| owned.contains(address));
-            drop(context.updates.send(Update::Lost(lost)));
+            let _ = context.updates.send(Update::Lost(lost));
         }
     }
 }
 
 /// The records can have waited in the master daemon since its `previous` message.
 fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: BootTime) {
-    let own = context.own_connections(&context.owned());
+    let vip_filter = context.own_connections(&context.owned());
     let inputs = context.inputs.borrow();
-    let mut selected = Vec::with_capacity(messages.iter().map(Vec::len).sum());
-    let mut flushed = None;
+    let mut own_records = Vec::with_capacity(messages.iter().map(Vec::len).sum());
+    let mut flushed_port = None;
     let mut mirror = context.feed.mirror();
+
     let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
     for record in records.flatten() {
         let fields = record.fields();
@@ -119,21 +120,22 @@ fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: Boo
             continue;
         }
         let group = GroupId::of(&fields);
-        let is_own = own.contains(&group);
+        let is_own = vip_filter.contains(&group);
         if is_own {
-            append(&mut selected, record);
+            append(&mut own_records, record);
         }
         if is_own || context.is_mirrored(&group) {
-            let known = mirror.insert(&fields, now, now).translation;
+            let translation = mirror.insert(&fields, now, now).translation;
             if is_own && may_be_translated(&inputs, &fields) {
-                translations::owner::on_record(context, &inputs, &mut mirror, &fields, known, previous);
+                translations::owner::on_record(context, &inputs, &mut mirror, &fields, translation, previous);
             }
         } else if FLUSH_ADDRESSES.contains(&group.address) {
-            flushed = Some(fields.virtual_.port());
+            flushed_port = Some(fields.virtual_.port());
         }
     }
-    context.broadcast(selected, Update::Records);
-    if let Some(port) = flushed {
+
+    context.broadcast(own_records, Update::Records);
+    if let Some(port) = flushed_port {
         context.flushed.send_replace(port);
     }
 }
@@ -148,11 +150,13 @@ pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
         if feed.mirror().take_overflow() {
             feed.doubt(|_| true);
         }
+
         if cursor.is_at_end() {
             cursor = feed.mirror().cursor(|_| true);
         }
         let steps = MIN_SWEEP_STEPS + context.addresses.len() + feed.mirror().len() / STEP / SWEEP_SECONDS;
         for _ in 0..steps {
+            // `retain` itself removes the expired entries.
             feed.mirror().retain(&mut cursor, BootTime::now(), |_| true);
             if cursor.is_at_end() {
                 break;

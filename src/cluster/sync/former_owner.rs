@@ -71,16 +71,17 @@ impl FormerOwner {
         if !is_small && !is_flushed {
             sleep(MASTER_DELAY).await;
         }
-        let expected = rescheduled.into_iter().map(|(vip, rescheduled_flows)| {
+
+        let mut expected = BTreeMap::new();
+        for (vip, rescheduled_flows) in rescheduled {
             let vips = BTreeSet::from([vip]);
             let known = context.count(&vips).all;
             let total = context.total(&vips).all;
             // A surplus can be handshakes that were not found, or streams in which only the realserver sends.
             let is_verified = known == total && (is_small || context.surplus(&vips).all == 0);
             let untranslated = context.untranslated(&vips).all;
-            (vip, Expected { known, total, untranslated, is_verified, rescheduled_flows })
-        });
-        let expected = expected.collect();
+            expected.insert(vip, Expected { known, total, untranslated, is_verified, rescheduled_flows });
+        }
         if !is_small {
             sleep(TAKEOVER_TIME).await;
         }
@@ -113,8 +114,8 @@ impl Expected {
 }
 
 fn rescheduled_flows(context: &Context, vip: VipId) -> u64 {
-    let own = context.own_connections(&[vip].into());
-    context.feed.mirror().rescheduled_flows(|group| own.contains(group))
+    let vip_filter = context.own_connections(&[vip].into());
+    context.feed.mirror().rescheduled_flows(|group| vip_filter.contains(group))
 }
 
 /// What remains of a handover without a stream to the next owner.

@@ -23,10 +23,10 @@ use crate::kernel::segments;
 const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// Passes the half-open connections to the mirror and to the next owner, the latest first. The mirror must have all other connections.
-pub(super) async fn find(context: &Context, log: &SynLog, own: &OwnConnections) -> io::Result<()> {
+pub(super) async fn find(context: &Context, log: &SynLog, vip_filter: &OwnConnections) -> io::Result<()> {
     let now = BootTime::now();
     let mut syns = log.read(|at| now.since(at) < MAX_AGE)?;
-    syns.retain(|syn| own.addresses.contains(&syn.service.ip()));
+    syns.retain(|syn| vip_filter.addresses.contains(&syn.service.ip()));
     syns.sort_unstable_by_key(|syn| std::cmp::Reverse(syn.at));
     for step in syns.chunks(STEP) {
         let unexplained = step.iter().filter(|syn| is_unexplained(&context.feed.mirror(), syn, now));

@@ -35,21 +35,23 @@ impl Arrivals {
         self.0.extend(context.settings.addresses(&[vip].into()).into_iter().map(|address| (address, at)));
     }
 
-    fn of(&self, fields: &Fields<'_>) -> BootTime {
+    fn time_of(&self, fields: &Fields<'_>) -> BootTime {
         self.0.get(&fields.virtual_.ip()).copied().unwrap_or_default()
     }
 
-    /// Delivers what the mirror does not know better.
+    /// Delivers the connections of which the mirror has neither the same nor a later state.
     pub(super) async fn deliver_news(
         &self,
         context: &Context,
-        mut all: Vec<Fields<'_>>,
+        mut connections: Vec<Fields<'_>>,
     ) -> Result<(), PeerError> {
         let now = BootTime::now();
-        all.retain(|fields| context.feed.mirror().is_news(fields, self.of(fields), now));
-        let Some(observed) = all.iter().map(|fields| self.of(fields)).min() else { return Ok(()) };
-        delivery::deliver(context, &all, observed).await.map_err(PeerError::Backup)?;
-        conntrack::add_late(context, &all).await;
+        connections.retain(|fields| context.feed.mirror().is_news(fields, self.time_of(fields), now));
+        let Some(observed) = connections.iter().map(|fields| self.time_of(fields)).min() else {
+            return Ok(());
+        };
+        delivery::deliver(context, &connections, observed).await.map_err(PeerError::Backup)?;
+        conntrack::add_late(context, &connections).await;
         Ok(())
     }
 }
@@ -80,12 +82,15 @@ impl Inventory {
         // The former owner begins again, with all VIPs that are not compared yet.
         self.survivors.clear();
         self.tickle_guard = Some(context.translations.inventories.subscribe());
-        let own = context.own_connections(&[vip].into());
+
+        let vip_filter = context.own_connections(&[vip].into());
         let kernel = Arc::clone(&context.inputs.borrow().kernel);
-        let is_lost = |target: &Target| own.contains(&target.group) && target.destination(&kernel).is_some();
+        let is_lost =
+            |target: &Target| vip_filter.contains(&target.group) && target.destination(&kernel).is_some();
         self.lacking.extend(context.counters.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
         let own_servers = OwnServers::new(&context.inputs.borrow());
         self.lacking.retain(|target, _| !own_servers.withhold(context, &context.inputs.borrow(), target));
+
         let owned = context.owned.clone();
         let deadline = Instant::now() + MAX_DELAY;
         self.deadlines.insert(vip, deadline);
@@ -105,25 +110,31 @@ impl Inventory {
 
     /// Counts a part of the inventory, before its missing connections are added.
     pub(super) fn count(&mut self, context: &Context, arrivals: &Arrivals, part: &[Fields<'_>]) {
-        let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < Instant::now());
-        let late = context.settings.addresses(&late.map(|(vip, _)| *vip).collect());
+        let overdue = self.deadlines.iter().filter(|(_, deadline)| **deadline < Instant::now());
+        let overdue_vips = overdue.map(|(vip, _)| *vip).collect();
+        let overdue_addresses = context.settings.addresses(&overdue_vips);
         let inputs = context.inputs.borrow();
         let own_servers = OwnServers::new(&inputs);
         let mirror = context.feed.mirror();
         let now = BootTime::now();
+
         for fields in part.iter().filter(|fields| fields.is_open()) {
-            let survives = match mirror.get(fields, now) {
-                _ if local::is_from_vip(context, &inputs, fields) => false,
-                _ if own_servers.contain(context, &inputs, &Target::of(fields)) => false,
+            let target = Target::of(fields);
+            let has_local_end = local::is_from_vip(context, &inputs, fields)
+                || own_servers.contain(context, &inputs, &target);
+            let can_continue = match mirror.get(fields, now) {
                 Some(entry) if entry.target().realserver == fields.realserver => {
                     entry.translation() != Translation::Missing
                 }
                 // The connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
-                Some(entry) if entry.observed() > arrivals.of(fields) => false,
-                _ => !late.contains(&fields.virtual_.ip()),
+                Some(entry) if entry.observed() > arrivals.time_of(fields) => false,
+                // The missing copy is added next, which helps only while resets are still dropped.
+                _ => !overdue_addresses.contains(&fields.virtual_.ip()),
             };
             let survivors = self.survivors.entry(fields.virtual_.ip()).or_default();
-            survivors.synced += u64::from(survives && !Target::of(fields).lacks_realserver(&inputs.kernel));
+            if can_continue && !has_local_end && !target.lacks_realserver(&inputs.kernel) {
+                survivors.synced += 1;
+            }
             survivors.total += 1;
         }
     }
@@ -145,20 +156,23 @@ impl Inventory {
             let acquired = self.vips().filter_map(|vip| Some(context.owned.borrow().get(&vip)?.since)).max();
             delivery::restore(context, &targets, acquired.unwrap_or_else(BootTime::now)).await?;
         }
+
+        // The copies that the kernel still lacks have not survived.
         self.update_lacking(context).await?;
         for (target, count) in &self.lacking {
             let survivors = self.survivors.entry(target.group.address).or_default();
             survivors.synced = survivors.synced.saturating_sub(target.group.tally((*count).into()).all);
         }
+
         let moved = |vip| {
             let addresses = context.settings.addresses(&[vip].into());
-            let all = || addresses.iter().filter_map(|address| self.survivors.get(address));
+            let per_address = || addresses.iter().filter_map(|address| self.survivors.get(address));
             Moved {
                 vip,
                 to: context.settings.me,
                 at: Instant::now(),
-                synced: all().map(|survivors| survivors.synced).sum(),
-                total: all().map(|survivors| survivors.total).sum(),
+                synced: per_address().map(|survivors| survivors.synced).sum(),
+                total: per_address().map(|survivors| survivors.total).sum(),
                 is_verified: true,
             }
         };

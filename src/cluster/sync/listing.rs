@@ -51,32 +51,37 @@ pub(super) async fn pass(
     read_size: usize,
     purpose: Purpose,
 ) -> anyhow::Result<Pass> {
-    let own = context.own_connections(vips);
+    let vip_filter = context.own_connections(vips);
     let (sender, mut batches) = mpsc::channel(1);
     let reader = Reader {
         checks: Arc::clone(&context.inputs.borrow().check_sources),
-        services: Services::new(&context.counters.latest().listing, &own.marks),
+        services: Services::new(&context.counters.latest().listing, &vip_filter.marks),
         sender,
     };
     let reading = tokio::task::spawn_blocking(move || reader.run(read_size));
+
     let mut pass = Pass::default();
     let mut discovered = Vec::new();
     while let Some(Batch { records: bytes, observed }) = batches.recv().await {
         let listed: Vec<_> = records(&bytes).flatten().map(ipvs::sync::Record::fields).collect();
-        if purpose != Purpose::Confirm
-            && listed.iter().filter(|fields| fields.is_half_open()).count() > STEP / 2
-        {
+        let is_mostly_half_open = || listed.iter().filter(|fields| fields.is_half_open()).count() > STEP / 2;
+        if purpose != Purpose::Confirm && is_mostly_half_open() {
             return Ok(pass);
         }
+
         context.until_peers_keep_up().await;
         let now = BootTime::now();
         let mut mirror = context.feed.mirror();
         let mut news = Vec::new();
         for fields in listed {
-            let is_own = own.contains(&GroupId::of(&fields));
+            let is_own = vip_filter.contains(&GroupId::of(&fields));
             let is_lasting = fields.timeout >= LIFETIME_TOLERANCE;
             let is_established = fields.is_open() && !fields.is_udp();
-            pass.unmirrored += u64::from(fields.is_half_open() || is_established && !(is_own && is_lasting));
+            let belongs_in_mirror = is_own && is_lasting;
+            if fields.is_half_open() || (is_established && !belongs_in_mirror) {
+                pass.unmirrored += 1;
+            }
+
             let is_wanted = is_own && (purpose == Purpose::HandOver || !fields.is_half_open());
             if !is_wanted || !mirror.is_news(&fields, observed, now) {
                 continue;
@@ -93,6 +98,7 @@ pub(super) async fn pass(
         }
         context.broadcast(news, Update::Found);
     }
+
     let is_valid = reading.await??;
     pass.needs_another = !is_valid || any_unreported(context, &discovered).await?;
     Ok(pass)
@@ -100,8 +106,11 @@ pub(super) async fn pass(
 
 /// Whether the master daemon has not reported one of the connections since the listing found it.
 async fn any_unreported(context: &Context, discovered: &[(Fields<'_>, BootTime)]) -> io::Result<bool> {
-    if discovered.is_empty() || discovered.len() == MANY_DISCOVERIES {
-        return Ok(!discovered.is_empty());
+    if discovered.is_empty() {
+        return Ok(false);
+    }
+    if discovered.len() == MANY_DISCOVERIES {
+        return Ok(true);
     }
     context.flush().await?;
     let mirror = context.feed.mirror();
@@ -136,18 +145,20 @@ impl Reader {
             || BootTime::from_origin(BootTime::now().since_origin().saturating_sub(Duration::from_millis(1)));
         let mut previous_start = earlier();
         while lines.peek().is_some() {
-            let observed = std::mem::replace(&mut previous_start, earlier());
+            let observed = previous_start;
+            previous_start = earlier();
             let mut records = Vec::new();
             for line in lines.by_ref().take(STEP) {
                 let line = line?;
                 // The first line has the column titles, and is not parsed as a connection.
-                if let Some(entry) = ConnectionEntry::parse_bytes(&line).filter(|entry| !self.is_check(entry))
+                if let Some(entry) = ConnectionEntry::parse_bytes(&line)
+                    && !self.is_check(&entry)
                 {
                     let (forward, mark) = self.services.forward_and_mark(&entry);
                     entry.append_record(forward, mark, &mut records);
                 }
             }
-            drop(self.sender.blocking_send(Batch { records, observed }));
+            let _ = self.sender.blocking_send(Batch { records, observed });
         }
         Ok(())
     }

@@ -20,7 +20,8 @@ use crate::kernel::sock_diag;
 pub(super) async fn end(context: &Context, vips: &BTreeSet<VipId>) {
     let addresses = context.settings.addresses(vips);
     let listed = spawn_blocking(move || sock_diag::list(&addresses)).await;
-    let mut sockets = listed.unwrap_or_else(|error| Err(error.into())).inspect_err(warn).unwrap_or_default();
+    let listed = listed.unwrap_or_else(|error| Err(error.into()));
+    let mut sockets = listed.inspect_err(warn).unwrap_or_default();
     let returned = context.settings.addresses(&context.owned());
     sockets.retain(|socket| !returned.contains(&socket.local.address()));
     if sockets.is_empty() {
@@ -33,7 +34,7 @@ pub(super) async fn end(context: &Context, vips: &BTreeSet<VipId>) {
         .iter()
         .map(|socket| Established { client: socket.remote, virtual_: socket.local, realserver: socket.local })
         .collect();
-    drop(context.updates.send(Update::Ended(connections.as_slice().into())));
+    let _ = context.updates.send(Update::Ended(connections.as_slice().into()));
     // The VIP can be back before its clients are prompted.
     context.feed.ended.remember(BootTime::now(), connections);
     spawn_blocking(move || sock_diag::abort(&sockets).inspect_err(warn));
@@ -46,7 +47,7 @@ fn warn(error: &io::Error) {
 /// What this machine still receives as a realserver.
 struct LocalNode {
     on_loopback: BTreeSet<IpAddr>,
-    own: BTreeSet<IpAddr>,
+    own_addresses: BTreeSet<IpAddr>,
     /// The ports of the services at the addresses on `lo`.
     ports: Vec<PortGroup>,
     /// The families of this realserver's services with a firewall mark of the operator, which can mean any port.
@@ -55,12 +56,13 @@ struct LocalNode {
 
 impl LocalNode {
     fn new(inputs: &Inputs) -> Self {
-        let own = inputs.kernel.own_addresses();
+        let own_addresses = inputs.kernel.own_addresses();
         let on_loopback: BTreeSet<_> = inputs.kernel.on_loopback().collect();
         let mut ports = Vec::new();
         let mut marked = Vec::new();
         for (id, service) in inputs.kernel.table.iter().filter(|(id, _)| !is_path_check(**id)) {
-            let is_realserver = || service.destinations.keys().any(|server| own.contains(&server.address()));
+            let is_realserver =
+                || service.destinations.keys().any(|server| own_addresses.contains(&server.address()));
             match PortGroup::of(*id, &inputs.marks) {
                 // A realserver whose checks fail is not in the table, but can keep its connections.
                 Some(group) if on_loopback.contains(&group.address) => ports.push(group),
@@ -68,14 +70,14 @@ impl LocalNode {
                 _ => {}
             }
         }
-        Self { on_loopback, own, ports, marked }
+        Self { on_loopback, own_addresses, ports, marked }
     }
 
     fn continues(&self, local: Endpoint, remote: Endpoint) -> bool {
         if !self.on_loopback.contains(&local.address()) {
             return false;
         }
-        self.own.contains(&remote.address())
+        self.own_addresses.contains(&remote.address())
             || self.marked.contains(&local.address().into())
             || self.ports.iter().any(|group| group.contains(Protocol::Tcp, local))
     }

@@ -113,10 +113,10 @@ impl Mirror {
         if entry.observed() > observed {
             return false;
         }
-        let known = entry.fields();
-        known.realserver != fields.realserver
-            || known.state != fields.state
-            || known.timeout.saturating_add(LIFETIME_TOLERANCE) < fields.timeout
+        let mirrored = entry.fields();
+        mirrored.realserver != fields.realserver
+            || mirrored.state != fields.state
+            || mirrored.timeout.saturating_add(LIFETIME_TOLERANCE) < fields.timeout
     }
 
     /// A cursor for some groups. Templates come first.

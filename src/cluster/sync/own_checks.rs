@@ -36,8 +36,10 @@ impl OwnChecks {
         threads::lock(&self.0).retain(|&(source, service)| {
             let key = mirror::key(Some(Protocol::Udp), source, service);
             let Some(entry) = mirror.get(&key, now) else { return false };
-            if let Some(count) = targets.get_mut(entry.target()) {
-                *count = count.saturating_sub(entry.is_counted().into());
+            if let Some(count) = targets.get_mut(entry.target())
+                && entry.is_counted()
+            {
+                *count = count.saturating_sub(1);
             }
             true
         });

@@ -41,8 +41,8 @@ async fn renew(context: &Context) -> io::Result<()> {
         return Ok(());
     }
     // A template that only the mirror lacks would lose its longer lifetime.
-    let own = context.own_connections(&(&context.owned() - &context.doubtful()));
-    let mut cursor = context.feed.mirror().cursor(|group| group.is_connection && own.contains(group));
+    let vip_filter = context.own_connections(&(&context.owned() - &context.doubtful()));
+    let mut cursor = context.feed.mirror().cursor(|group| group.is_connection && vip_filter.contains(group));
     loop {
         context.until_peers_keep_up().await;
         let mut templates = Vec::new();
@@ -67,8 +67,8 @@ async fn renew(context: &Context) -> io::Result<()> {
 
 fn is_due(mirror: &Mirror, template: &Fields<'_>, now: BootTime) -> bool {
     let Some(entry) = mirror.get(template, now) else { return true };
-    let known = entry.fields();
-    known.realserver.ip() == template.realserver.ip() && known.timeout < RENEWAL / 2
+    let mirrored = entry.fields();
+    mirrored.realserver.ip() == template.realserver.ip() && mirrored.timeout < RENEWAL / 2
 }
 
 /// The template with which the kernel has scheduled a connection (`ip_vs_sched_persist`).

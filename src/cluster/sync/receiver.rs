@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use failover::{BootTime, NodeId, VipId};
 use ipvs::sync::Fields;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::SendError;
 use tokio::time::{sleep, timeout};
 
 use super::inventory::{Arrivals, Inventory};
@@ -33,7 +34,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn run_all(context: Arc<Context>, live: LiveSettings) -> anyhow::Result<()> {
     live.for_each_peer(
         |live, peer| run(Arc::clone(&context), live, peer),
-        |peer| drop(context.streams().remove(&peer.id)),
+        |peer| {
+            context.streams().remove(&peer.id);
+        },
     )
     .await
 }
@@ -41,28 +44,31 @@ pub(super) async fn run_all(context: Arc<Context>, live: LiveSettings) -> anyhow
 /// Requests the connections of a director, and again whenever the stream ends.
 async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::Result<()> {
     let mut first_link = 0;
-    let is_new = !context.settings.peers.iter().any(|it| it.is_same(&peer));
-    let mut joined = is_new.then(Instant::now);
+    let is_new = !context.settings.peers.iter().any(|configured| configured.is_same(&peer));
+    let mut joined_at = is_new.then(Instant::now);
     loop {
         let mut inventory = Inventory::default();
-        let result = async {
+        let session = async {
             let settings = live.get();
             let (reader, writer) = stream::connect(first_link, &settings, &peer).await?;
-            joined = None;
+            joined_at = None;
             let revoked = live.until_revoked(reader.keys.clone());
             receive(&context, &peer, &mut inventory, reader, writer, revoked).await
         };
-        let Err(error) = result.await else {
+        let Err(error) = session.await else {
+            // The key of the stream was revoked, so connect again at once.
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
             continue;
         };
+
         for vip in inventory.vips() {
             context.reporter.uncompared(&context.settings, vip, &peer.name);
         }
         if let PeerError::Backup(_) = error {
             return Err(error.into());
         }
-        if joined.is_none_or(|at| at.elapsed() > START_TIMEOUT) {
+        let may_be_starting = joined_at.is_some_and(|at| at.elapsed() <= START_TIMEOUT);
+        if !may_be_starting {
             let why = reason(&context, &error);
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Failed(why)));
         }
@@ -115,6 +121,7 @@ async fn receive(
         is_moving: false,
         has_offered: false,
     };
+
     let mut is_accepted = false;
     loop {
         receiver.send_requests().await?;
@@ -177,10 +184,10 @@ impl Receiver<'_> {
         match message {
             Message::Records(records) => {
                 // This director knows the connections of its own VIPs better.
-                let own = context.settings.addresses(&context.owned());
+                let owned_addresses = context.settings.addresses(&context.owned());
                 let mut connections = delivery::parse(&records)?;
-                if !own.is_empty() {
-                    connections.retain(|fields| !own.contains(&fields.virtual_.ip()));
+                if !owned_addresses.is_empty() {
+                    connections.retain(|fields| !owned_addresses.contains(&fields.virtual_.ip()));
                 }
                 delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
@@ -188,7 +195,8 @@ impl Receiver<'_> {
             Message::Recalled(records) => self.on_recalled(&records).await?,
             Message::Flows(flows) | Message::DetailedFlows(flows) => dump::receive(context, flows).await?,
             Message::Translations(flows) => {
-                self.unrecorded.extend(standby::receive(context, flows).await.map_err(PeerError::Backup)?);
+                let unrecorded = standby::receive(context, flows).await.map_err(PeerError::Backup)?;
+                self.unrecorded.extend(unrecorded);
                 tokio::task::yield_now().await;
             }
             Message::Remaining(records) => self.deliver_late(delivery::parse(&records)?).await?,
@@ -202,15 +210,13 @@ impl Receiver<'_> {
                 tokio::task::yield_now().await;
             }
             Message::Compare(vips) => {
-                tokio::spawn(finish_handover(
-                    Arc::clone(context),
-                    self.inventory.take(&vips),
-                    self.results.clone(),
-                ));
+                let inventory = self.inventory.take(&vips);
+                tokio::spawn(finish_handover(Arc::clone(context), inventory, self.results.clone()));
             }
             Message::CopyComplete => {
                 delivery::drain(context).await.map_err(PeerError::Backup)?;
-                context.feed.confirm(&context.settings.addresses(&(&self.vips - &context.owned())));
+                let copied_vips = &self.vips - &context.owned();
+                context.feed.confirm(&context.settings.addresses(&copied_vips));
                 context.reporter.receiving(self.peer, |direction| direction.end_copy(State::Complete));
             }
             Message::CopyIncomplete => {
@@ -245,12 +251,12 @@ impl Receiver<'_> {
     /// Adds the peer's copies to the mirror. They are older than anything else in the mirror, and the kernel has the originals.
     async fn on_recalled(&self, records: &[u8]) -> Result<(), PeerError> {
         tokio::task::yield_now().await;
-        let own = self.context.own_connections(&(&self.recalled & &self.context.owned()));
+        let vip_filter = self.context.own_connections(&(&self.recalled & &self.context.owned()));
         let now = BootTime::now();
         let mut mirror = self.context.feed.mirror();
         let mut news = Vec::new();
         for fields in delivery::parse(records)? {
-            if own.contains(&GroupId::of(&fields)) && mirror.get(&fields, now).is_none() {
+            if vip_filter.contains(&GroupId::of(&fields)) && mirror.get(&fields, now).is_none() {
                 mirror.insert(&fields, BootTime::default(), now);
                 fields.append(&mut news);
             }
@@ -268,19 +274,20 @@ impl Receiver<'_> {
     }
 
     async fn report(&mut self, total: u64) -> Result<(), PeerError> {
-        let Tally { all: synced, active, .. } = self.count(&self.vips);
+        let Tally { all: copies, active, .. } = self.count(&self.vips);
         let local = local::count(self.context, &self.vips);
         // The kernel lacks the local UDP flows on purpose, which no repair should change.
-        let synced = synced + local.all - local.active;
-        let local = local.all;
+        let local_udp_flows = local.all - local.active;
+        let synced = copies + local_udp_flows;
         self.context.reporter.receiving(self.peer, |direction| {
-            direction.set_counts(synced.saturating_sub(local), total, Instant::now())
+            direction.set_counts(synced.saturating_sub(local.all), total, Instant::now())
         });
+
         if active != synced && self.context.inputs.borrow().format_level >= COMPARE_LEVEL {
             self.writer.send(&Message::Active(active)).await?;
         }
-        if local > 0 && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
-            self.writer.send(&Message::Local(local)).await?;
+        if local.all > 0 && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+            self.writer.send(&Message::Local(local.all)).await?;
         }
         self.writer.send(&Message::Synced(synced)).await
     }
@@ -292,7 +299,7 @@ impl Receiver<'_> {
         self.arrivals.insert(self.context, vip);
         self.writer.send(&Message::HandedOver(vip)).await?;
         // If the counters cannot be read, the previous reading serves.
-        drop(self.context.counters.read().await);
+        let _ = self.context.counters.read().await;
         let connections = self.count(&[vip].into()).all;
         self.writer.send(&Message::Received { vip, connections }).await
     }
@@ -301,9 +308,11 @@ impl Receiver<'_> {
 /// Completes a handover and passes its results to the stream. Outlives the stream, because a former owner that stops waits only briefly.
 async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: mpsc::UnboundedSender<Moved>) {
     match inventory.finish(&context).await {
-        Ok(all) => {
-            for unsent in all.into_iter().filter_map(|moved| results.send(moved).err()) {
-                context.report_moved(unsent.0);
+        Ok(moves) => {
+            for moved in moves {
+                if let Err(SendError(unsent)) = results.send(moved) {
+                    context.report_moved(unsent);
+                }
             }
         }
         Err(error) => tracing::warn!(%error, "cannot add the connections of a VIP's former owner"),

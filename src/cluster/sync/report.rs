@@ -56,8 +56,8 @@ impl Report {
     /// The names of the peers whose connections this director has not copied on a stream that uses only these keys.
     #[must_use]
     pub fn uncopied_with(&self, keys: &KeyRing) -> Vec<&str> {
-        let peers = self.peers.values().filter(|it| !it.receiving.is_complete_with(keys));
-        peers.map(|it| it.node.name.as_str()).collect()
+        let peers = self.peers.values().filter(|peer| !peer.receiving.is_complete_with(keys));
+        peers.map(|peer| peer.node.name.as_str()).collect()
     }
 
     /// How many connections of this director each peer lacks in spite of a repair, by node name. Leaves out peers that have all.
@@ -233,12 +233,14 @@ impl Direction {
             self.minimum = None;
         }
         if self.state != state {
-            (self.state, self.since) = (state, Instant::now());
+            self.state = state;
+            self.since = Instant::now();
         }
     }
 
     pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
-        (self.synced, self.total) = (synced, total);
+        self.synced = synced;
+        self.total = total;
         if self.last_message.is_some_and(|before| now - before > OUTDATED) {
             self.minimum = None;
         }
@@ -246,9 +248,10 @@ impl Direction {
         if self.is_behind() && self.minimum.is_none_or(|minimum| lacking < minimum.lacking) {
             self.minimum = Some(Minimum { lacking, at: crate::cluster::now() });
         }
-        if self.last_message.replace(now).is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
+        if self.last_message.is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
             self.last_punctual = Some(now);
         }
+        self.last_message = Some(now);
     }
 }
 
@@ -274,29 +277,32 @@ impl Reporter {
 
     /// Resets the synchronisation progress for new settings. `peers` is `None` if connections are not synchronised.
     pub(super) fn reset(&self, peers: Option<&[Peer]>) {
-        self.modify(|all| {
-            all.error = None;
-            all.peers = peers.unwrap_or_default().iter().map(|it| (it.id, PeerProgress::new(it))).collect();
-            all.has_daemons |= peers.is_some();
+        self.modify(|report| {
+            report.error = None;
+            report.peers =
+                peers.unwrap_or_default().iter().map(|peer| (peer.id, PeerProgress::new(peer))).collect();
+            report.has_daemons |= peers.is_some();
         });
     }
 
     /// Follows a change of members. The remaining peers keep their progress.
     pub(super) fn set_peers(&self, peers: &[Peer]) {
-        self.modify(|all| {
-            all.peers.retain(|id, known| {
-                let stays = peers.iter().any(|peer| peer.is_same(&known.node));
-                all.moved.retain(|_, moved| stays || moved.to != *id);
+        self.modify(|report| {
+            report.peers.retain(|id, progress| {
+                let stays = peers.iter().any(|peer| peer.is_same(&progress.node));
+                if !stays {
+                    report.moved.retain(|_, moved| moved.to != *id);
+                }
                 stays
             });
             for peer in peers {
-                all.peers.entry(peer.id).or_insert_with(|| PeerProgress::new(peer));
+                report.peers.entry(peer.id).or_insert_with(|| PeerProgress::new(peer));
             }
         });
     }
 
     fn name(&self, peer: NodeId) -> Option<String> {
-        self.report.borrow().peers.get(&peer).map(|it| it.node.name.clone())
+        self.report.borrow().peers.get(&peer).map(|progress| progress.node.name.clone())
     }
 
     pub(super) fn fail(&self, error: String) {
@@ -308,7 +314,10 @@ impl Reporter {
     }
 
     pub(super) fn removed_daemons(&self) {
-        self.modify(|report| (report.has_daemons, report.error) = (false, None));
+        self.modify(|report| {
+            report.has_daemons = false;
+            report.error = None;
+        });
     }
 
     pub(super) fn recover(&self) {
@@ -351,7 +360,7 @@ impl Reporter {
 
     /// Records that a VIP moved before its next owner confirmed that it has the connections.
     pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
-        let vip = settings.vips.iter().find(|known| known.id == vip);
+        let vip = settings.vips.iter().find(|configured| configured.id == vip);
         if let Some((vip, peer)) = vip.zip(self.name(to)) {
             let what = format!("{peer} did not confirm that it has its connections: {error}");
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
@@ -360,7 +369,7 @@ impl Reporter {
 
     /// Records that the stream from a VIP's former owner ended before this director had the list of its connections.
     pub(super) fn uncompared(&self, settings: &Settings, vip: VipId, from: &str) {
-        if let Some(vip) = settings.vips.iter().find(|known| known.id == vip) {
+        if let Some(vip) = settings.vips.iter().find(|configured| configured.id == vip) {
             let what = format!("its connections were not compared with those of {from}, so some can break");
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }

@@ -70,6 +70,7 @@ pub(super) async fn serve(context: &Arc<Context>, peer: NodeId, reader: Reader, 
         compared: Weak::new(),
     };
     let Err(error) = sender.run(reader, requests).await;
+
     for vip in sender.moves.pending.keys() {
         context.reporter.unconfirmed(&context.settings, *vip, peer, &error.to_string());
     }
@@ -91,6 +92,14 @@ struct Reported {
     mirrored: Tally,
     /// The connections whose translation the peer cannot have, even if it counts their copies.
     untranslated: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyKind {
+    /// For a peer that is new, or has missed updates or translations.
+    Full,
+    /// For a peer that has got everything, but counts too few connections.
+    Repair,
 }
 
 struct Sender<'a> {
@@ -134,7 +143,7 @@ impl Sender<'_> {
     ) -> Result<Infallible, PeerError> {
         self.writer.limit_queues()?;
         self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Copying));
-        self.begin_copy(false);
+        self.begin_copy(CopyKind::Full);
         self.report().await?;
         let mut report = pin!(sleep_until(schedule::next_report()));
         let mut confirmed = self.context.feed.subscribe();
@@ -170,7 +179,9 @@ impl Sender<'_> {
             self.continue_inventory(cursor).await?;
         } else if let Some(mut cursor) = self.recall.take() {
             let records = self.read(&mut cursor, |_| true);
-            self.recall = Some(cursor).filter(|cursor| !cursor.is_at_end());
+            if !cursor.is_at_end() {
+                self.recall = Some(cursor);
+            }
             self.send_records(records, Message::Recalled).await?;
         } else if let Some(cursor) = self.copy.take() {
             self.continue_copy(cursor).await?;
@@ -179,8 +190,8 @@ impl Sender<'_> {
     }
 
     fn cursor(&self, vips: &BTreeSet<VipId>) -> Cursor {
-        let own = self.context.own_connections(vips);
-        self.context.feed.mirror().cursor(|group| own.contains(group))
+        let vip_filter = self.context.own_connections(vips);
+        self.context.feed.mirror().cursor(|group| vip_filter.contains(group))
     }
 
     /// The records of a cursor's next step. An older update of a connection can follow them, but then the newer update follows too.
@@ -206,7 +217,8 @@ impl Sender<'_> {
     }
 
     /// Begins to copy the mirror. During a repair, the state of the stream stays complete, and the counts show what is missing.
-    fn begin_copy(&mut self, is_repair: bool) {
+    fn begin_copy(&mut self, kind: CopyKind) {
+        let is_repair = kind == CopyKind::Repair;
         self.copy = Some(self.cursor(&self.context.owned()));
         self.last_copy = Copied { start: Instant::now(), is_repair, ..self.last_copy };
         self.needs_copy = false;
@@ -215,9 +227,11 @@ impl Sender<'_> {
     async fn continue_copy(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
         let records = if self.last_copy.is_repair {
             // If a VIP has moved during a repair, the peer gets newer states from the next owner.
-            let own = self.context.own_connections(&self.context.owned());
+            let vip_filter = self.context.own_connections(&self.context.owned());
             let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
-            self.read(&mut cursor, |target| own.contains(&target.group) && !target.lacks_realserver(&kernel))
+            self.read(&mut cursor, |target| {
+                vip_filter.contains(&target.group) && !target.lacks_realserver(&kernel)
+            })
         } else {
             self.read(&mut cursor, |_| true)
         };
@@ -226,6 +240,7 @@ impl Sender<'_> {
             self.copy = Some(cursor);
             return Ok(());
         }
+
         ftp::resend_all(self.context);
         self.last_copy.end = Instant::now();
         self.shortfall.on_copied(self.last_copy);
@@ -247,6 +262,7 @@ impl Sender<'_> {
         if is_complete == self.is_complete {
             return Ok(());
         }
+
         self.is_complete = is_complete;
         let state = if is_complete { State::Complete } else { State::Copying };
         self.context.reporter.sending(self.peer, |direction| direction.set_state(state));
@@ -261,22 +277,26 @@ impl Sender<'_> {
     fn on_synced(&mut self, synced: u64, now: Instant) {
         let Some(Reported { total, mirrored, untranslated }) = self.totals.pop_front() else { return };
         let synced_active = self.synced_active.take().unwrap_or(synced);
-        let surviving =
+        let synced_local = std::mem::take(&mut self.synced_local);
+        let translated =
             if untranslated > 0 { synced.min(total.saturating_sub(untranslated)) } else { synced };
-        let surviving = surviving.saturating_sub(std::mem::take(&mut self.synced_local));
+        let surviving = translated.saturating_sub(synced_local);
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(surviving, total, now));
+
         let counters = self.context.counters.latest();
+        let is_compared = self.compared.as_ptr() == Arc::as_ptr(&counters);
         // A repair helps only a peer that has got the whole mirror before.
-        if self.copy.is_some() || self.needs_copy || self.compared.as_ptr() == Arc::as_ptr(&counters) {
+        if self.copy.is_some() || self.needs_copy || is_compared {
             return;
         }
         self.compared = Arc::downgrade(&counters);
+
         let services = counters.listing.services.iter().filter(|service| !is_path_check(service.id));
         let scheduled = services.map(|service| service.statistics.connections).sum();
         let missing = self.shortfall.compare(Counts { synced, total: mirrored.all, scheduled });
         let active = Counts { synced: synced_active, total: mirrored.active, scheduled };
-        let missing = missing.max(self.active_shortfall.compare(active));
-        self.context.reporter.sending(self.peer, |direction| direction.missing = missing);
+        let missing_active = self.active_shortfall.compare(active);
+        self.context.reporter.sending(self.peer, |direction| direction.missing = missing.max(missing_active));
     }
 
     /// Changes what other tasks know of this sync stream, unless a later one to the same peer has replaced it.
@@ -325,9 +345,13 @@ impl Sender<'_> {
                     !is_verified && self.context.inputs.borrow().format_level >= MIRROR_LEVEL;
                 self.writer.send(&Message::Moved { vip, to, synced, total, is_lower_bound }).await
             }
-            Ok(Update::Lost(count)) | Err(RecvError::Lagged(count)) => {
-                // What the kernel has dropped is not in the mirror either, and follows from a listing.
-                self.needs_copy |= update.is_err();
+            // What the kernel has dropped is not in the mirror either, so a copy would not help. A listing finds it.
+            Ok(Update::Lost(count)) => {
+                self.context.reporter.sending(self.peer, |direction| direction.lost += count);
+                Ok(())
+            }
+            Err(RecvError::Lagged(count)) => {
+                self.needs_copy = true;
                 self.context.reporter.sending(self.peer, |direction| direction.lost += count);
                 Ok(())
             }
@@ -360,15 +384,16 @@ impl Sender<'_> {
             return Err(PeerError::Silent(SILENCE_TIMEOUT));
         }
         self.follow_format_level();
-        let is_due = if self.needs_copy {
+        let is_copy_due = if self.needs_copy {
             self.last_copy.end.elapsed() >= COPY_PAUSE
         } else {
-            [&self.shortfall, &self.active_shortfall].iter().any(|it| it.needs_repair(Instant::now()))
+            self.shortfall.needs_repair(Instant::now()) || self.active_shortfall.needs_repair(Instant::now())
         };
-        if is_due && self.copy.is_none() {
-            self.begin_copy(!self.needs_copy);
+        if is_copy_due && self.copy.is_none() {
+            self.begin_copy(if self.needs_copy { CopyKind::Full } else { CopyKind::Repair });
         }
         self.announce_state().await?;
+
         let vips = self.context.owned();
         let total = self.context.total(&vips).all;
         let untranslated = self.context.untranslated(&vips);

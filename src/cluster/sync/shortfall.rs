@@ -83,7 +83,11 @@ impl Shortfall {
         let Some(Copied { start, end, .. }) = self.copied else { return false };
         let urgent = URGENT_PAUSE * 2u32.saturating_pow(self.futile);
         let longest = if self.large >= WINDOW || self.lasting > 0 { urgent } else { Duration::MAX };
-        self.unequal >= WINDOW && now >= end + ((end - start) * PAUSE_FACTOR).clamp(MIN_PAUSE, longest)
+        if self.unequal < WINDOW {
+            return false;
+        }
+        let pause = ((end - start) * PAUSE_FACTOR).clamp(MIN_PAUSE, longest);
+        now >= end + pause
     }
 }
 
@@ -102,7 +106,8 @@ mod tests {
             ("many are missing on a busy director", 500, 50, (450, Some(30))),
         ];
         for (name, synced, rate, expected) in table {
-            let (mut shortfall, start) = (Shortfall::default(), Instant::now());
+            let mut shortfall = Shortfall::default();
+            let start = Instant::now();
             let end = start + Duration::from_secs(1);
             let counts = |second| Counts { synced, total: 1000, scheduled: rate * second };
             let mut lasting = shortfall.compare(counts(0));

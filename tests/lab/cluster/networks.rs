@@ -110,7 +110,9 @@ fn a_router_that_ignores_announcements_learns_both_families() {
     cluster.until_owner(1);
     until("the router confirms both addresses", || {
         let announced = cluster.status(1).vips.remove(0).announced.unwrap_or_default();
-        ["192.168.71.1", "fd00:71::1"].iter().all(|router| announced.confirmed.iter().any(|it| it == router))
+        ["192.168.71.1", "fd00:71::1"]
+            .iter()
+            .all(|router| announced.confirmed.iter().any(|host| host == router))
     });
     assert_ne!(known_mac(VIP), former);
     assert_eq!(known_mac(VIP6), known_mac(VIP));

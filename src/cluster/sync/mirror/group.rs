@@ -166,9 +166,13 @@ impl Group {
         let key = self.key(fields);
         let Some(value) = self.entries.get_mut(&key) else { return };
         let shared = &mut self.targets[value.target as usize];
-        shared.untranslated -= u32::from(value.is_untranslated());
+        if value.is_untranslated() {
+            shared.untranslated -= 1;
+        }
         value.set_translation(translation);
-        shared.untranslated += u32::from(value.is_untranslated());
+        if value.is_untranslated() {
+            shared.untranslated += 1;
+        }
     }
 
     pub(super) fn insert(&mut self, fields: &Fields<'_>, observed: BootTime, now: BootTime) -> Replaced {
@@ -178,23 +182,29 @@ impl Group {
         } else {
             self.options.insert(key, Options { client: fields.client.ip(), bytes: fields.options.into() });
         }
+
         let is_counted = fields.is_open() || fields.is_template();
         let flags = u16::try_from(fields.flags & u32::from(KERNEL_FLAGS)).unwrap_or_default();
         let milliseconds = observed.since_origin().as_millis().to_le_bytes();
+        let target = self.acquire(Target::of(fields), is_counted);
         let value = Value {
-            target: self.acquire(Target::of(fields), is_counted),
+            target,
             expires: seconds(now).saturating_add(fields.timeout),
             observed: milliseconds.first_chunk().copied().unwrap_or_default(),
             state: u8::try_from(fields.state).unwrap_or_default(),
             flags: if is_counted { flags | COUNTED } else { flags },
         };
         let Some(former) = self.entries.insert(key, value) else { return Replaced::default() };
+
         let is_rescheduled = self.target(&former).realserver != fields.realserver;
         if is_rescheduled && fields.is_udp() && fields.is_open() && former.expires > seconds(now) {
             self.rescheduled_flows += 1;
         }
         self.release(&former);
-        let is_reopened = Fields { state: former.state.into(), ..*fields }.has_ended() && !fields.has_ended();
+
+        // The translation carries over only if the record describes the same connection as the former entry.
+        let had_ended = Fields { state: former.state.into(), ..*fields }.has_ended();
+        let is_reopened = had_ended && !fields.has_ended();
         let is_same = !is_rescheduled && !is_reopened && former.expires >= seconds(now);
         let translation = if is_same { former.translation() } else { Translation::Unknown };
         if is_rescheduled && fields.is_nat() {
@@ -274,8 +284,10 @@ impl Group {
         let index = *self.target_indices.entry(target.key()).or_insert_with(add);
         let shared = &mut self.targets[index];
         shared.entries += 1;
-        shared.counted += u32::from(is_counted);
-        self.counted += u64::from(is_counted);
+        if is_counted {
+            shared.counted += 1;
+            self.counted += 1;
+        }
         u32::try_from(index).expect("the entries are limited")
     }
 
@@ -283,9 +295,13 @@ impl Group {
         let is_counted = value.flags & COUNTED != 0;
         let shared = &mut self.targets[value.target as usize];
         shared.entries -= 1;
-        shared.untranslated -= u32::from(value.is_untranslated());
-        shared.counted -= u32::from(is_counted);
-        self.counted -= u64::from(is_counted);
+        if value.is_untranslated() {
+            shared.untranslated -= 1;
+        }
+        if is_counted {
+            shared.counted -= 1;
+            self.counted -= 1;
+        }
         if shared.entries == 0 {
             self.target_indices.remove(&shared.target.key());
             self.targets.remove(value.target as usize);

@@ -1,7 +1,6 @@
 //! Hands the connections of VIPs over to the peer that owns them next.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -54,32 +53,40 @@ impl Sender<'_> {
         self.moves.can_compare = first.format_level >= COMPARE_LEVEL;
         let syn_log = first.syn_log;
         let mut handovers = Vec::new();
-        let (mut closed, mut is_flushed, mut next) = (Vec::new(), true, Some(first));
+        let mut closed = Vec::new();
+        let mut is_flushed = true;
+        let mut next = Some(first);
         // The closed flows of a dump outnumber the others, and only reserve ports. They go last, so that open connections survive a
         // handover that times out. They also wait for the open flows of VIPs that have begun to move meanwhile.
         while let Some(handover) = next {
-            let batch: Vec<_> =
-                iter::once(handover).chain(iter::from_fn(|| requests.try_recv().ok())).collect();
-            let new = batch.iter().map(|it| it.vip).collect();
+            let mut batch = vec![handover];
+            while let Ok(queued) = requests.try_recv() {
+                batch.push(queued);
+            }
+            let batch_vips = batch.iter().map(|handover| handover.vip).collect();
             handovers.extend(batch);
+
             let context = self.context;
             let needs_dump = self.transfer != Transfer::Continuous;
-            let dumped = async { if needs_dump { dump::list(context, &new).await } else { Vec::new() } };
+            let dumped =
+                async { if needs_dump { dump::list(context, &batch_vips).await } else { Vec::new() } };
             let (flushed, mut flows) = tokio::join!(context.flush(), dumped);
             is_flushed &= flushed.map_err(PeerError::Backup)?;
-            closed.extend(flows.extract_if(.., |it| it.is_closed));
-            self.send_dump(&flows, &new).await?;
+            closed.extend(flows.extract_if(.., |flow| flow.is_closed));
+            self.send_dump(&flows, &batch_vips).await?;
             self.moves.transferred.add(&flows);
             next = if closed.is_empty() { None } else { requests.try_recv().ok() };
         }
+
         if self.transfer != Transfer::Dump {
             owner::flush(self.context, syn_log);
             self.send_updates().await?;
             ftp::flush(self.context).await;
         }
         self.send_updates().await?;
-        let vips = handovers.iter().map(|it| it.vip).collect();
+        let vips = handovers.iter().map(|handover| handover.vip).collect();
         self.send_dump(&closed, &vips).await?;
+
         for handover in handovers {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
             self.moves.pending.insert(handover.vip, handover);
@@ -88,13 +95,13 @@ impl Sender<'_> {
                 self.writer.send(&Message::Inventory(Vec::new())).await?;
             }
         }
+
         self.moves.unsent.extend(&vips);
         self.moves.handed_over.extend(&vips);
         self.moves.inventory = None;
         self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
-        self.moves
-            .handshake_searches
-            .spawn(FormerOwner { vips, is_flushed, syn_log }.run(Arc::clone(self.context)));
+        let former_owner = FormerOwner { vips, is_flushed, syn_log };
+        self.moves.handshake_searches.spawn(former_owner.run(Arc::clone(self.context)));
         Ok(())
     }
 
@@ -175,7 +182,9 @@ impl Sender<'_> {
         };
         let doubtful = self.moves.late_ftp_sessions.remove(&vip).unwrap_or_default();
         moved.synced = moved.synced.saturating_sub(doubtful);
-        moved.is_verified &= doubtful == 0;
+        if doubtful > 0 {
+            moved.is_verified = false;
+        }
         self.context.report_moved(moved);
         self.context
             .reporter
@@ -186,7 +195,8 @@ impl Sender<'_> {
     pub(super) fn on_received(&self, vip: VipId, connections: u64) {
         if !self.moves.can_compare {
             let total = self.context.total(&[vip].into()).all;
-            let synced = connections.min(total.saturating_sub(self.context.untranslated(&[vip].into()).all));
+            let untranslated = self.context.untranslated(&[vip].into()).all;
+            let synced = connections.min(total.saturating_sub(untranslated));
             self.context.report_moved(Moved {
                 vip,
                 to: self.peer,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use failover::VipId;
 use ipvs::sync::Fields;
 
-use super::{MIRROR_LEVEL, Sender};
+use super::{CopyKind, MIRROR_LEVEL, Sender};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::sync::translations::{BATCH, owner};
@@ -26,11 +26,14 @@ impl Sender<'_> {
         let level = self.context.inputs.borrow().format_level;
         let has_translations =
             self.context.inputs.borrow().has_source_nat && !self.context.owned().is_empty();
+        if level < MIRROR_LEVEL {
+            self.transfer = Transfer::Dump;
+            return;
+        }
         match self.transfer {
-            _ if level < MIRROR_LEVEL => self.transfer = Transfer::Dump,
             Transfer::Dump if has_translations => {
                 self.transfer = Transfer::Both;
-                self.begin_copy(false);
+                self.begin_copy(CopyKind::Full);
             }
             Transfer::Both if self.copy.is_some() => {}
             _ => self.transfer = Transfer::Continuous,
@@ -78,7 +81,7 @@ impl Sender<'_> {
         vips: &BTreeSet<VipId>,
     ) -> Result<(), PeerError> {
         let (detailed, mut plain): (Vec<ServiceFlow>, Vec<_>) =
-            flows.iter().partition(|it| it.is_closed || it.ftp.is_some());
+            flows.iter().partition(|flow| flow.is_closed || flow.ftp.is_some());
         if self.moves.can_compare {
             for flows in detailed.chunks(MAX_FLOWS) {
                 self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
@@ -89,8 +92,8 @@ impl Sender<'_> {
             plain.extend(
                 detailed
                     .into_iter()
-                    .map(|it| ServiceFlow { ftp: None, ..it })
-                    .filter(|it| it.is_valid(&addresses)),
+                    .map(|flow| ServiceFlow { ftp: None, ..flow })
+                    .filter(|flow| flow.is_valid(&addresses)),
             );
         }
         for flows in plain.chunks(MAX_FLOWS) {

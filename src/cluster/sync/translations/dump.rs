@@ -34,8 +34,9 @@ pub(in crate::cluster::sync) async fn receive(
     }
     // After a handover that timed out, a new connection may already use the port of a closed flow, and must keep its entry.
     let served = context.settings.addresses(&context.owned());
-    let is_served = |it: &ServiceFlow| [it.service, it.source].iter().any(|it| served.contains(&it.ip()));
-    flows.retain(|it| !(it.is_closed && is_served(it)));
+    let is_served =
+        |flow: &ServiceFlow| served.contains(&flow.service.ip()) || served.contains(&flow.source.ip());
+    flows.retain(|flow| !(flow.is_closed && is_served(flow)));
     let added = tokio::task::spawn_blocking(move || transfer::add(&flows)).await;
     if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, "cannot add the conntrack entries of services with source_nat");
@@ -53,8 +54,8 @@ pub(in crate::cluster::sync) struct TransferredFlows(HashSet<(SocketAddr, Socket
 
 impl TransferredFlows {
     pub(in crate::cluster::sync) fn add(&mut self, open: &[ServiceFlow]) {
-        let tcp = open.iter().filter(|it| it.protocol == IpProtocol::Tcp.number());
-        self.0.extend(tcp.filter(|it| it.source != it.client).map(|it| (it.client, it.service)));
+        let tcp = open.iter().filter(|flow| flow.protocol == IpProtocol::Tcp.number());
+        self.0.extend(tcp.filter(|flow| flow.source != flow.client).map(|flow| (flow.client, flow.service)));
     }
 
     /// Makes the handshake of a transferred flow overrule the next owner's choice. Other handshakes can have completed with that choice.

@@ -96,24 +96,26 @@ pub(in crate::cluster::sync) async fn follow(context: Arc<Context>) -> anyhow::R
 
 pub(in crate::cluster::sync) async fn audit(context: Arc<Context>) -> anyhow::Result<()> {
     let ftp = &context.translations.ftp;
-    let mut listed = Instant::now();
-    let mut next_audit = listed;
+    let mut last_listing = Instant::now();
+    let mut next_audit = last_listing;
     loop {
         sleep_until(schedule::next_read()).await;
         let start = Instant::now();
         if start < next_audit {
             continue;
         }
-        let is_listing_due = start - listed >= LISTING_INTERVAL && !ftp.sessions().is_empty();
+
+        let is_listing_due = start - last_listing >= LISTING_INTERVAL && !ftp.sessions().is_empty();
         // A standby closes the gap before its log was opened, so that a takeover needs no listing.
         let is_owner = !context.owned().is_empty();
         let has_gap = ftp.may_lack_transfers() && (is_owner || ftp.log().socket.is_some());
-        if has_gap || is_listing_due && is_owner {
+        if has_gap || (is_listing_due && is_owner) {
             list(&context).await;
-            listed = start;
+            last_listing = start;
         }
-        let all: Vec<_> = ftp.sessions().all().collect();
-        for batch in all.chunks(BATCH) {
+
+        let controls: Vec<_> = ftp.sessions().all().collect();
+        for batch in controls.chunks(BATCH) {
             publish(&context, batch);
             yield_now().await;
             context.until_peers_keep_up().await;
@@ -220,6 +222,8 @@ fn publish(context: &Context, controls: &[FlowKey]) {
     sessions.set_served(served(context));
     let keys: Vec<_> = controls.iter().map(|control| sessions.keys(*control)).collect();
     let Some(entries) = context.translations.log_failure(transfer::look_up(&keys.concat())) else { return };
+
+    // The entries have the order of the keys, so each session takes as many entries as it has keys.
     let mut entries = entries.into_iter();
     let now = Instant::now();
     let mut flows = Vec::new();
@@ -229,6 +233,6 @@ fn publish(context: &Context, controls: &[FlowKey]) {
         flows.extend(sessions.update(*control, movable.collect(), now));
     }
     if !flows.is_empty() {
-        drop(context.updates.send(Update::Translations(flows.into())));
+        let _ = context.updates.send(Update::Translations(flows.into()));
     }
 }

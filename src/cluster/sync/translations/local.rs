@@ -72,11 +72,12 @@ pub(in crate::cluster::sync) fn count(context: &Context, vips: &BTreeSet<VipId>)
     if !context.inputs.borrow().has_source_nat {
         return Tally::default();
     }
-    let own = context.own_connections(vips);
+    let vip_filter = context.own_connections(vips);
     let inputs = context.inputs.borrow();
     let servers = OwnServers::new(&inputs);
     let mut targets = context.feed.mirror().targets();
-    targets.retain(|target, _| own.contains(&target.group) && servers.contain(context, &inputs, target));
+    targets
+        .retain(|target, _| vip_filter.contains(&target.group) && servers.contain(context, &inputs, target));
     targets.into_iter().map(|(target, count)| target.group.tally(count.into())).sum()
 }
 

@@ -35,7 +35,7 @@ pub(in crate::cluster::sync) fn on_record(
     inputs: &Inputs,
     mirror: &mut Mirror,
     fields: &Fields<'_>,
-    known: Translation,
+    translation: Translation,
     not_before: BootTime,
 ) {
     if fields.has_ended() {
@@ -45,11 +45,12 @@ pub(in crate::cluster::sync) fn on_record(
     let due = if fields.is_udp() { not_before } else { not_before + MIN_AGE };
     let mut queue = translations.queue();
     let is_earliest = queue.next_due().is_none_or(|next| due < next);
-    let will_be_copied = if matches!(known, Translation::Present | Translation::Missing) {
+    let will_be_copied = if matches!(translation, Translation::Present | Translation::Missing) {
         queue.push_update(flow_key(fields), due)
     } else {
         let Some(kind) = translations.source_kind(inputs, fields) else { return };
-        queue.push_first(flow_key(fields), due) && kind != SourceKind::Masqueraded
+        let is_queued = queue.push_first(flow_key(fields), due);
+        is_queued && kind != SourceKind::Masqueraded
     };
     if is_earliest {
         translations.queued.notify_one();
@@ -138,7 +139,7 @@ fn publish(context: &Context, keys: &[FlowKey]) {
     let flows: Vec<_> = connections.chunks(BATCH).flat_map(|batch| look_up(context, batch)).collect();
     follow_udp(context, &flows, now);
     if !flows.is_empty() {
-        drop(context.updates.send(Update::Translations(flows.into())));
+        let _ = context.updates.send(Update::Translations(flows.into()));
     }
 }
 
@@ -154,6 +155,7 @@ fn follow_udp(context: &Context, flows: &[ServiceFlow], now: BootTime) {
             fields.timeout = flow.timeout;
             fields.append(&mut renewed);
         }
+
         // A single exchange is looked up only after its end. The kernel rounds the remaining time down.
         let remaining = flow.timeout.saturating_sub(UDP_MARGIN);
         let pause = if remaining > SINGLE_EXCHANGE { remaining / 2 } else { remaining + 1 };
@@ -180,19 +182,20 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
         }
         return Vec::new();
     };
+
     let own_addresses = context.inputs.borrow().kernel.own_addresses();
     let mut flows = Vec::new();
     for (fields, entry) in connections.iter().zip(entries) {
         let kind = context.translations.source_kind(&context.inputs.borrow(), fields);
-        if matches!(kind, None | Some(SourceKind::Draining))
-            && entry.is_none_or(|flow| flow.source == flow.client)
-        {
+        let may_be_plain_nat = matches!(kind, None | Some(SourceKind::Draining));
+        if may_be_plain_nat && entry.is_none_or(|flow| flow.source == flow.client) {
             continue;
         }
         let Some(mut flow) = entry.filter(|flow| !flow.is_untranslated()) else {
             on_absent(kind, &mut mirror, fields);
             continue;
         };
+
         // Unlike a program on this director, a drill sends to the next owner.
         let is_program =
             own_addresses.contains(&flow.client.ip()) && !TEST_CLIENT_PORTS.contains(&flow.client.port());
@@ -203,6 +206,7 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
         let can_move = flow.is_valid(&context.addresses);
         mirror.set_translation(fields, if can_move { Translation::Present } else { Translation::Missing });
         context.translations.ftp.notice(&flow);
+
         if fields.is_udp() {
             flow.timeout = flow.timeout.saturating_add(UDP_MARGIN);
         } else if !flow.is_closed {
@@ -216,7 +220,7 @@ fn look_up(context: &Context, connections: &[Fields<'_>]) -> Vec<ServiceFlow> {
 
 /// IPVS keeps a UDP flow longer than conntrack does. The client's next packet then gets a new entry on any director.
 fn on_absent(kind: Option<SourceKind>, mirror: &mut Mirror, fields: &Fields<'_>) {
-    if kind == Some(SourceKind::Masqueraded) || fields.is_open() && !fields.is_udp() {
+    if kind == Some(SourceKind::Masqueraded) || (fields.is_open() && !fields.is_udp()) {
         mirror.set_translation(fields, Translation::Missing);
     } else if mirror.get(fields, BootTime::now()).map(Entry::translation) == Some(Translation::Present) {
         mirror.set_translation(fields, Translation::Unknown);

@@ -47,7 +47,14 @@ impl Queue {
 
     /// Keeps a renewal that is already queued. Returns `false` if the queue is full.
     pub(super) fn push_renewal(&mut self, key: FlowKey, due: BootTime) -> bool {
-        self.renewed.contains(&key) || self.renewals.push(key, due) && self.renewed.insert(key)
+        if self.renewed.contains(&key) {
+            return true;
+        }
+        let is_queued = self.renewals.push(key, due);
+        if is_queued {
+            self.renewed.insert(key);
+        }
+        is_queued
     }
 
     pub(super) fn next_due(&self) -> Option<BootTime> {

@@ -47,10 +47,10 @@ pub(in crate::cluster::sync) fn on_record(
     inputs: &Inputs,
     mirror: &mut Mirror,
     fields: &Fields<'_>,
-    known: Translation,
+    translation: Translation,
     ended: &mut Ended,
 ) {
-    if known == Translation::Present {
+    if translation == Translation::Present {
         if fields.has_ended() {
             ended.0.push((flow_key(fields), fields.timeout.min(TIME_WAIT)));
             mirror.set_translation(fields, Translation::Unknown);
@@ -59,7 +59,7 @@ pub(in crate::cluster::sync) fn on_record(
         && context.translations.source_kind(inputs, fields) == Some(SourceKind::Masqueraded)
     {
         mirror.set_translation(fields, Translation::Missing);
-    } else if known == Translation::Missing && fields.is_udp() {
+    } else if translation == Translation::Missing && fields.is_udp() {
         // If the owner still has an entry, it follows the record.
         mirror.set_translation(fields, Translation::Unknown);
     }
@@ -88,21 +88,26 @@ impl Received {
         for flow in flows {
             let key = mirror_key(flow.key());
             let is_transfer = flow.control_connection().is_some();
-            let since = served.get(&flow.virtual_address());
+            let served_since = served.get(&flow.virtual_address());
+            let is_standby = served_since.is_none();
+            let has_local_end = || {
+                own_addresses.contains(&flow.realserver.ip())
+                    || (is_standby && own_addresses.contains(&flow.client.ip()))
+            };
             let entry = mirror.get(&key, now);
-            let used = entry.filter(|entry| since.is_some_and(|since| entry.observed() > *since));
+            // The entry, if it has changed since this director acquired the VIP.
+            let used = entry.filter(|entry| served_since.is_some_and(|since| entry.observed() > *since));
+
             if !flow.is_valid(&context.addresses) {
                 mirror.set_translation(&key, Translation::Missing);
-            } else if own_addresses.contains(&flow.realserver.ip())
-                || since.is_none() && own_addresses.contains(&flow.client.ip())
-            {
+            } else if has_local_end() {
                 if !flow.is_closed && !is_transfer {
                     context.translations.deferred().insert(flow.key(), flow);
                 }
                 mirror.set_translation(&key, Translation::Unknown);
-            } else if flow.is_closed && (since.is_some() || !is_transfer) {
+            } else if flow.is_closed && !(is_standby && is_transfer) {
                 received.closed.push(flow);
-            } else if since.is_none() {
+            } else if is_standby {
                 received.copies.push(flow);
             } else if used.map(Entry::translation) == Some(Translation::Missing) {
                 received.used.push(flow);
@@ -130,12 +135,13 @@ pub(in crate::cluster::sync) async fn receive(
         return Ok(flows);
     }
     let now = BootTime::now();
-    // A late record has the time of its handover.
     let served = served(context);
     let is_ending = |entry: Entry<'_>| {
-        entry.translation() == Translation::Rescheduled
-            && (now.since(entry.observed()) < DELIVERY_TIME
-                || served.contains_key(&entry.target().group.address))
+        if entry.translation() != Translation::Rescheduled {
+            return false;
+        }
+        // A late record has the time of its handover, so the age of a record at a served address says nothing.
+        now.since(entry.observed()) < DELIVERY_TIME || served.contains_key(&entry.target().group.address)
     };
     let is_at_risk = |flow: &ServiceFlow| {
         !flow.is_closed && context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending)
@@ -144,6 +150,7 @@ pub(in crate::cluster::sync) async fn receive(
         context.backup.lock().await.drain().await?;
         sleep(RESCHEDULE_TIME).await;
     }
+
     let Received { copies, late, used, mut closed, unrecorded } = Received::new(context, flows);
     let room = room();
     install(context, &copies, Existing::Replace, room);
@@ -151,7 +158,7 @@ pub(in crate::cluster::sync) async fn receive(
     install(context, &used, Existing::Keep, 0);
     closed.truncate(room.saturating_sub(copies.len()));
     // Without its reservation, a port delays at most one handshake.
-    drop(transfer::add_missing(&closed));
+    let _ = transfer::add_missing(&closed);
     Ok(unrecorded)
 }
 
@@ -197,24 +204,24 @@ fn room() -> usize {
 
 /// Notices copies that the kernel has evicted, or that another program has deleted. The owner renews the copies of UDP anyway.
 pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::Result<()> {
-    let mut end = Instant::now();
-    let mut duration = Duration::ZERO;
+    let mut last_end = Instant::now();
+    let mut last_duration = Duration::ZERO;
     let mut present = 0;
     loop {
         sleep_until(schedule::next_read()).await;
-        let pause = end.elapsed();
+        let pause = last_end.elapsed();
         if !context.inputs.borrow().has_source_nat
-            || pause < MIN_VERIFY_PAUSE.max(duration * URGENT_PAUSE_FACTOR)
+            || pause < MIN_VERIFY_PAUSE.max(last_duration * URGENT_PAUSE_FACTOR)
         {
             continue;
         }
         let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
-        if pause >= duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
+        if pause >= last_duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
             let start = Instant::now();
             local::remove_ended(&context).await;
             present = count_present(&context).await;
-            end = Instant::now();
-            duration = end - start;
+            last_end = Instant::now();
+            last_duration = last_end - start;
         }
     }
 }

@@ -28,11 +28,12 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
         return;
     }
     inventories_end(context).await;
-    let ended =
-        context.translations.log_failure(local::end_connections(context, vips).await).unwrap_or_default();
+    let ended = local::end_connections(context, vips).await;
+    let ended = context.translations.log_failure(ended).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
     tokio::spawn(reset(move || ended));
-    prompt(context, adopt(context, vips).await).await;
+    let waiting = adopt(context, vips).await;
+    prompt(context, waiting).await;
 }
 
 async fn prompt(context: &Context, mut waiting: Vec<Client>) {
@@ -54,8 +55,8 @@ async fn prompt(context: &Context, mut waiting: Vec<Client>) {
 /// Queues the lookups that the former owner would have made. Returns the TCP clients without an entry.
 async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
     let translations = &context.translations;
-    let own = context.own_connections(vips);
-    let mut cursor = context.feed.mirror().cursor(|group| group.is_connection && own.contains(group));
+    let vip_filter = context.own_connections(vips);
+    let mut cursor = context.feed.mirror().cursor(|group| group.is_connection && vip_filter.contains(group));
     let mut waiting = Vec::new();
     loop {
         let now = BootTime::now();
@@ -74,8 +75,10 @@ async fn adopt(context: &Context, vips: &BTreeSet<VipId>) -> Vec<Client> {
             if fields.is_udp() || !is_present {
                 translations.queue().push_update(key, now);
             }
-            if fields.is_tcp() {
-                clients.extend(Established::of(&fields).map(|connection| Client { key, connection }));
+            if fields.is_tcp()
+                && let Some(connection) = Established::of(&fields)
+            {
+                clients.push(Client { key, connection });
             }
         });
         if !step.await {

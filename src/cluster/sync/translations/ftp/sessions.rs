@@ -110,9 +110,9 @@ impl Sessions {
         let has_ended = open_flows.is_empty();
         let session = sessions.entry(control).or_default();
         session.transfers = open_flows.iter().map(ServiceFlow::key).filter(|key| *key != control).collect();
-        let is_known =
+        let was_sent_lately =
             session.sent.as_ref().is_some_and(|sent| sent.open_flows == flows && now - sent.at < RENEWAL);
-        if is_known || !self.served.contains_key(&control.service.ip()) {
+        if was_sent_lately || !self.served.contains_key(&control.service.ip()) {
             flows.clear();
         } else {
             session.sent = Some(Sent { at: now, open_flows });
