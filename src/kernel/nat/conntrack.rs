@@ -129,6 +129,8 @@ impl StaleFlows {
         if has_former_source && !self.rules.iter().any(sets_source) {
             return true;
         }
+
+        // A connection would not survive a new source.
         if [IpProtocol::Tcp, IpProtocol::Sctp].iter().any(|protocol| protocol.number() == flow.protocol) {
             return false;
         }
@@ -154,11 +156,13 @@ impl StaleFlows {
 
 impl Match {
     fn flow(&self, flow: &Flow, egress: Option<&Interface>) -> bool {
-        let (source, destination) = (flow.original.source.ip(), flow.original.destination.ip());
+        let source = flow.original.source.ip();
+        let destination = flow.original.destination.ip();
         let port = flow.original.destination.port();
         match self {
             Self::Heartbeat(address, heartbeat_port) => {
-                (destination, port) == (*address, *heartbeat_port)
+                destination == *address
+                    && port == *heartbeat_port
                     && flow.protocol == IpProtocol::Udp.number()
             }
             // These rules match no conntrack entry here: flows to services were already excluded, and entries do not show firewall marks.
@@ -193,17 +197,18 @@ impl Match {
 
 /// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number.
 pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
-    let (context, address_error) = (KernelError::during::<io::Error>, KernelError::during("find the flows"));
+    let during = KernelError::during::<io::Error>;
+    let address_error = KernelError::during("find the flows");
     let mut addresses = Addresses::open().map_err(address_error)?;
     let mut stale = stale.clone();
-    let own: BTreeSet<IpAddr> =
+    let own_addresses: BTreeSet<IpAddr> =
         addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()).collect();
-    stale.local.extend(&own);
+    stale.local.extend(&own_addresses);
     let blocks_client = |flow: Flow, body: &[u8]| {
-        entry_without_dnat(flow, body).is_some_and(|entry| stale.blocks_client(&entry, &own))
+        entry_without_dnat(flow, body).is_some_and(|entry| stale.blocks_client(&entry, &own_addresses))
     };
 
-    let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(context("open conntrack"))?;
+    let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(during("open conntrack"))?;
     // Look up routes only for flows that would be stale with at least one of the possible egress interfaces.
     let interfaces: Vec<Option<Interface>> = stale.interfaces().into_iter().map(Some).chain([None]).collect();
     let may_be_stale =
@@ -215,13 +220,13 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
             // No NAT rule applies to a conntrack entry that cannot be parsed, or that a helper has expected.
             if let Ok(Some(flow)) = parse_flow(&body)
                 && (may_be_stale(&flow) || blocks_client(flow, &body))
-                && matches!(attribute(body.get(HEADER..).unwrap_or_default(), CTA_TUPLE_MASTER), Ok(None))
+                && lacks_master(&body)
             {
                 candidates.push((flow, body));
             }
             ControlFlow::Continue(())
         };
-        requests.dump(GET, &header, &mut add).map_err(context("list the flows"))?;
+        requests.dump(GET, &header, &mut add).map_err(during("list the flows"))?;
     }
 
     let destinations: Vec<IpAddr> =
@@ -233,12 +238,12 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
         if !is_outdated && !blocks_client(*flow, body) {
             continue;
         }
-        let identifier = flow_identifier(body).map_err(context("describe a flow"))?;
+        let identifier = flow_identifier(body).map_err(during("describe a flow"))?;
         if !is_outdated {
             // A handshake may have been completed since the dump.
             let current = requests
                 .request_each(GET, 0, std::slice::from_ref(&identifier))
-                .map_err(context("read a flow"))?;
+                .map_err(during("read a flow"))?;
             if !current.iter().flatten().any(|entry| blocks_client(*flow, entry)) {
                 continue;
             }
@@ -247,10 +252,16 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
             Ok(_) => deleted += 1,
             // The conntrack entry has expired since the dump.
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
-            Err(error) => return Err(context("delete a flow")(error)),
+            Err(error) => return Err(during("delete a flow")(error)),
         }
     }
     Ok(deleted)
+}
+
+/// Only an entry that a helper has expected has a master.
+fn lacks_master(body: &[u8]) -> bool {
+    let attributes = body.get(HEADER..).unwrap_or_default();
+    matches!(attribute(attributes, CTA_TUPLE_MASTER), Ok(None))
 }
 
 /// IPVS sets no `IPS_DST_NAT`, so that flag shows a flow of another program.
@@ -272,21 +283,26 @@ fn parse_tuple(nested: &[u8]) -> io::Result<Option<(u8, Tuple)>> {
     let parts = attribute(nested, CTA_TUPLE_IP)?.zip(attribute(nested, CTA_TUPLE_PROTO)?);
     let Some((ip, transport)) = parts else { return Ok(None) };
     let address = |v4, v6| -> io::Result<Option<IpAddr>> {
-        let value = attribute(ip, v4)?.map_or_else(|| attribute(ip, v6), |value| Ok(Some(value)))?;
+        let value = match attribute(ip, v4)? {
+            Some(value) => Some(value),
+            None => attribute(ip, v6)?,
+        };
         value.map(parse_ip).transpose().map_err(malformed)
     };
     let source = address(CTA_IP_V4_SRC, CTA_IP_V6_SRC)?;
     let destination = address(CTA_IP_V4_DST, CTA_IP_V6_DST)?;
+
     let protocol = attribute(transport, CTA_PROTO_NUM)?.map(parse_u8).transpose().map_err(malformed)?;
     let port = |kind| -> io::Result<u16> {
-        attribute(transport, kind)?.map_or(Ok(0), |port| {
-            Ok(u16::from_be_bytes(*port.first_chunk().ok_or_else(|| malformed("truncated port"))?))
-        })
+        let Some(value) = attribute(transport, kind)? else { return Ok(0) };
+        let bytes = value.first_chunk().ok_or_else(|| malformed("truncated port"))?;
+        Ok(u16::from_be_bytes(*bytes))
     };
-    let (from, to) = (port(CTA_PROTO_SRC_PORT)?, port(CTA_PROTO_DST_PORT)?);
+    let source_port = port(CTA_PROTO_SRC_PORT)?;
+    let destination_port = port(CTA_PROTO_DST_PORT)?;
     let tuple = source.zip(destination).map(|(source, destination)| Tuple {
-        source: SocketAddr::new(source, from),
-        destination: SocketAddr::new(destination, to),
+        source: SocketAddr::new(source, source_port),
+        destination: SocketAddr::new(destination, destination_port),
     });
     Ok(protocol.zip(tuple))
 }

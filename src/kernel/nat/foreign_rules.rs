@@ -15,7 +15,7 @@ pub(crate) struct ChainId {
 
 impl ChainId {
     pub(crate) fn is_in_table_of(&self, other: &Self) -> bool {
-        (&self.family, &self.table) == (&other.family, &other.table)
+        self.family == other.family && self.table == other.table
     }
 }
 
@@ -45,9 +45,10 @@ impl ForeignRules {
     }
 
     pub(crate) fn parse(listing: &str) -> Self {
-        let (mut chains, mut id) = (BTreeMap::<_, Chain>::new(), ChainId::default());
+        let mut chains = BTreeMap::<ChainId, Chain>::new();
+        let mut id = ChainId::default();
         for line in listing.lines() {
-            // The text reaches terminals.
+            // The rules are printed, and control characters must not reach a terminal.
             let line = line.replace(char::is_control, " ");
             let (text, handle) = line.rsplit_once(" # handle ").unwrap_or((&line, ""));
             let text = text.split(" comment \"").next().unwrap_or_default();
@@ -62,11 +63,12 @@ impl ForeignRules {
                 ["type", _, "hook", hook, ..] => {
                     chains.entry(id.clone()).or_default().hook = Some(hook.into())
                 }
-                _ => chains
-                    .entry(id.clone())
-                    .or_default()
-                    .rules
-                    .extend(handle.parse().map(|it| (it, words.join(" ")))),
+                _ => {
+                    let chain = chains.entry(id.clone()).or_default();
+                    if let Ok(handle) = handle.parse() {
+                        chain.rules.insert(handle, words.join(" "));
+                    }
+                }
             }
         }
         Self(chains)
@@ -83,7 +85,7 @@ impl ForeignRules {
 
 /// Whether a rule contains a keyword or number. Case is ignored, since `nft` can show targets of iptables as `xt target "MASQUERADE"`.
 pub(crate) fn has_word(rule: &str, word: &str) -> bool {
-    rule.split([' ', ',', '"']).any(|it| it.eq_ignore_ascii_case(word))
+    rule.split([' ', ',', '"']).any(|token| token.eq_ignore_ascii_case(word))
 }
 
 /// Whether iptables-legacy has this table, whose rules nftables can neither list nor trace.

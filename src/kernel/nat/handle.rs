@@ -114,9 +114,12 @@ impl Rules {
     #[must_use]
     pub fn configure(&self, rule_set: RuleSet) -> Revision {
         let mut state = self.0.lock();
-        let is_first = !std::mem::replace(&mut state.is_configured, true);
-        // The previous daemon may have lost its VIPs without releasing them.
-        state.released.extend(rule_set.addresses(|_| is_first));
+        let is_first = !state.is_configured;
+        state.is_configured = true;
+        if is_first {
+            // The previous daemon may have lost its VIPs without releasing them.
+            state.released.extend(rule_set.addresses(|_| true));
+        }
         self.request(state, is_first, |requested| requested.rule_set = rule_set)
     }
 
@@ -148,7 +151,7 @@ impl Rules {
     /// Requests the removal of the NAT rules of a VIP that this node has released.
     pub fn remove_vip(&self, vip: VipId) {
         let mut state = self.0.lock();
-        let addresses = state.requested.rule_set.addresses(|it| it == vip);
+        let addresses = state.requested.rule_set.addresses(|id| id == vip);
         state.released.extend(addresses);
         self.0.wake();
         self.request(state, false, |requested| {
@@ -304,8 +307,10 @@ impl Shared {
         match error {
             None => state.installed = revision,
             Some(error) => {
-                let previous = previous.filter(|_| !is_different);
-                let since = previous.map_or_else(Timestamp::now, |failure| failure.since);
+                let since = match previous {
+                    Some(failure) if !is_different => failure.since,
+                    _ => Timestamp::now(),
+                };
                 state.failure = Some(Failure { revision, since, error });
             }
         }

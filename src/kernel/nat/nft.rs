@@ -152,10 +152,12 @@ impl Table for Nft {
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error> {
         self.start_monitor();
         self.needs_timeouts = rules.iter().any(timeouts::apply_to);
-        let Some(timeouts) = self.needs_timeouts.then(Timeouts::for_host).flatten() else {
+        let timeouts = if self.needs_timeouts { Timeouts::for_host() } else { None };
+        let Some(timeouts) = timeouts else {
             self.timeouts = None;
             return load(&script(rules));
         };
+
         let timed: Vec<_> = rules.iter().map(|rule| timeouts.add_to(rule)).collect();
         match load(&script_with(&timeouts.definition(), &timed)) {
             Ok(()) => {
@@ -205,11 +207,14 @@ impl Table for Nft {
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {
         let mut change = if self.is_outdated() { TableChange::Changed } else { TableChange::None };
-        let note = |datagram: Option<&[u8]>| {
-            change = datagram.map_or(Some(TableChange::Changed), last_change).unwrap_or(change);
-        };
-        let drained = self.monitor.as_mut().map_or(Ok(()), |monitor| monitor.drain(note));
-        drained.map(|()| change).map_err(KernelError::during("watch nftables"))
+        let Some(monitor) = &mut self.monitor else { return Ok(change) };
+        let drained = monitor.drain(|datagram| match datagram {
+            Some(datagram) => change = last_change(datagram).unwrap_or(change),
+            // Notifications were lost.
+            None => change = TableChange::Changed,
+        });
+        drained.map_err(KernelError::during("watch nftables"))?;
+        Ok(change)
     }
 
     fn change_fd(&self) -> Option<BorrowedFd<'_>> {
@@ -280,6 +285,7 @@ fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
     }
     let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
     script.push_str(objects);
+
     for &chain in Chain::VARIANTS {
         let rules: Vec<_> =
             rules.iter().filter(|rule| rule.branch.is_none() && rule.chain() == chain).collect();
@@ -293,12 +299,14 @@ fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
             writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.into_str(), chain.hook());
         finish_chain(&mut script, rules);
     }
+
     for rules in rules.chunk_by(|a, b| a.branch == b.branch) {
         if let Some(branch) = rules.first().and_then(|rule| rule.branch) {
             let _ = writeln!(script, "\tchain {branch} {{");
             finish_chain(&mut script, rules);
         }
     }
+
     // A map can lead to a chain that another program has flushed.
     let filled: BTreeSet<_> = rules.iter().filter_map(|rule| rule.branch).collect();
     let targets: BTreeSet<_> =
@@ -328,19 +336,23 @@ pub(crate) fn deletion(table: &str) -> String {
 
 /// Parses the output of `nft list table`.
 pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
-    let (mut rules, mut branch, mut is_in_object) = (Vec::new(), None, false);
+    let mut rules = Vec::new();
+    let mut branch = None;
+    let mut is_in_object = false;
     for line in listing.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix("chain ") {
             branch = name.strip_suffix(" {").and_then(Branch::named);
         }
-        let mut objects = Chain::VARIANTS.iter().flat_map(|chain| chain.objects());
-        is_in_object =
-            is_in_object && line != "}" || objects.any(|(name, _)| line.strip_suffix(" {") == Some(name));
-        is_in_object |= timeouts::defined_in(line).is_some();
+        if begins_object(line) {
+            is_in_object = true;
+        } else if line == "}" {
+            is_in_object = false;
+        }
         let is_declaration = ["table ", "chain ", "type "].iter().any(|keyword| line.starts_with(keyword));
         if line.is_empty() || line == "}" || is_declaration || is_in_object {
             continue;
         }
+
         let parts = line.strip_suffix('"').and_then(|line| line.rsplit_once(" comment \""));
         let (text, tag) = parts.unwrap_or((line, ""));
         // nft 1.0.6 adds this remark to the sets of ports in the rules of lvsd 0.3.0. A failed start could not restore them with it.
@@ -349,6 +361,12 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
         rules.push(InstalledRule { tag: tag.to_owned(), text, branch });
     }
     rules
+}
+
+/// Whether a line of a listing begins the definition of a map, a helper or timeouts.
+fn begins_object(line: &str) -> bool {
+    let mut objects = Chain::VARIANTS.iter().flat_map(|chain| chain.objects());
+    objects.any(|(name, _)| line.strip_suffix(" {") == Some(name)) || timeouts::defined_in(line).is_some()
 }
 
 /// Whether `nft` is in the search path. A positive result is cached, to avoid further disk access.
@@ -372,8 +390,11 @@ pub fn search_path() -> OsString {
 
 /// Runs `nft` and returns its output. Input and output are files in memory, since a full pipe would block.
 pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
-    let [mut stdin, mut stdout, mut stderr] = [memory_file()?, memory_file()?, memory_file()?];
+    let mut stdin = memory_file()?;
+    let mut stdout = memory_file()?;
+    let mut stderr = memory_file()?;
     stdin.write_all(input.as_bytes()).and_then(|()| stdin.rewind()).map_err(Error::Start)?;
+
     let child = Command::new("nft")
         .args(arguments)
         .env("PATH", search_path())
@@ -391,6 +412,7 @@ pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
     if status.success() {
         return read_text(&mut stdout);
     }
+
     let message = read_text(&mut stderr)?;
     let lines: Vec<&str> = message.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let message: String = lines.join("; ").chars().take(MAX_MESSAGE).collect();
@@ -410,7 +432,8 @@ fn wait(mut child: Child) -> Result<ExitStatus, Error> {
     }
     let group = i32::try_from(child.id()).map(Pid::from_raw);
     // Reap `nft` only if the kill succeeded, or `wait` could block for ever.
-    if group.is_ok_and(|group| killpg(group, Signal::SIGKILL).is_ok()) {
+    let is_killed = group.is_ok_and(|group| killpg(group, Signal::SIGKILL).is_ok());
+    if is_killed {
         let _ = child.wait();
     }
     Err(Error::Timeout)

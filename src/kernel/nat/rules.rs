@@ -140,19 +140,15 @@ impl Rule {
     /// The rule in nft's syntax, without the comment.
     #[must_use]
     pub fn text(&self) -> String {
-        let action = match (&self.matches, self.action) {
-            (Match::Service(_, clients) | Match::MarkedService(_, clients), action)
-                if clients.has_low_port =>
-            {
-                services::with_all_ports(action)
-            }
+        let clients = match &self.matches {
+            Match::Service(_, clients) | Match::MarkedService(_, clients) => Some(clients),
+            _ => None,
+        };
+        let action = match clients {
+            Some(clients) if clients.has_low_port => services::with_all_ports(self.action),
             // The address often stays the same, and the helper for FTP works only in connections that netfilter has changed.
-            (Match::Service(_, clients) | Match::MarkedService(_, clients), action)
-                if clients.is_on_standby =>
-            {
-                format!("{} random", action.text())
-            }
-            (_, action) => action.text(),
+            Some(clients) if clients.is_on_standby => format!("{} random", self.action.text()),
+            _ => self.action.text(),
         };
         if let Some(vip) = self.matches.service_address()
             && matches!(self.action, Action::Snat(_) | Action::Masquerade)
@@ -303,10 +299,8 @@ impl Match {
 
 /// The match for packets to a service's address and ports.
 fn destination_text(PortGroup { address, ports }: &PortGroup) -> String {
-    let (to, ranges) = (
-        format!("{} daddr {address}", ip_keyword((*address).into())),
-        set_text(ports.ranges.iter().map(port_text)),
-    );
+    let to = format!("{} daddr {address}", ip_keyword((*address).into()));
+    let ranges = set_text(ports.ranges.iter().map(port_text));
     match ports.protocols.as_slice() {
         [protocol] if ports.first() == 0 => format!("{to} meta l4proto {protocol}"),
         [protocol] => format!("{to} {protocol} dport {ranges}"),
@@ -442,28 +436,28 @@ impl RuleSet {
     #[must_use]
     pub fn with_sources(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
-        let addresses = config
-            .vips
-            .iter()
-            .filter(|_| config.cluster.is_some() && !config.is_witness)
-            .flat_map(|vip| vip.addresses.iter().map(|net| (VipId::of(vip.name.as_str()), net.addr())));
+        let mut addresses = Vec::new();
+        if config.cluster.is_some() && !config.is_witness {
+            for vip in &config.vips {
+                let id = VipId::of(vip.name.as_str());
+                addresses.extend(vip.addresses.iter().map(|net| (id, net.addr())));
+            }
+        }
+
+        let checks_via_vip = config.services.iter().any(VirtualService::checks_via_vip);
         let copies_ftp = config.syncs_connections() && sources.iter().any(|source| source.ftp);
         Self {
             ftp_log: copies_ftp.then(|| Rule::new(Chain::FtpTransfers, Match::Expected, Action::LogTransfer)),
-            checks: config
-                .services
-                .iter()
-                .any(VirtualService::checks_via_vip)
-                .then(|| Rule::new(Chain::Checks, Match::CheckMarks, Action::ClearMark)),
+            checks: checks_via_vip.then(|| Rule::new(Chain::Checks, Match::CheckMarks, Action::ClearMark)),
             notrack: Notrack::new(config, sources, marks),
             marks: marks.clone(),
             marking: marks::rules(config, marks),
-            addresses: addresses.collect(),
+            addresses,
             local_node: Vec::new(),
             standby: Standby::new(config, sources, marks),
             tracked: Arc::new(Services::new(config, sources, marks)),
             heartbeats: heartbeat_rules(config),
-            services: sources.iter().flat_map(|it| it.rules(config, marks)).collect(),
+            services: sources.iter().flat_map(|source| source.rules(config, marks)).collect(),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -472,15 +466,18 @@ impl RuleSet {
 
     /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
-        let rules = services.map(|it| local_node::rules(it, &self.marks)).unwrap_or_default();
-        std::mem::replace(&mut self.local_node, rules) != self.local_node
+        let rules = services.map(|ids| local_node::rules(ids, &self.marks)).unwrap_or_default();
+        let is_changed = rules != self.local_node;
+        self.local_node = rules;
+        is_changed
     }
 
     /// Adapts the rules to this machine's addresses, and to realservers that are still draining in the `owned` services. Returns
     /// whether the rules change.
     pub fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
-        let is_changed = self.standby.observe(kernel);
-        self.notrack.observe(owned, kernel) || is_changed
+        let is_standby_changed = self.standby.observe(kernel);
+        let is_notrack_changed = self.notrack.observe(owned, kernel);
+        is_standby_changed || is_notrack_changed
     }
 
     /// The addresses of those VIPs of the cluster that `is_wanted` selects.
@@ -496,23 +493,21 @@ impl RuleSet {
     /// The NAT rules of a node that has these VIPs, in the order of the table.
     #[must_use]
     pub fn rules(&self, vips: &BTreeSet<VipId>) -> Vec<Rule> {
-        let vips = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
-        let broad: Vec<&Rule> = vips.flat_map(|(_, rules)| rules).chain(&self.host).collect();
-        let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
-        let mut rules: Vec<Rule> = self
-            .notrack
-            .rules
-            .iter()
-            .chain(&self.checks)
-            .chain(&self.ftp_log)
-            .chain(&self.local_node)
-            .chain(&self.marking)
-            .chain(heartbeats)
-            .chain(&self.services)
-            .chain(broad.iter().copied())
-            .cloned()
-            .collect();
+        let owned = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
+        let outgoing_nat: Vec<&Rule> = owned.flat_map(|(_, rules)| rules).chain(&self.host).collect();
+
+        let mut rules = self.notrack.rules.clone();
+        rules.extend(self.checks.clone());
+        rules.extend(self.ftp_log.clone());
+        rules.extend_from_slice(&self.local_node);
+        rules.extend_from_slice(&self.marking);
+        if !outgoing_nat.is_empty() {
+            rules.extend_from_slice(&self.heartbeats);
+        }
+        rules.extend_from_slice(&self.services);
+        rules.extend(outgoing_nat.into_iter().cloned());
         rules.extend(self.standby.rules());
+        // The sort is stable, so the rules of each chain keep the order above.
         rules.sort_by_cached_key(|rule| Chain::of(Some(&rule.owner)));
         rules
     }
@@ -570,7 +565,8 @@ fn snat_rules(vip: &Vip) -> Vec<Rule> {
 
 fn masquerade_rules(traffic: &Traffic) -> Vec<Rule> {
     let family = traffic_family(traffic);
-    let families = [Family::V4, Family::V6].into_iter().filter(|other| family.is_none_or(|it| it == *other));
+    let families =
+        [Family::V4, Family::V6].into_iter().filter(|other| family.is_none_or(|only| only == *other));
     let rule = |family| Rule {
         owner: "host".to_owned(),
         matches: Match::Traffic(family, traffic.clone()),
@@ -631,19 +627,27 @@ impl fmt::Display for Change {
 #[must_use]
 pub fn changes(requested: &[Rule], installed: &[InstalledRule]) -> Vec<Change> {
     let table = layout(requested);
-    if table.iter().map(|it| (&it.tag, it.branch)).eq(installed.iter().map(|it| (&it.tag, it.branch))) {
+    let wanted_order = table.iter().map(|rule| (&rule.tag, rule.branch));
+    let installed_order = installed.iter().map(|rule| (&rule.tag, rule.branch));
+    if wanted_order.eq(installed_order) {
         return Vec::new();
     }
+
     let tags: Vec<String> = requested.iter().map(Rule::tag).collect();
     let wanted: BTreeSet<&String> = tags.iter().collect();
     let present: BTreeSet<&String> = installed.iter().map(|rule| &rule.tag).collect();
-    let removed =
-        installed.iter().filter(|rule| !wanted.contains(&rule.tag) && rule.owner() != Some(lookup::OWNER));
-    let removed = removed
-        .map(|rule| Change::Remove(rule.owner().unwrap_or("another program").to_owned(), rule.text.clone()));
-    let added = requested.iter().zip(&tags).filter(|(_, tag)| !present.contains(tag));
-    let added = added.map(|(rule, _)| Change::Add(rule.owner.clone(), rule.to_string()));
-    let changes: Vec<Change> = removed.chain(added).collect();
+    let mut changes = Vec::new();
+    for rule in installed {
+        if !wanted.contains(&rule.tag) && rule.owner() != Some(lookup::OWNER) {
+            let owner = rule.owner().unwrap_or("another program");
+            changes.push(Change::Remove(owner.to_owned(), rule.text.clone()));
+        }
+    }
+    for (rule, tag) in requested.iter().zip(&tags) {
+        if !present.contains(tag) {
+            changes.push(Change::Add(rule.owner.clone(), rule.to_string()));
+        }
+    }
     if changes.is_empty() { vec![Change::Reorder] } else { changes }
 }
 

@@ -84,7 +84,7 @@ impl Drop for RulesThread {
     fn drop(&mut self) {
         self.rules.0.stop();
         if let Some(thread) = self.thread.take() {
-            drop(thread.join());
+            let _ = thread.join();
         }
     }
 }
@@ -128,10 +128,17 @@ impl<'a, T: Table> Worker<'a, T> {
 
     fn run(mut self) {
         let mut released = BTreeSet::new();
-        while !self.update() {
+        loop {
+            let must_exit = self.update();
+            if must_exit {
+                return;
+            }
             released.extend(self.shared.take_released());
-            if !released.is_empty() && self.make_liberal(&released) {
-                released.clear();
+            if !released.is_empty() {
+                let is_finished = self.make_liberal(&released);
+                if is_finished {
+                    released.clear();
+                }
             }
             self.wait();
         }
@@ -149,16 +156,19 @@ impl<'a, T: Table> Worker<'a, T> {
             Ok(TableChange::Changed) | Err(_) => self.installed = None,
         }
         self.check_flows |= self.shared.take_flow_check();
+
         let Task { rules, services, revision, is_installed, is_new, is_stopping } = self.shared.task();
         let Some(rules) = rules else {
             self.restore();
             // If the first configuration was rolled back, its pending retry and conntrack clean-up would keep this thread awake.
-            (self.next_retry, self.check_flows) = (None, false);
+            self.next_retry = None;
+            self.check_flows = false;
             // The nftables table need not be read before the first configuration.
             self.next_read = Instant::now() + READ_INTERVAL;
             return is_stopping;
         };
         self.former_services.get_or_insert_with(|| Arc::clone(&services));
+
         let now = Instant::now();
         let is_due = match self.next_retry {
             Some(at) => at <= now,
@@ -167,16 +177,19 @@ impl<'a, T: Table> Worker<'a, T> {
         };
         if !is_due && !is_new {
             // Deleting stale conntrack entries can take long, so it waits until no installation of rules is due.
-            if std::mem::take(&mut self.check_flows) && is_installed {
+            let must_check_flows = std::mem::take(&mut self.check_flows);
+            if must_check_flows && is_installed {
                 self.delete_flows(rules, services);
             }
             return is_stopping;
         }
+
         self.next_read = now + READ_INTERVAL;
         self.is_deleted = false;
         let result = self.install(&rules);
         self.next_retry = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
         let error_changed = self.shared.finish(revision, result.as_ref().err().cloned());
+
         match result {
             Err(error) if error_changed => self.send(NatEvent::Failed(error.to_string())),
             Err(_) => {}
@@ -231,7 +244,13 @@ impl<'a, T: Table> Worker<'a, T> {
     /// Returns `false` if the work must be repeated: a takeover may wait for new rules, and a large conntrack table takes seconds.
     fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> bool {
         let result = self.table.make_liberal(vips, &|| self.shared.has_urgent_work());
-        result.inspect_err(|error| self.send(NatEvent::Failed(error.to_string()))).unwrap_or(true)
+        match result {
+            Ok(is_finished) => is_finished,
+            Err(error) => {
+                self.send(NatEvent::Failed(error.to_string()));
+                true
+            }
+        }
     }
 
     fn delete_flows(&mut self, rules: Vec<Rule>, services: Arc<Services>) {
@@ -262,7 +281,7 @@ impl<'a, T: Table> Worker<'a, T> {
         if self.check_flows {
             return;
         }
-        let next_read = self.installed.is_none().then_some(self.next_read).or_else(|| self.table.next_poll());
+        let next_read = if self.installed.is_none() { Some(self.next_read) } else { self.table.next_poll() };
         let timeout = self.next_retry.or(next_read).map_or(PollTimeout::NONE, |at| {
             // Round the timeout up, since `poll` has a resolution of a millisecond.
             let timeout = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
@@ -284,7 +303,8 @@ fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
 
 /// The source address that an installed SNAT rule sets. The rule may come from an earlier daemon.
 fn installed_source(rule: &InstalledRule) -> Option<IpAddr> {
-    rule.text.rsplit_once(" to ")?.1.trim().parse().ok()
+    let (_, address) = rule.text.rsplit_once(" to ")?;
+    address.trim().parse().ok()
 }
 
 fn describe(changes: &[Change]) -> String {

@@ -72,22 +72,27 @@ impl Trace {
     pub(crate) fn receive(&mut self, timeout: Duration) -> io::Result<Vec<Event>> {
         let timeout = PollTimeout::try_from(timeout + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX);
         let _ = poll(&mut [PollFd::new(self.0.socket.as_fd(), PollFlags::POLLIN)], timeout);
-        let (mut events, mut is_complete) = (Vec::new(), true);
+        let mut events = Vec::new();
+        let mut is_complete = true;
         self.0.drain(|datagram| {
             is_complete &= datagram.is_some();
             events.extend(
-                messages(datagram.unwrap_or_default()).flatten().filter_map(|it| parse(it.payload())),
+                messages(datagram.unwrap_or_default())
+                    .flatten()
+                    .filter_map(|message| parse(message.payload())),
             );
         })?;
-        is_complete
-            .then_some(events)
-            .ok_or_else(|| io::Error::other("other rules with nftrace cause too many events"))
+        if !is_complete {
+            return Err(io::Error::other("other rules with nftrace cause too many events"));
+        }
+        Ok(events)
     }
 }
 
 fn parse(body: &[u8]) -> Option<Event> {
     let (&[family, ..], attributes) = body.split_first_chunk::<HEADER>()?;
-    let bytes = |kind| attribute(attributes, kind, |it| Ok(it.to_vec())).ok().flatten().unwrap_or_default();
+    let bytes =
+        |kind| attribute(attributes, kind, |value| Ok(value.to_vec())).ok().flatten().unwrap_or_default();
     let number = |attributes: &[u8], kind| attribute(attributes, kind, parse_u32_be).ok().flatten();
     let text = |kind| String::from_utf8_lossy(&bytes(kind)).replace(char::is_control, "");
     let family = match family.into() {

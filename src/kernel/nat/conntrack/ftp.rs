@@ -40,11 +40,11 @@ impl FtpFlow {
     /// Reads the attributes of a conntrack entry. The expected connections of other helpers also count as `Data`.
     pub(super) fn parse(attributes: &[u8]) -> io::Result<Option<Self>> {
         if let Some(master) = attribute(attributes, CTA_TUPLE_MASTER)? {
-            return Ok(
-                parse_tuple(master)?.map(|(_, it)| Self::Data { client: it.source, service: it.destination })
-            );
+            return Ok(parse_tuple(master)?
+                .map(|(_, control)| Self::Data { client: control.source, service: control.destination }));
         }
-        if attribute(attribute(attributes, CTA_HELP)?.unwrap_or_default(), CTA_HELP_NAME)? != Some(HELPER) {
+        let helper = attribute(attributes, CTA_HELP)?.unwrap_or_default();
+        if attribute(helper, CTA_HELP_NAME)? != Some(HELPER) {
             return Ok(None);
         }
         let mut directions = [[0; 3]; 2];

@@ -14,7 +14,7 @@ use nix::libc;
 
 use super::service_flow::liberal_tcp;
 use super::transfer::{ACKNOWLEDGE, NEW};
-use super::{Flow, GET, flow_identifier, header, parse_flow};
+use super::{GET, flow_identifier, header, parse_flow};
 use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, is};
 
@@ -26,33 +26,52 @@ pub(in crate::kernel::nat) fn make_liberal(
     vips: &BTreeSet<IpAddr>,
     is_urgent: &dyn Fn() -> bool,
 ) -> io::Result<bool> {
-    let (mut reader, mut writer) =
-        (NetlinkClient::open(NETLINK_NETFILTER)?, NetlinkClient::open(NETLINK_NETFILTER)?);
-    let (flags, mut batch) = (liberal_tcp(None)?, Vec::new());
-    let is_affected =
-        |it: Flow| it.protocol == IpProtocol::Tcp.number() && vips.contains(&it.original.destination.ip());
-    let mut update = |batch: &mut Vec<Vec<u8>>| {
-        let affected =
-            batch.drain(..).filter(|body| parse_flow(body).ok().flatten().is_some_and(is_affected));
-        let updates: Vec<_> = affected
-            .filter_map(|body| Some([flow_identifier(&body).ok()?.as_slice(), &flags].concat()))
-            .collect();
-        let mut errors = writer.request_each(NEW, ACKNOWLEDGE, &updates)?.into_iter().filter_map(Result::err);
-        // An entry may have expired since the dump.
-        errors.find(|error| !is(error, &[libc::ENOENT])).map_or(Ok(()), Err)
-    };
-    for header in vips.iter().copied().map(header).collect::<BTreeSet<_>>() {
-        let mut goes_on = Ok(true);
-        reader.dump(GET, &header, &mut |body| {
-            batch.push(body);
-            if batch.len() == BATCH {
-                goes_on = update(&mut batch).map(|()| !is_urgent());
+    let mut reader = NetlinkClient::open(NETLINK_NETFILTER)?;
+    let mut writer = NetlinkClient::open(NETLINK_NETFILTER)?;
+    let liberal_flags = liberal_tcp(None)?;
+    let mut update = |batch: &mut Vec<Vec<u8>>| -> io::Result<()> {
+        let mut updates = Vec::new();
+        for entry in batch.drain(..) {
+            if is_connection_to(vips, &entry)
+                && let Ok(identifier) = flow_identifier(&entry)
+            {
+                updates.push([identifier.as_slice(), &liberal_flags].concat());
             }
-            if matches!(goes_on, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        }
+        for answer in writer.request_each(NEW, ACKNOWLEDGE, &updates)? {
+            // An entry may have expired since the dump.
+            if let Err(error) = answer
+                && !is(&error, &[libc::ENOENT])
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    };
+
+    let family_headers: BTreeSet<_> = vips.iter().copied().map(header).collect();
+    let mut batch = Vec::new();
+    for header in family_headers {
+        let mut result = Ok(());
+        let mut must_stop = false;
+        reader.dump(GET, &header, &mut |entry| {
+            batch.push(entry);
+            if batch.len() == BATCH {
+                result = update(&mut batch);
+                must_stop = result.is_err() || is_urgent();
+            }
+            if must_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        if !goes_on? {
+        result?;
+        if must_stop {
             return Ok(false);
         }
     }
-    update(&mut batch).map(|()| true)
+    update(&mut batch)?;
+    Ok(true)
+}
+
+fn is_connection_to(vips: &BTreeSet<IpAddr>, entry: &[u8]) -> bool {
+    let Ok(Some(flow)) = parse_flow(entry) else { return false };
+    flow.protocol == IpProtocol::Tcp.number() && vips.contains(&flow.original.destination.ip())
 }

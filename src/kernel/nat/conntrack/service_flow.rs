@@ -107,17 +107,17 @@ impl ServiceFlow {
     pub fn is_valid(&self, vips: &BTreeSet<IpAddr>) -> bool {
         let Self { protocol, client, service, realserver, source, ftp, .. } = *self;
         let is_vip = |address: SocketAddr| vips.contains(&address.ip());
-        let has_source = is_vip(source) || ftp.is_some() && source.ip() == client.ip();
+        let has_source = is_vip(source) || (ftp.is_some() && source.ip() == client.ip());
         let is_of_service = match self.control_connection() {
             Some((from, to)) => {
                 is_vip(to) && from.is_ipv4() == to.is_ipv4() && (is_vip(service) || is_vip(source))
             }
             None => is_vip(service) && client != source && realserver != service,
         };
-        [IpProtocol::Tcp, IpProtocol::Udp].iter().any(|it| it.number() == protocol)
-            && [client, realserver, source].iter().all(|address| address.is_ipv4() == service.is_ipv4())
-            && has_source
-            && is_of_service
+        let is_tcp_or_udp = protocol == IpProtocol::Tcp.number() || protocol == IpProtocol::Udp.number();
+        let has_one_family =
+            [client, realserver, source].iter().all(|address| address.is_ipv4() == service.is_ipv4());
+        is_tcp_or_udp && has_one_family && has_source && is_of_service
     }
 
     #[must_use]
@@ -139,10 +139,11 @@ impl ServiceFlow {
         let Some(flow) = parse_flow(body)? else { return Ok(None) };
         let attributes = body.get(HEADER..).unwrap_or_default();
         let timeout = attribute(attributes, CTA_TIMEOUT)?;
-        let tcp = attribute(attribute(attributes, CTA_PROTOINFO)?.unwrap_or_default(), CTA_PROTOINFO_TCP)?;
+        let protocol_info = attribute(attributes, CTA_PROTOINFO)?.unwrap_or_default();
+        let tcp = attribute(protocol_info, CTA_PROTOINFO_TCP)?;
         let state = attribute(tcp.unwrap_or_default(), CTA_PROTOINFO_TCP_STATE)?;
         let ftp = FtpFlow::parse(attributes)?;
-        // The answer to such a SYN is usually lost in the move, and the repeated SYN may get any realserver. An answer that is slower than
+        // The answer to a pending SYN is usually lost in the move, and the repeated SYN may get any realserver. An answer that is slower than
         // the move then also costs a repetition. A transfer of FTP has used up its expectation, and needs its entry.
         if matches!(state, Some([TCP_SYN_SENT])) && !matches!(ftp, Some(FtpFlow::Data { .. })) {
             return Ok(None);
@@ -170,7 +171,9 @@ impl ServiceFlow {
             attributes.extend(tuple(CTA_TUPLE_REPLY, self.protocol, self.realserver, self.client)?);
         }
         attributes.extend(nat(CTA_NAT_SRC, self.source)?);
-        attributes.extend(self.ftp.map(FtpFlow::attributes).transpose()?.unwrap_or_default());
+        if let Some(ftp) = self.ftp {
+            attributes.extend(ftp.attributes()?);
+        }
         append_attribute(&mut attributes, CTA_STATUS, &status.to_be_bytes())?;
         attributes.extend(state(self.protocol, self.timeout, self.is_closed)?);
         Ok(attributes)
@@ -190,7 +193,9 @@ pub(super) fn state(protocol: u8, timeout: u32, is_closed: bool) -> io::Result<V
 
 /// The attribute that translates the source or the destination of a flow to this address.
 fn nat(kind: u16, to: SocketAddr) -> io::Result<Vec<u8>> {
-    let (mut parts, mut attribute, port) = (Vec::new(), Vec::new(), to.port().to_be_bytes());
+    let mut parts = Vec::new();
+    let mut attribute = Vec::new();
+    let port = to.port().to_be_bytes();
     match to.ip() {
         IpAddr::V4(address) => append_attribute(&mut parts, CTA_NAT_V4_MINIP, &address.octets())?,
         IpAddr::V6(address) => append_attribute(&mut parts, CTA_NAT_V6_MINIP, &address.octets())?,
@@ -205,7 +210,9 @@ pub(super) fn liberal_tcp(state: Option<u8>) -> io::Result<Vec<u8>> {
     // The value of the flags, and a mask with the same bits.
     let flags = [if state == Some(TCP_TIME_WAIT) { LIBERAL | CLOSE_INIT } else { LIBERAL }; 2];
     let mut parts = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &flags[..])).to_vec();
-    parts.extend(state.is_some().then_some((CTA_PROTOINFO_TCP_STATE, state.as_slice())));
+    if state.is_some() {
+        parts.push((CTA_PROTOINFO_TCP_STATE, state.as_slice()));
+    }
     let mut attribute = Vec::new();
     append_attribute(&mut attribute, CTA_PROTOINFO | NESTED, &nested(CTA_PROTOINFO_TCP, &parts)?)?;
     Ok(attribute)

@@ -19,31 +19,33 @@ pub(super) struct Entry {
 }
 
 impl StaleFlows {
-    /// Whether an entry prevents the answers to a client of a present or former service. `own` are the addresses of this machine.
-    pub(super) fn blocks_client(&self, entry: &Entry, own: &BTreeSet<IpAddr>) -> bool {
+    /// Whether an entry prevents the answers to a client of a present or former service.
+    pub(super) fn blocks_client(&self, entry: &Entry, own_addresses: &BTreeSet<IpAddr>) -> bool {
         let flow = &entry.flow;
         if flow.reply.source == flow.original.destination {
             return self.lacks_realserver(entry);
         }
-        let of_mark = self.services.behind_marks.get(&flow.reply.source.ip());
-        let expected = match self.services.find(flow.protocol, flow.original.destination) {
+        let source_by_mark = self.services.behind_marks.get(&flow.reply.source.ip());
+        let expected_source = match self.services.find(flow.protocol, flow.original.destination) {
             Some(service) => service.rules.as_ref().map(|rules| rules.source_for(flow.reply.source.ip())),
-            None if of_mark.is_none() && self.was_translated(flow) => return true,
-            None => of_mark,
+            None if source_by_mark.is_none() && self.was_translated(flow) => return true,
+            None => source_by_mark,
         };
+
         let client = flow.original.source.ip();
         let source = flow.reply.destination.ip();
         let is_from_rule = source != client && self.former_sources.contains(&source);
-        if is_from_rule && !own.contains(&source) && !self.services.vips.contains(&source) {
+        if is_from_rule && !own_addresses.contains(&source) && !self.services.vips.contains(&source) {
             return true;
         }
-        // These answers arrive whatever the rules are.
-        let is_local =
-            own.contains(&flow.reply.source.ip()) || own.contains(&client) && own.contains(&source);
+
+        // The answers of a local realserver, and those to a local client with a local source, arrive whatever the rules are.
+        let is_local = own_addresses.contains(&flow.reply.source.ip())
+            || (own_addresses.contains(&client) && own_addresses.contains(&source));
         if entry.is_answered || is_local {
             return false;
         }
-        match expected {
+        match expected_source {
             Some(Source::Translated(addresses)) if addresses.is_empty() => is_from_rule || source == client,
             Some(Source::Translated(addresses)) => !addresses.contains(&source),
             Some(_) => source != client && self.was_translated(flow),
@@ -55,11 +57,8 @@ impl StaleFlows {
     /// open connections continue.
     fn lacks_realserver(&self, entry: &Entry) -> bool {
         let is_udp = entry.flow.protocol == IpProtocol::Udp.number();
-        match self
-            .services
-            .find(entry.flow.protocol, entry.flow.original.destination)
-            .map(|service| service.nat)
-        {
+        let service = self.services.find(entry.flow.protocol, entry.flow.original.destination);
+        match service.map(|service| service.nat) {
             Some(Nat::Always) => is_udp || !entry.is_answered,
             Some(Nat::Sometimes) => is_udp,
             Some(Nat::Never) => false,

@@ -78,15 +78,17 @@ fn dump(vips: &BTreeSet<IpAddr>, filter: &[u8]) -> io::Result<Vec<ServiceFlow>> 
 #[must_use]
 pub fn in_order_of_creation(mut flows: Vec<ServiceFlow>) -> Vec<ServiceFlow> {
     let controls = flows.iter().filter(|flow| flow.is_ftp_control());
-    let controls: BTreeSet<_> = controls.map(|it| (it.client, it.service)).collect();
-    flows.retain(|it| it.control_connection().is_none_or(|control| controls.contains(&control)));
+    let controls: BTreeSet<_> = controls.map(|flow| (flow.client, flow.service)).collect();
+    flows.retain(|flow| flow.control_connection().is_none_or(|control| controls.contains(&control)));
     // Closed flows are sent last or not at all, but the kernel adds a transfer only after its control connection.
     let needed: BTreeSet<_> =
-        flows.iter().filter(|it| !it.is_closed).filter_map(ServiceFlow::control_connection).collect();
+        flows.iter().filter(|flow| !flow.is_closed).filter_map(ServiceFlow::control_connection).collect();
     for flow in &mut flows {
-        flow.is_closed &= !needed.contains(&(flow.client, flow.service));
+        if needed.contains(&(flow.client, flow.service)) {
+            flow.is_closed = false;
+        }
     }
-    flows.sort_by_key(|it| it.control_connection().is_some());
+    flows.sort_by_key(|flow| flow.control_connection().is_some());
     flows
 }
 
@@ -171,7 +173,9 @@ pub fn install(flows: &[ServiceFlow], existing: Existing, room: usize) -> io::Re
         let answers = create(pending.iter().map(|(flow, _)| *flow))?;
         let mut conflicting = Vec::new();
         for ((flow, is_installed), answer) in pending.into_iter().zip(answers) {
-            *is_installed = answer.is_ok() && create_expectation(flow).is_ok();
+            if answer.is_ok() {
+                *is_installed = create_expectation(flow).is_ok();
+            }
             let is_conflict = has_error(&answer, libc::EEXIST) && attempt < CREATE_ATTEMPTS;
             if is_conflict && (existing == Existing::Replace || may_displace(flow)?) {
                 conflicting.push((flow, is_installed));
@@ -208,6 +212,7 @@ fn refresh(flows: &[ServiceFlow], existing: Existing) -> io::Result<Vec<bool>> {
     let pairs = flows.iter().zip(&entries);
     let mut staying: Vec<bool> =
         pairs.map(|(flow, entry)| entry.is_some_and(|entry| can_stay(flow, entry))).collect();
+
     if existing == Existing::Replace {
         let updated: Vec<_> = flows.iter().zip(&mut staying).filter(|(_, stays)| **stays).collect();
         let update =
@@ -227,8 +232,9 @@ fn advance_offsets(flows: &[ServiceFlow], entries: &[Option<ServiceFlow>]) -> io
     let mut updates = Vec::new();
     for (flow, entry) in flows.iter().zip(entries) {
         let Some(entry) = entry else { continue };
-        let (Some(received), Some(known)) = (flow.ftp, entry.ftp) else { continue };
-        let offsets = received.later_offsets(known)?;
+        let Some(received) = flow.ftp else { continue };
+        let Some(installed) = entry.ftp else { continue };
+        let offsets = received.later_offsets(installed)?;
         if entry.reply_key() == flow.reply_key() && !offsets.is_empty() {
             updates.push(flow.key().request(&offsets));
         }

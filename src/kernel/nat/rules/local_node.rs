@@ -17,7 +17,8 @@ pub(super) fn rules(services: &BTreeSet<ServiceId>, own_marks: &Marks) -> Vec<Ru
         [Family::V4, Family::V6]
             .map(|family| Rule::new(chain, Match::ForLocalNode(None), Action::Invert(family)))
     };
-    let (mut marks, mut own_clients) = (Vec::new(), Vec::new());
+    let mut marks = Vec::new();
+    let mut own_clients = Vec::new();
     for id in services {
         if let Some(group) = PortGroup::of(*id, own_marks) {
             own_clients.push(Rule::new(
@@ -30,10 +31,12 @@ pub(super) fn rules(services: &BTreeSet<ServiceId>, own_marks: &Marks) -> Vec<Ru
         }
     }
     marks.dedup();
-    let input = marks.into_iter().chain(invert(Chain::InputBeforeIpvs)).chain(invert(Chain::InputAfterIpvs));
-    input
-        .chain(own_clients)
-        .chain(invert(Chain::OutputBeforeIpvs))
-        .chain(invert(Chain::OutputAfterIpvs))
-        .collect()
+
+    let mut rules = marks;
+    rules.extend(invert(Chain::InputBeforeIpvs));
+    rules.extend(invert(Chain::InputAfterIpvs));
+    rules.extend(own_clients);
+    rules.extend(invert(Chain::OutputBeforeIpvs));
+    rules.extend(invert(Chain::OutputAfterIpvs));
+    rules
 }

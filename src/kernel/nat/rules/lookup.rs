@@ -60,27 +60,30 @@ struct Tree {
 impl Tree {
     /// Returns the rules of one chain, and adds the branches to which they jump.
     fn arrange(&mut self, rules: &[&Rule], keys: &[Key]) -> Vec<InstalledRule> {
-        let Some((key, further)) = keys.split_first() else {
+        let Some((key, further_keys)) = keys.split_first() else {
             let runs =
                 rules.chunk_by(|one, next| one.matches.scattered_ports() == next.matches.scattered_ports());
             return runs.flat_map(|run| self.select_ranges(run)).collect();
         };
+
         let keyed: Vec<_> = rules.iter().map(|rule| (key(&rule.matches), *rule)).collect();
         let mut chain = Vec::new();
         // A rule without the key can match the same flows as its neighbours, so no rule may pass it.
         for run in keyed.chunk_by(|(a, _), (b, _)| a.is_some() == b.is_some()) {
-            let (mut maps, mut others) = (BTreeMap::<&str, BTreeMap<&str, Vec<_>>>::new(), Vec::new());
+            // The rules by the expression of their key, and then by its value.
+            let mut maps = BTreeMap::<&str, BTreeMap<&str, Vec<_>>>::new();
+            let mut unkeyed = Vec::new();
             for (key, rule) in run {
                 match key {
                     Some((expression, value)) => {
                         maps.entry(expression).or_default().entry(value).or_default().push(*rule)
                     }
-                    None => others.push(*rule),
+                    None => unkeyed.push(*rule),
                 }
             }
-            chain.extend(self.arrange(&others, further));
+            chain.extend(self.arrange(&unkeyed, further_keys));
             for (expression, cases) in maps {
-                chain.extend(self.select(expression, &cases, further));
+                chain.extend(self.select(expression, &cases, further_keys));
             }
         }
         chain

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use ipvs::{Family, Protocol, ServiceId};
@@ -13,26 +14,39 @@ use super::{Action, Match, Rule};
 use crate::config::{Config, Marks, PortGroup, port_text};
 use crate::kernel::nat::chain::Chain;
 
-/// The rules for the marks of configured and of draining services.
-pub(super) fn rules(config: &Config, marks: &Marks) -> Vec<Rule> {
-    let configured: BTreeSet<_> = config.services.iter().flat_map(|it| &it.ids).collect();
+struct MarkedPorts<'a> {
+    mark: NonZeroU32,
+    family: Family,
+    group: &'a PortGroup,
+}
+
+/// The marks that packets get.
+fn used_marks<'a>(config: &Config, marks: &'a Marks) -> Vec<MarkedPorts<'a>> {
+    let configured: BTreeSet<_> = config.services.iter().flat_map(|service| &service.ids).collect();
     // A mark takes precedence over an address. A draining service would refuse the new clients of its successor.
     let has_successor = |group: &PortGroup| {
-        configured.iter().filter_map(|id| PortGroup::of(**id, marks)).any(|it| it.overlaps(group))
+        configured.iter().filter_map(|id| PortGroup::of(**id, marks)).any(|other| other.overlaps(group))
     };
-    let used = marks
-        .iter()
-        .filter(|(id, group)| configured.contains(id) || !has_successor(group))
-        .filter_map(|(id, group)| match *id {
-            ServiceId::Mark { mark, family } => Some((mark, family, group)),
-            ServiceId::Address { .. } => None,
-        });
-    let used: Vec<_> = used.collect();
+    let mut used = Vec::new();
+    for (id, group) in marks {
+        let ServiceId::Mark { mark, family } = *id else { continue };
+        if configured.contains(id) || !has_successor(group) {
+            used.push(MarkedPorts { mark, family, group });
+        }
+    }
+    used
+}
+
+/// The rules for the marks of configured and of draining services.
+pub(super) fn rules(config: &Config, marks: &Marks) -> Vec<Rule> {
+    let used = used_marks(config, marks);
     if used.is_empty() {
         return Vec::new();
     }
+
     // With `sloppy_tcp`, IPVS also schedules later segments. Routed VIPs need that, and operators set it in place of synchronisation.
-    let is_sloppy = !config.routed_vips.is_empty() || config.cluster.is_some() && !config.syncs_connections();
+    let is_sloppy =
+        !config.routed_vips.is_empty() || (config.cluster.is_some() && !config.syncs_connections());
     let mut rules = Vec::new();
     // IPVS schedules the clients on this machine in `output`.
     let exemptions = [
@@ -40,33 +54,41 @@ pub(super) fn rules(config: &Config, marks: &Marks) -> Vec<Rule> {
         (Chain::OutputBeforeIpvs, vec![Match::CheckMarks, Match::ForeignSource]),
     ];
     for (chain, exempt) in exemptions {
-        let exempt = (!is_sloppy).then_some(Match::TcpWithoutSyn).into_iter().chain(exempt);
-        rules.extend(exempt.map(|it| Rule::new(chain, it, Action::KeepMark)));
-        for &(mark, family, group) in &used {
-            rules.extend(
-                [Action::SaveMark(family), Action::SetMark(mark)]
-                    .map(|it| Rule::new(chain, Match::Ports(group.clone()), it)),
-            );
+        if !is_sloppy {
+            rules.push(Rule::new(chain, Match::TcpWithoutSyn, Action::KeepMark));
+        }
+        for packets in exempt {
+            rules.push(Rule::new(chain, packets, Action::KeepMark));
+        }
+        for &MarkedPorts { mark, family, group } in &used {
+            rules.push(Rule::new(chain, Match::Ports(group.clone()), Action::SaveMark(family)));
+            rules.push(Rule::new(chain, Match::Ports(group.clone()), Action::SetMark(mark)));
         }
     }
+
     // Path MTU discovery needs ICMP errors, which routers may send to a director that does not know the connection.
-    for &(mark, _, group) in used
-        .iter()
-        .filter(|(.., it)| config.routed_vips.iter().any(|vip| vip.addresses.contains(&it.address)))
-    {
+    for &MarkedPorts { mark, group, .. } in &used {
+        let is_routed = config.routed_vips.iter().any(|vip| vip.addresses.contains(&group.address));
+        if !is_routed {
+            continue;
+        }
         for &protocol in &group.ports.protocols {
-            let errors =
-                group.ports.ranges.iter().map(|it| Match::ErrorsAbout(protocol, group.address, it.clone()));
-            rules.extend(errors.map(|it| Rule::new(Chain::Marks, it, Action::SetMark(mark))));
+            for range in &group.ports.ranges {
+                let errors = Match::ErrorsAbout(protocol, group.address, range.clone());
+                rules.push(Rule::new(Chain::Marks, errors, Action::SetMark(mark)));
+            }
         }
     }
+
     for family in [Family::V4, Family::V6] {
-        let marks: Vec<_> = used.iter().filter(|(_, it, _)| *it == family).map(|(mark, ..)| *mark).collect();
-        let chains = [Chain::InputAfterIpvs, Chain::RestoreMarks, Chain::OutputAfterIpvs]
-            .into_iter()
-            .filter(|_| !marks.is_empty());
-        rules
-            .extend(chains.map(|it| Rule::new(it, Match::Marks(marks.clone()), Action::RestoreMark(family))));
+        let numbers: Vec<_> =
+            used.iter().filter(|ports| ports.family == family).map(|ports| ports.mark).collect();
+        if numbers.is_empty() {
+            continue;
+        }
+        for chain in [Chain::InputAfterIpvs, Chain::RestoreMarks, Chain::OutputAfterIpvs] {
+            rules.push(Rule::new(chain, Match::Marks(numbers.clone()), Action::RestoreMark(family)));
+        }
     }
     rules
 }
@@ -86,9 +108,10 @@ pub(super) fn errors_text(protocol: Protocol, address: IpAddr, ports: &RangeIncl
     } else {
         ("icmpv6 type packet-too-big ip6", 6, 40)
     };
-    let [protocol_at, port_at] = [protocol_at, port_at].map(|bytes| (8 + bytes) * 8);
+    let protocol_bit = (8 + protocol_at) * 8;
+    let port_bit = (8 + port_at) * 8;
     format!(
-        "{errors} daddr {address} @th,{protocol_at},8 {} @th,{port_at},16 {}",
+        "{errors} daddr {address} @th,{protocol_bit},8 {} @th,{port_bit},16 {}",
         protocol.number(),
         port_text(ports)
     )

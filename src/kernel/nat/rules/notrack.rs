@@ -47,9 +47,11 @@ impl DirectPackets {
                 services_text(*family, services) + if *is_owner { "" } else { " fib daddr type local" }
             }
             Self::Replies(family, servers) => {
-                let ports: BTreeSet<_> = servers.iter().map(|it| it.port()).collect();
-                let servers: Vec<_> =
-                    servers.iter().map(|it| format!("{} . {}", it.address(), it.port())).collect();
+                let ports: BTreeSet<_> = servers.iter().map(|server| server.port()).collect();
+                let servers: Vec<_> = servers
+                    .iter()
+                    .map(|server| format!("{} . {}", server.address(), server.port()))
+                    .collect();
                 format!(
                     "th sport {} {} saddr . th sport {{ {} }}",
                     set_text(ports.iter().map(ToString::to_string)),
@@ -134,16 +136,20 @@ impl Notrack {
     pub(super) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let mut notrack = Self::default();
         let translated: BTreeSet<_> =
-            sources.iter().filter(|it| it.is_translated()).map(|it| it.id).collect();
+            sources.iter().filter(|source| source.is_translated()).map(|source| source.id).collect();
         // A deleted service with source NAT keeps conntrack on while it drains.
         let is_still_needed = config.host.notrack.is_none() && !translated.is_empty();
         if !config.bypasses_conntrack() && !is_still_needed {
             return notrack;
         }
+
         for service in &config.services {
-            let servers =
-                |id| service.servers().map(|(server, it)| (service.destination(id, server), it)).collect();
-            notrack.servers.extend(service.ids.iter().map(|id| (*id, servers(*id))));
+            for &id in &service.ids {
+                let servers = service
+                    .servers()
+                    .map(|(server, destination)| (service.destination(id, server), destination));
+                notrack.servers.insert(id, servers.collect());
+            }
         }
         notrack.translated = translated;
         if config.cluster.is_none() {
@@ -161,8 +167,9 @@ impl Notrack {
         id: ServiceId,
         kernel: &KernelState,
     ) -> impl Iterator<Item = (Endpoint, Destination)> + Clone {
-        let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
-        self.servers.get(&id).into_iter().flatten().copied().chain(present.map(|(server, it)| (*server, *it)))
+        let present = kernel.table.get(&id).into_iter().flat_map(|service| &service.destinations);
+        let configured = self.servers.get(&id).into_iter().flatten().copied();
+        configured.chain(present.map(|(server, destination)| (*server, *destination)))
     }
 
     /// The rules for the services of one family that bypass conntrack completely.
@@ -172,22 +179,39 @@ impl Notrack {
         services: &[ServiceId],
         with_source_nat: &BTreeSet<Endpoint>,
     ) -> Vec<Rule> {
-        let services: Vec<_> = services.iter().copied().filter(|it| it.family() == family).collect();
+        let services: Vec<_> = services.iter().copied().filter(|id| id.family() == family).collect();
         if services.is_empty() {
             return Vec::new();
         }
-        let servers: Vec<_> = with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
-        let replies = (!servers.is_empty()).then(|| {
-            Rule::new(
-                Chain::BeforeConntrack,
-                Match::Direct(DirectPackets::Replies(family, servers)),
-                Action::Track,
-            )
-        });
-        let is_owner =
-            services.iter().all(|id| id.endpoint().is_some_and(|it| self.permanent.contains(&it.address())));
-        let all = rule(Chain::BeforeConntrack, DirectPackets::All { family, services, is_owner });
-        replies.into_iter().chain([all]).collect()
+
+        let mut rules = Vec::new();
+        let servers: Vec<_> =
+            with_source_nat.iter().copied().filter(|server| server.family() == family).collect();
+        if !servers.is_empty() {
+            let replies = Match::Direct(DirectPackets::Replies(family, servers));
+            rules.push(Rule::new(Chain::BeforeConntrack, replies, Action::Track));
+        }
+        let is_permanent = |endpoint: Endpoint| self.permanent.contains(&endpoint.address());
+        let is_owner = services.iter().all(|id| id.endpoint().is_some_and(is_permanent));
+        rules.push(rule(Chain::BeforeConntrack, DirectPackets::All { family, services, is_owner }));
+        rules
+    }
+
+    /// The addresses and ports from which the realservers of services with source NAT reply.
+    fn servers_with_source_nat(&self, kernel: &KernelState) -> BTreeSet<Endpoint> {
+        let mut servers = BTreeSet::new();
+        for id in &self.translated {
+            for (server, _) in self.servers_of(*id, kernel) {
+                if let Some(group) = self.marks.get(id) {
+                    // The limit keeps the set small. Clients with a fixed source port, such as those of NTP, use no ranges.
+                    let ports = group.ports.each().take(MAX_UNMARKED_PORTS);
+                    servers.extend(ports.map(|port| server.with_port(port)));
+                } else {
+                    servers.insert(server);
+                }
+            }
+        }
+        servers
     }
 
     /// Derives the rules again, and returns whether they have changed.
@@ -195,14 +219,16 @@ impl Notrack {
         if self.servers.is_empty() && self.translated.is_empty() {
             return false;
         }
-        let own = kernel.own_addresses();
-        let is_own = |address: IpAddr| address.is_loopback() || own.contains(&address);
-        let is_direct = |(server, it): (Endpoint, Destination)| {
-            matches!(it.forward, Forward::Route | Forward::Tunnel(_)) && !is_own(server.address())
+        let own_addresses = kernel.own_addresses();
+        let is_own = |address: IpAddr| address.is_loopback() || own_addresses.contains(&address);
+        let is_direct = |(server, destination): (Endpoint, Destination)| {
+            matches!(destination.forward, Forward::Route | Forward::Tunnel(_)) && !is_own(server.address())
         };
+
         let ids: BTreeSet<_> =
             owned.filter(|id| !is_path_check(*id)).chain(self.servers.keys().copied()).collect();
-        let (mut complete, mut partial) = (Vec::new(), Vec::new());
+        let mut complete = Vec::new();
+        let mut partial = Vec::new();
         let mut vips = BTreeSet::new();
         for id in ids {
             let mut servers = self.servers_of(id, kernel);
@@ -210,9 +236,11 @@ impl Notrack {
                 continue;
             }
             let group = PortGroup::of(id, &self.marks);
-            vips.extend(group.as_ref().map(|it| it.address));
+            if let Some(group) = &group {
+                vips.insert(group.address);
+            }
             // Firewall marks are set after conntrack, and a service for all ports overlaps other services.
-            let has_port = id.endpoint().is_some_and(|it| it.port() != 0);
+            let has_port = id.endpoint().is_some_and(|endpoint| endpoint.port() != 0);
             let needs_tracking = self.shared.contains(&id) || self.translated.contains(&id);
             if has_port && !needs_tracking && servers.all(is_direct) {
                 complete.push(id);
@@ -222,26 +250,21 @@ impl Notrack {
                 partial.push(rule(Chain::AfterConntrack, DirectPackets::InvalidWithMark(family, mark)));
             }
         }
-        let mut with_source_nat = BTreeSet::new();
-        for id in &self.translated {
-            for (server, _) in self.servers_of(*id, kernel) {
-                match self.marks.get(id) {
-                    // The limit keeps the set small. Clients with a fixed source port, such as those of NTP, use no ranges.
-                    Some(group) => with_source_nat
-                        .extend(group.ports.each().take(MAX_UNMARKED_PORTS).map(|it| server.with_port(it))),
-                    None => with_source_nat.extend([server]),
-                }
+
+        let with_source_nat = self.servers_with_source_nat(kernel);
+        let mut rules = self.complete_bypass(Family::V4, &complete, &with_source_nat);
+        rules.extend(self.complete_bypass(Family::V6, &complete, &with_source_nat));
+        rules.extend(partial);
+        for family in [Family::V4, Family::V6] {
+            let addresses: Vec<_> = vips.iter().copied().filter(|vip| Family::from(*vip) == family).collect();
+            if !addresses.is_empty() {
+                rules.push(rule(Chain::AfterConntrack, DirectPackets::Errors(family, addresses)));
             }
         }
-        let complete = [Family::V4, Family::V6]
-            .into_iter()
-            .flat_map(|family| self.complete_bypass(family, &complete, &with_source_nat));
-        let errors = [Family::V4, Family::V6].into_iter().filter_map(|family| {
-            let vips: Vec<IpAddr> = vips.iter().copied().filter(|it| family == (*it).into()).collect();
-            (!vips.is_empty()).then(|| rule(Chain::AfterConntrack, DirectPackets::Errors(family, vips)))
-        });
-        let rules = complete.chain(partial).chain(errors).collect();
-        std::mem::replace(&mut self.rules, rules) != self.rules
+
+        let is_changed = rules != self.rules;
+        self.rules = rules;
+        is_changed
     }
 }
 
@@ -252,10 +275,11 @@ fn rule(chain: Chain, packets: DirectPackets) -> Rule {
 /// Whether a VIP's `snat` rule can give a flow the address and port of this service. TCP clients do not use ports below 1024.
 fn gets_replies(config: &Config, id: ServiceId) -> bool {
     let ServiceId::Address { protocol, endpoint } = id else { return false };
-    let mut rules = config.vips.iter().flat_map(|vip| &vip.snat);
-    (protocol == ipvs::Protocol::Udp || endpoint.port() >= 1024)
-        && rules.any(|it| {
-            it.to.contains(&endpoint.address())
-                && it.traffic.protocol.is_none_or(|it| it.name() == protocol.name())
-        })
+    if protocol != ipvs::Protocol::Udp && endpoint.port() < 1024 {
+        return false;
+    }
+    config.vips.iter().flat_map(|vip| &vip.snat).any(|snat| {
+        let has_protocol = snat.traffic.protocol.is_none_or(|only| only.name() == protocol.name());
+        has_protocol && snat.to.contains(&endpoint.address())
+    })
 }

@@ -26,10 +26,17 @@ pub struct Clients {
     pub(super) is_on_standby: bool,
     /// Only clients that IPVS forwards without NAT.
     is_direct: bool,
-    /// Only one part of the clients, by a hash of their address: the part's index, and the number of parts.
-    share: Option<(usize, usize)>,
+    /// Only one part of the clients, by a hash of their address.
+    share: Option<Share>,
     /// Unless empty, only the clients of these servers.
     servers: Vec<IpAddr>,
+}
+
+/// One of `count` equal parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Share {
+    index: usize,
+    count: usize,
 }
 
 impl Clients {
@@ -44,8 +51,8 @@ impl Clients {
 
     /// The match for the clients of a group with one protocol. Several ranges are left to the map that jumps to this rule.
     pub(super) fn text_at(&self, PortGroup { address, ports }: &PortGroup) -> String {
-        let (family, protocols) =
-            (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));
+        let family = Family::from(*address);
+        let protocols = set_text(ports.protocols.iter().map(ToString::to_string));
         let mut matches =
             vec![format!("meta l4proto {protocols} ct original {} daddr {address}", ip_keyword(family))];
         if let [range] = ports.ranges.as_slice()
@@ -58,7 +65,9 @@ impl Clients {
 
     fn restrict(&self, mut matches: Vec<String>, family: Family) -> String {
         let ip = ip_keyword(family);
-        matches.extend(self.is_direct.then(|| "fib daddr type local".to_owned()));
+        if self.is_direct {
+            matches.push("fib daddr type local".to_owned());
+        }
         if self.has_low_port {
             // nft 1.0.6 omits `meta l4proto udp` before this match from its listing, and cannot read a `proto-dst` that follows no protocol.
             matches.insert(0, "udp sport < 1024".to_owned());
@@ -70,22 +79,31 @@ impl Clients {
             matches.push(standby::destinations_text(family, &self.servers));
         }
         // With a fixed seed, all directors give a client the same source.
-        matches.extend(
-            self.share.map(|(index, count)| format!("jhash {ip} saddr mod {count} seed 0x1 == {index}")),
-        );
+        if let Some(Share { index, count }) = self.share {
+            matches.push(format!("jhash {ip} saddr mod {count} seed 0x1 == {index}"));
+        }
         matches.join(" ")
     }
 }
 
 impl fmt::Display for Clients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_on_standby { " on this standby" } else { "" })?;
-        f.write_str(if self.is_direct { " by direct routing" } else { "" })?;
-        f.write_str(if self.has_low_port { " from low UDP ports" } else { "" })?;
+        if self.is_on_standby {
+            f.write_str(" on this standby")?;
+        }
+        if self.is_direct {
+            f.write_str(" by direct routing")?;
+        }
+        if self.has_low_port {
+            f.write_str(" from low UDP ports")?;
+        }
         if !self.servers.is_empty() {
             write!(f, " at {}", listed(&self.servers, 5))?;
         }
-        self.share.map_or(Ok(()), |(index, count)| write!(f, " (part {} of {count})", index + 1))
+        if let Some(Share { index, count }) = self.share {
+            write!(f, " (part {} of {count})", index + 1)?;
+        }
+        Ok(())
     }
 }
 
@@ -115,7 +133,7 @@ pub enum Source {
 
 impl Source {
     fn of(config: &Config, service: &VirtualService, id: ServiceId) -> Self {
-        let uses = |forward| service.servers().any(|(_, it)| it.forward == forward);
+        let uses = |forward| service.servers().any(|(_, destination)| destination.forward == forward);
         if service.source_nat {
             Self::Translated(config.nat_sources(service, id))
         } else if config.keeps_source() || !uses(Forward::Masquerade) {
@@ -158,17 +176,19 @@ impl ServiceSource {
         }
         // The rule of a service for all ports would also match the other services of its address.
         let (all_ports, others): (Vec<_>, Vec<_>) =
-            config.services.iter().partition(|it| it.ports.ranges == [0..=0]);
-        let ids = others
-            .into_iter()
-            .chain(all_ports)
-            .flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
+            config.services.iter().partition(|service| service.ports.ranges == [0..=0]);
+
         let mut deadlines: BTreeMap<_, _> =
             draining.iter().map(|entry| (entry.id, entry.translated_until)).collect();
         let direct = DirectServers::new(config);
-        let mut list: Vec<_> = ids
-            .map(|(service, id)| Self::new(config, &direct, service, id, deadlines.remove(&id).flatten()))
-            .collect();
+        let mut list = Vec::new();
+        for service in others.into_iter().chain(all_ports) {
+            for &id in &service.ids {
+                let deadline = deadlines.remove(&id).flatten();
+                list.push(Self::new(config, &direct, service, id, deadline));
+            }
+        }
+        // Only the deleted services are left in `deadlines`.
         list.extend(draining.into_iter().filter(|entry| deadlines.contains_key(&entry.id)));
         list
     }
@@ -228,19 +248,21 @@ impl ServiceSource {
                 self.id,
                 ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Udp, .. }
             );
-            rules.extend(
-                self.actions(config, has_udp)
-                    .into_iter()
-                    .map(|(clients, action)| rule(Match::Service(self.id, clients), action)),
-            );
+            for (clients, action) in self.actions(config, has_udp) {
+                rules.push(rule(Match::Service(self.id, clients), action));
+            }
         }
-        let control = PortGroup::of(self.id, marks).filter(|_| self.ftp);
-        rules.extend(control.map(|it| Rule::new(Chain::Helpers, Match::Ports(it), Action::FtpHelper)));
+        if self.ftp
+            && let Some(control_ports) = PortGroup::of(self.id, marks)
+        {
+            rules.push(Rule::new(Chain::Helpers, Match::Ports(control_ports), Action::FtpHelper));
+        }
         rules
     }
 
     fn actions(&self, config: &Config, has_udp: bool) -> Vec<(Clients, Action)> {
-        let (all, keep) = (Clients::default(), Action::KeepSource(self.id.family()));
+        let all_clients = Clients::default();
+        let keep_source = Action::KeepSource(self.id.family());
         match &self.source {
             Source::Translated(addresses) => {
                 let mut actions = Vec::new();
@@ -251,15 +273,18 @@ impl ServiceSource {
                     let servers = self.masqueraded.iter().copied().collect();
                     actions.extend(translate(&Clients { servers, ..Clients::default() }, &[], has_udp));
                 }
-                actions.extend(translate(&all, addresses, has_udp));
+                actions.extend(translate(&all_clients, addresses, has_udp));
                 actions
             }
-            _ if self.ftp => vec![(all, Action::ChangePort(self.id.family()))],
-            Source::Client => vec![(all, keep)],
+            _ if self.ftp => vec![(all_clients, Action::ChangePort(self.id.family()))],
+            Source::Client => vec![(all_clients, keep_source)],
             Source::ClientIfDirect => {
-                vec![(Clients { is_direct: true, ..Clients::default() }, keep), (all, Action::Accept)]
+                vec![
+                    (Clients { is_direct: true, ..Clients::default() }, keep_source),
+                    (all_clients, Action::Accept),
+                ]
             }
-            Source::Unchanged => vec![(all, Action::Accept)],
+            Source::Unchanged => vec![(all_clients, Action::Accept)],
         }
     }
 }
@@ -274,9 +299,11 @@ fn parts(group: &PortGroup) -> impl Iterator<Item = PortGroup> {
 
 /// Reads a name from the state file. It must be valid, since it becomes part of a script for `nft`.
 fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    Some(String::deserialize(deserializer)?)
-        .filter(|it| Name::new(it).is_some())
-        .ok_or_else(|| de::Error::custom("invalid name"))
+    let name = String::deserialize(deserializer)?;
+    if Name::new(&name).is_none() {
+        return Err(de::Error::custom("invalid name"));
+    }
+    Ok(name)
 }
 
 /// The actions for a service with `source_nat`.
@@ -287,9 +314,11 @@ fn translate(selected: &Clients, addresses: &[IpAddr], has_udp: bool) -> Vec<(Cl
     }
     let mut actions = Vec::new();
     for (index, &action) in sources.iter().enumerate() {
-        let clients =
-            Clients { share: (sources.len() > 1).then_some((index, sources.len())), ..selected.clone() };
-        actions.extend(has_udp.then_some((Clients { has_low_port: true, ..clients.clone() }, action)));
+        let share = if sources.len() > 1 { Some(Share { index, count: sources.len() }) } else { None };
+        let clients = Clients { share, ..selected.clone() };
+        if has_udp {
+            actions.push((Clients { has_low_port: true, ..clients.clone() }, action));
+        }
         actions.push((clients, action));
     }
     actions

@@ -77,10 +77,12 @@ impl Standby {
         let mut rules = Vec::new();
         let tag = |matches| Rule::new(Chain::StandbyClients, matches, Action::TagStandbyClient);
         for family in [Family::V4, Family::V6] {
-            rules.extend(of_family(&self.vips, family).map(|vips| tag(Match::ToAbsent(family, vips))));
-            rules.extend(
-                of_family(&self.on_loopback, family).map(|vips| tag(Match::ToLoopback(family, vips))),
-            );
+            if let Some(vips) = of_family(&self.vips, family) {
+                rules.push(tag(Match::ToAbsent(family, vips)));
+            }
+            if let Some(vips) = of_family(&self.on_loopback, family) {
+                rules.push(tag(Match::ToLoopback(family, vips)));
+            }
             if let Some(servers) = of_family(&self.own_servers, family) {
                 rules.push(Rule::new(
                     Chain::OutputAfterIpvs,

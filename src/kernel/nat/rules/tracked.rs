@@ -58,16 +58,18 @@ impl Services {
             for &id in &service.ids {
                 let rules = remaining.remove(&id);
                 let nat = if is_tracked { Nat::of(service, id) } else { Nat::Never };
-                match (PortGroup::of(id, marks), rules) {
-                    (Some(group), rules) => services.add(Service { group, rules, nat }),
-                    (None, Some(ServiceSource { source, .. })) if nat != Nat::Never => {
-                        let servers = service.servers().map(|(server, _)| (server.address(), source.clone()));
-                        services.behind_marks.extend(servers);
-                    }
-                    (None, _) => {}
+                if let Some(group) = PortGroup::of(id, marks) {
+                    services.add(Service { group, rules, nat });
+                } else if let Some(ServiceSource { source, .. }) = rules
+                    && nat != Nat::Never
+                {
+                    let servers = service.servers().map(|(server, _)| (server.address(), source.clone()));
+                    services.behind_marks.extend(servers);
                 }
             }
         }
+
+        // The remaining sources belong to deleted services that are draining.
         for (id, rules) in remaining {
             if let Some(group) = PortGroup::of(id, marks) {
                 services.add(Service { group, rules: Some(rules), nat: Nat::Never });

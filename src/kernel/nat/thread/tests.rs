@@ -24,7 +24,8 @@ fn the_thread_sleeps_until_there_is_a_configuration() {
     let mut worker = Worker::new(&shared, Fake::default(), mpsc::channel(1).0);
     let start = Instant::now();
     // As after a first configuration that was undone.
-    (worker.next_retry, worker.check_flows) = (Some(start), true);
+    worker.next_retry = Some(start);
+    worker.check_flows = true;
     assert!(!worker.update());
     assert_eq!((worker.next_retry, worker.check_flows), (None, false));
     assert!(worker.next_read >= start + READ_INTERVAL);

@@ -95,7 +95,7 @@ impl Expectation {
 
         // The outdated copy of another session can still expect the same port. Usually, there is nothing to delete.
         let mut netlink = NetlinkClient::open(NETLINK_NETFILTER)?;
-        drop(netlink.request(DELETE, 0, &body));
+        let _ = netlink.request(DELETE, 0, &body);
 
         let all_bits: IpAddr =
             if from.is_ipv4() { Ipv4Addr::BROADCAST.into() } else { Ipv6Addr::from_bits(u128::MAX).into() };
