@@ -243,25 +243,34 @@ pub struct Handle {
     notify: Option<Senders>,
 }
 
-type Senders = (watch::Sender<()>, mpsc::Sender<Vec<Claim>>);
+struct Senders {
+    changes: watch::Sender<()>,
+    claims: mpsc::Sender<Vec<Claim>>,
+}
 
 /// Polls the kernel for changes by other programs until the `Handle` is dropped.
-fn poll(kernel: &Mutex<dyn Kernel>, (notify, claims): &Senders, watchdog: &Watchdog) {
+fn poll(kernel: &Mutex<dyn Kernel>, senders: &Senders, watchdog: &Watchdog) {
     let mut wakeups: Option<Wakeups> = None;
-    while !notify.is_closed() {
+    while !senders.changes.is_closed() {
         watchdog.report(Component::Kernel);
         let last_look = Instant::now();
-        if wakeups.is_none_or(|wakeups| wakeups.wait(IDLE_INTERVAL)) {
+        let may_have_changed = match wakeups {
+            Some(wakeups) => wakeups.wait(IDLE_INTERVAL),
+            None => true,
+        };
+        if may_have_changed {
             thread::sleep(POLL_INTERVAL.saturating_sub(last_look.elapsed()).max(SERIES));
         }
+
         let table = poll_table(kernel, watchdog);
         let Ok(mut kernel) = kernel.lock() else { return };
         if kernel.has_changed(table) != Ok(false) {
-            notify.send_replace(());
+            senders.changes.send_replace(());
         }
-        if let heard @ [_, ..] = &kernel.claims()[..] {
+        let claims = kernel.claims();
+        if !claims.is_empty() {
             // If the director is too busy for these address claims, the next probe finds the other host again.
-            drop(claims.try_send(heard.to_vec()));
+            let _ = senders.claims.try_send(claims);
         }
         wakeups = kernel.wakeups();
     }
@@ -284,8 +293,10 @@ fn poll_table(kernel: &Mutex<dyn Kernel>, watchdog: &Watchdog) -> Option<TablePo
 impl Handle {
     #[must_use]
     pub fn new(kernel: impl Kernel) -> Self {
-        let ((notify, changes), (heard, claims)) = (watch::channel(()), mpsc::channel(16));
-        Self { kernel: Arc::new(Mutex::new(kernel)), changes, claims, notify: Some((notify, heard)) }
+        let (change_sender, changes) = watch::channel(());
+        let (claim_sender, claims) = mpsc::channel(16);
+        let senders = Senders { changes: change_sender, claims: claim_sender };
+        Self { kernel: Arc::new(Mutex::new(kernel)), changes, claims, notify: Some(senders) }
     }
 
     /// Starts the `kernel` thread, which polls for changes by other programs until this handle is dropped.

@@ -63,9 +63,11 @@ impl Addresses {
 
     /// Reads all interfaces and their IPv4 and IPv6 addresses into an otherwise empty `KernelState`.
     pub fn read(&mut self) -> Result<KernelState, Error> {
-        let (links, entries) = (self.links()?, self.entries()?);
+        let links = self.links()?;
+        let entries = self.entries()?;
         let names: BTreeMap<u32, &Interface> = links.iter().map(|(name, link)| (link.index, name)).collect();
-        let (mut addresses, mut secondary) = (BTreeSet::new(), BTreeSet::new());
+        let mut addresses = BTreeSet::new();
+        let mut secondary = BTreeSet::new();
         for (entry, _) in entries {
             let Some(&interface) = names.get(&entry.interface) else { continue };
             let address = InterfaceAddress { interface: interface.clone(), net: entry.net };
@@ -167,6 +169,7 @@ impl Addresses {
             Ok(entries) => (entries, Ok(())),
             Err(error) => (Vec::new(), Err(error)),
         };
+
         // The kernel removes an address only if the message has its prefix length.
         let matching = entries.iter().filter(|(entry, _)| entry.interface == index && matches(entry.net));
         let mut removed: Vec<(IpNet, Vec<u8>)> =
@@ -174,46 +177,53 @@ impl Addresses {
         if listed.is_err() {
             removed.push((address, rtnetlink::address_body(index, address, FOREVER)));
         }
-        let results = removed.iter().map(|(net, body)| {
+
+        // Try to remove every matching address, and return the first error.
+        let mut result = listed;
+        for (net, body) in &removed {
             let dependents: Vec<_> = dependents(&entries, index, *net).collect();
-            let promotion = (!dependents.is_empty()).then(|| Promotion::start(interface));
-            let is_kept = |it: &&(AddressEntry, Vec<u8>)| {
-                let is_promoted = promotion.as_ref().is_some_and(Promotion::is_permitted);
-                !matches(it.0.net) && (is_promoted || !dependents.contains(it))
+            let promotion = if dependents.is_empty() { None } else { Some(Promotion::start(interface)) };
+            let is_promoted = promotion.as_ref().is_some_and(Promotion::is_permitted);
+            let lost_secondaries = if is_promoted { Vec::new() } else { dependents };
+
+            // The kernel removes the routes of an interface together with its last IPv4 address.
+            let is_remaining_ipv4 = |candidate: &(AddressEntry, Vec<u8>)| {
+                let (entry, _) = candidate;
+                let is_removed = matches(entry.net) || lost_secondaries.contains(&candidate);
+                entry.interface == index && entry.net.addr().is_ipv4() && !is_removed
             };
-            let ipv4 = |(entry, _): &&(AddressEntry, Vec<u8>)| {
-                entry.interface == index && entry.net.addr().is_ipv4()
-            };
-            if net.addr().is_ipv4() && !entries.iter().filter(ipv4).any(|it| is_kept(&it)) {
+            if net.addr().is_ipv4() && !entries.iter().any(is_remaining_ipv4) {
                 self.lost_routes.save(index, interface);
             }
-            match self.requests.request(libc::RTM_DELADDR, 0, body) {
-                Ok(_) if promotion.as_ref().is_some_and(Promotion::is_permitted) => Ok(()),
+
+            let outcome = match self.requests.request(libc::RTM_DELADDR, 0, body) {
+                Ok(_) if lost_secondaries.is_empty() => Ok(()),
                 Ok(_) => {
-                    let restored = self.restore(interface, dependents.iter().copied());
-                    if !dependents.is_empty() {
-                        self.lost_routes.restore(index, &mut self.requests);
-                    }
+                    let restored = self.restore(interface, lost_secondaries.into_iter());
+                    self.lost_routes.restore(index, &mut self.requests);
                     restored
                 }
                 Err(error) if is(&error, &[libc::EADDRNOTAVAIL, libc::ENODEV]) => Ok(()),
                 Err(error) => Err(Error::new(Operation::Remove(*net, interface.clone()), error)),
-            }
-        });
-        // Try to remove every matching address, and return the first error.
-        results.fold(listed, Result::and)
+            };
+            result = result.and(outcome);
+        }
+        result
     }
 
+    /// Tries to add all addresses again, and returns the first error.
     fn restore<'a>(
         &mut self,
         interface: &Interface,
         removed: impl Iterator<Item = &'a (AddressEntry, Vec<u8>)>,
     ) -> Result<(), Error> {
-        let results = removed.map(|(entry, body)| {
+        let mut result = Ok(());
+        for (entry, body) in removed {
             let operation = Operation::Restore(entry.net, interface.clone());
-            self.create(body, NLM_F_EXCL).map_err(|cause| Error::new(operation, cause))
-        });
-        results.fold(Ok(()), Result::and)
+            let created = self.create(body, NLM_F_EXCL).map_err(|cause| Error::new(operation, cause));
+            result = result.and(created);
+        }
+        result
     }
 
     /// The egress interface for each address, in the same order. `None` for a local or unreachable address.
@@ -229,12 +239,12 @@ impl Addresses {
         let prefixes = self.routed_prefixes(addresses)?;
         // If the routing table's prefixes cannot be used to group the addresses, look up the route to each address.
         let prefixes = prefixes.unwrap_or_else(|| addresses.iter().copied().map(IpNet::from).collect());
-        let ranges = AddressRanges::new(&prefixes);
+        let address_space = AddressRanges::new(&prefixes);
 
         // Addresses that match the same prefixes have the same route, so one lookup per address range is enough.
-        let ranges: Vec<_> = addresses.iter().map(|&address| ranges.range(address)).collect();
-        let examples: FxHashMap<_, IpAddr> = ranges.iter().zip(addresses.iter().copied()).collect();
-        let (keys, examples): (Vec<&_>, Vec<_>) = examples.into_iter().unzip();
+        let ranges: Vec<_> = addresses.iter().map(|&address| address_space.range(address)).collect();
+        let example_by_range: FxHashMap<_, IpAddr> = ranges.iter().zip(addresses.iter().copied()).collect();
+        let (distinct_ranges, examples): (Vec<&_>, Vec<_>) = example_by_range.into_iter().unzip();
         let routes = self.look_up(&examples)?.into_iter().map(|route| match route {
             Route::Egress { interface, source, gateway } => match names.get(&interface) {
                 Some(&interface) => Route::Egress { interface: interface.clone(), source, gateway },
@@ -243,15 +253,17 @@ impl Addresses {
             Route::Local => Route::Local,
             Route::Unreachable => Route::Unreachable,
         });
-        let routes: FxHashMap<_, _> = keys.into_iter().zip(routes).collect();
-        let route = |range| routes.get(range).cloned().unwrap_or(Route::Unreachable);
+
+        let route_by_range: FxHashMap<_, _> = distinct_ranges.into_iter().zip(routes).collect();
+        let route = |range| route_by_range.get(range).cloned().unwrap_or(Route::Unreachable);
         Ok(ranges.iter().map(route).collect())
     }
 
     /// The destinations of all routes and rules for the families of `addresses`. `None` if there are too many, or if a route has
     /// several next hops, of which the kernel selects one by the address.
     fn routed_prefixes(&mut self, addresses: &[IpAddr]) -> Result<Option<Vec<IpNet>>, Error> {
-        let (mut prefixes, mut is_complete) = (NOT_UNICAST.to_vec(), true);
+        let mut prefixes = NOT_UNICAST.to_vec();
+        let mut is_complete = true;
         let mut add = |body: Vec<u8>| match rtnetlink::parse_destination(&body) {
             Ok(prefix) if prefixes.len() < MAX_PREFIXES && !rtnetlink::is_multipath(&body) => {
                 prefixes.extend(prefix);
@@ -262,6 +274,7 @@ impl Addresses {
                 ControlFlow::Break(())
             }
         };
+
         for is_family in [IpAddr::is_ipv4, IpAddr::is_ipv6] {
             let Some(&example) = addresses.iter().find(|address| is_family(address)) else { continue };
             for kind in [libc::RTM_GETRULE, libc::RTM_GETROUTE] {
@@ -343,8 +356,8 @@ impl Promotion {
 
 impl Drop for Promotion {
     fn drop(&mut self) {
-        let restored = self.before.take().map(|before| Sysctls::default().write(&self.sysctl, &before));
-        if let Some(Err(error)) = restored {
+        let Some(before) = self.before.take() else { return };
+        if let Err(error) = Sysctls::default().write(&self.sysctl, &before) {
             tracing::warn!(%error, "the value before is not restored");
         }
     }

@@ -47,10 +47,13 @@ impl Object {
     /// Opens the map that is pinned under its name in `directory`. Fails if it does not match its definition.
     pub(super) fn open_map(&self, directory: &Path, name: &str) -> io::Result<MapData> {
         let map = MapData::from_pin(directory.join(name)).map_err(io_error)?;
-        let (found, wanted) = (map.info().map_err(io_error)?, self.definition(name)?);
+        let found = map.info().map_err(io_error)?;
+        let wanted = self.definition(name)?;
         let matches = found.map_type().is_ok_and(|kind| kind as u32 == wanted.map_type())
-            && (found.key_size(), found.value_size()) == (wanted.key_size(), wanted.value_size())
-            && (found.max_entries(), found.map_flags()) == (wanted.max_entries(), wanted.map_flags());
+            && found.key_size() == wanted.key_size()
+            && found.value_size() == wanted.value_size()
+            && found.max_entries() == wanted.max_entries()
+            && found.map_flags() == wanted.map_flags();
         if matches { Ok(map) } else { Err(io::Error::other("it is a map of another type")) }
     }
 
@@ -67,7 +70,8 @@ impl Object {
 
     /// Loads a program of a [linked](Self::link) object into the kernel.
     pub(super) fn load(&self, name: &str) -> io::Result<Program> {
-        let function = self.0.programs.get(name).and_then(|it| self.0.functions.get(&it.function_key()));
+        let function =
+            self.0.programs.get(name).and_then(|program| self.0.functions.get(&program.function_key()));
         let instructions = &function.ok_or(io::ErrorKind::NotFound)?.instructions;
         let mut attributes = NO_ATTRIBUTES;
         attributes.__bindgen_anon_3.prog_type = bpf_prog_type::BPF_PROG_TYPE_SCHED_CLS as u32;

@@ -34,10 +34,12 @@ pub fn client_connections<T>(
     state: &KernelState,
     select: impl Fn(ConnectionEntry<'_>) -> Option<T>,
 ) -> impl Iterator<Item = T> {
-    let own = state.own_addresses();
+    let own_addresses = state.own_addresses();
     let entries = connections(move |entry| {
         let source = entry.source.address();
-        Some(if own.contains(&source) || NAT_SOURCES.contains(&source) { None } else { select(entry) })
+        let is_check = own_addresses.contains(&source) || NAT_SOURCES.contains(&source);
+        // The outer `Some` makes skipped entries count towards `MAX_ENTRIES`.
+        Some(if is_check { None } else { select(entry) })
     });
     entries.take(MAX_ENTRIES).flatten()
 }
@@ -50,18 +52,26 @@ pub(crate) fn sample_connections(
 ) -> ConnectionSample {
     let entries = client_connections(state, |entry| {
         // A persistence template has no source port.
-        (entry.kind == "TCP" && entry.source.port() != 0).then(|| Entry {
+        if entry.kind != "TCP" || entry.source.port() == 0 {
+            return None;
+        }
+        Some(Entry {
             service: entry.virtual_,
             is_established: entry.state == "ESTABLISHED",
             idle: idle_time(&entry, timeouts),
         })
     });
+
     let mut sample = ConnectionSample::new();
     for Entry { service, is_established, idle } in entries {
         let sampled = sample.entry(service).or_default();
-        sampled.half_open += u64::from(idle.is_none());
-        sampled.established += u64::from(is_established);
-        sampled.idle = sampled.idle.into_iter().chain(idle).min();
+        if is_established {
+            sampled.established += 1;
+        }
+        match idle {
+            Some(idle) => sampled.idle = Some(sampled.idle.map_or(idle, |shortest| shortest.min(idle))),
+            None => sampled.half_open += 1,
+        }
         between();
     }
     sample

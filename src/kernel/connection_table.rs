@@ -26,7 +26,8 @@ const MAX_SAMPLING: Duration = Duration::from_millis(300);
 
 /// The read size of each pass for which there is time. The caller stops when a pass has found nothing new.
 pub fn passes() -> impl Iterator<Item = usize> {
-    let (start, [first, further @ ..]) = (Instant::now(), READ_SIZES);
+    let start = Instant::now();
+    let [first, further @ ..] = READ_SIZES;
     std::iter::once(first).chain(further.into_iter().take_while(move |_| start.elapsed() < MAX_TIME))
 }
 
@@ -61,6 +62,7 @@ fn read_passes<R: BufRead>(
     let mut former_entries = None;
     let mut is_confirmed = false;
     for size in passes() {
+        let is_repetition = former_entries.is_some();
         let mut entries = 0;
         let mut has_new = false;
         for line in open(size)?.split(b'\n') {
@@ -71,13 +73,13 @@ fn read_passes<R: BufRead>(
             let is_over = if entries > SMALL_TABLE {
                 start.elapsed() >= limit || must_end()
             } else {
-                former_entries.is_some() && must_end()
+                is_repetition && must_end()
             };
             if is_over {
                 return Ok(is_confirmed && !has_new);
             }
         }
-        is_confirmed = former_entries.is_some() && !has_new;
+        is_confirmed = is_repetition && !has_new;
         // While the table changes, two passes can skip the same entry.
         if is_confirmed && former_entries == Some(entries) {
             break;

@@ -58,20 +58,20 @@ impl DestinationLoad {
 impl ServiceCounters {
     /// Takes the counters from a listing. `before` are the service's counters from the previous listing.
     pub(super) fn new(now: Instant, service: &ServiceListing, before: Option<&Self>) -> Self {
-        let destinations = service.destinations.iter().filter_map(|it| {
-            let before = before
-                .and_then(|service| service.destinations.get(&it.endpoint))
+        let destinations = service.destinations.iter().filter_map(|listing| {
+            let previous = before
+                .and_then(|service| service.destinations.get(&listing.endpoint))
                 .copied()
                 .unwrap_or_default();
-            let former = u64::from(before.active) + u64::from(before.inactive);
-            let connections = u64::from(it.active) + u64::from(it.inactive);
+            let former = u64::from(previous.active) + u64::from(previous.inactive);
+            let connections = u64::from(listing.active) + u64::from(listing.inactive);
             let counters = DestinationCounters {
-                active: it.active,
-                inactive: it.inactive,
-                total: it.statistics.connections,
-                overload: before.overload.next(now, it.destination.thresholds, former, connections),
+                active: listing.active,
+                inactive: listing.inactive,
+                total: listing.statistics.connections,
+                overload: previous.overload.next(now, listing.destination.thresholds, former, connections),
             };
-            (counters != DestinationCounters::default()).then_some((it.endpoint, counters))
+            (counters != DestinationCounters::default()).then_some((listing.endpoint, counters))
         });
         Self { statistics: service.statistics, destinations: destinations.collect() }
     }

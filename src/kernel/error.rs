@@ -14,7 +14,7 @@ pub struct KernelError {
 
 impl KernelError {
     pub(crate) fn new(error: impl Error + 'static) -> Self {
-        let errno = iter::successors(Some(&error as &dyn Error), |&it| it.source()).find_map(|cause| {
+        let errno = iter::successors(Some(&error as &dyn Error), |&cause| cause.source()).find_map(|cause| {
             let of_ipvs = cause.downcast_ref().map(ipvs::Refusal::errno);
             of_ipvs.or_else(|| cause.downcast_ref::<io::Error>()?.raw_os_error())
         });
@@ -34,7 +34,7 @@ impl KernelError {
 /// Formats an error with its sources in one line.
 #[must_use]
 pub fn error_text(error: &dyn Error) -> String {
-    iter::successors(error.source(), |&it| it.source())
+    iter::successors(error.source(), |&cause| cause.source())
         .fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 

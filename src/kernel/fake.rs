@@ -118,16 +118,32 @@ impl World {
 pub(crate) fn make_change(actual: &mut KernelState, change: &KernelChange) {
     match change {
         KernelChange::Table(ops) => ops.iter().for_each(|op| ipvs::apply(&mut actual.table, op).unwrap()),
-        KernelChange::Sysctl(sysctl, value) => drop(actual.sysctls.insert(sysctl.clone(), value.clone())),
+        KernelChange::Sysctl(sysctl, value) => {
+            actual.sysctls.insert(sysctl.clone(), value.clone());
+        }
         // The kernel does not add an IPv6 address again with another prefix length.
         KernelChange::AddAddress(address) if actual.has_address(address) => {}
-        KernelChange::AddAddress(address) => drop(actual.addresses.insert(address.clone())),
-        KernelChange::RemoveAddress(address) => drop(actual.addresses.remove(address)),
-        KernelChange::Advertise(address) => drop(actual.addresses.insert(advertised(*address))),
-        KernelChange::Withdraw(address) => drop(actual.addresses.remove(&advertised(*address))),
-        KernelChange::AddLocalRoute(to) => drop(actual.local_routes.insert(*to)),
-        KernelChange::RemoveLocalRoute(to) => drop(actual.local_routes.remove(to)),
-        KernelChange::RemoveInterface(interface) => drop(actual.links.remove(interface)),
+        KernelChange::AddAddress(address) => {
+            actual.addresses.insert(address.clone());
+        }
+        KernelChange::RemoveAddress(address) => {
+            actual.addresses.remove(address);
+        }
+        KernelChange::Advertise(address) => {
+            actual.addresses.insert(advertised(*address));
+        }
+        KernelChange::Withdraw(address) => {
+            actual.addresses.remove(&advertised(*address));
+        }
+        KernelChange::AddLocalRoute(to) => {
+            actual.local_routes.insert(*to);
+        }
+        KernelChange::RemoveLocalRoute(to) => {
+            actual.local_routes.remove(to);
+        }
+        KernelChange::RemoveInterface(interface) => {
+            actual.links.remove(interface);
+        }
     }
 }
 
@@ -180,7 +196,9 @@ impl Kernel for Fake {
     }
 
     fn transmit(&mut self, (address, kind): &(InterfaceAddress, Transmit)) -> Result<(), KernelError> {
-        self.world().announced.extend((*kind == Transmit::Announcement).then(|| address.clone()));
+        if *kind == Transmit::Announcement {
+            self.world().announced.push(address.clone());
+        }
         Ok(())
     }
 

@@ -37,7 +37,8 @@ pub struct Host {
 impl Host {
     pub(super) fn read(interfaces: &BTreeSet<&Interface>) -> Self {
         let names = interfaces.iter().map(|interface| interface.as_str()).chain(["all"]);
-        let of_interfaces = names.flat_map(|name| OF_INTERFACES.map(|it| format!("ipv4/conf/{name}/{it}")));
+        let of_interfaces =
+            names.flat_map(|name| OF_INTERFACES.map(|sysctl| format!("ipv4/conf/{name}/{sysctl}")));
         let sysctls = of_interfaces.chain(SYSCTLS.map(str::to_owned)).filter_map(|name| {
             let value = read_sysctl(&name)?;
             Some((name, value))
@@ -62,7 +63,7 @@ impl Host {
     pub fn of_interface(&self, interface: &Interface, name: &str) -> Option<u32> {
         [interface.as_str(), "all"]
             .iter()
-            .filter_map(|it| self.sysctl(&format!("ipv4/conf/{it}/{name}")))
+            .filter_map(|directory| self.sysctl(&format!("ipv4/conf/{directory}/{name}")))
             .max()
     }
 }

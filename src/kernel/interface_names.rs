@@ -18,13 +18,14 @@ pub fn resolve(mut config: Config, active: &[Vip]) -> Config {
     let Ok(kernel) = Addresses::open().and_then(|mut addresses| addresses.read()) else { return config };
     let resolver = Resolver::new(&config, &kernel);
     for vip in &mut config.vips {
-        let former = active.iter().find(|known| known.name == vip.name && known.selects_same_interface(vip));
+        let former =
+            active.iter().find(|running| running.name == vip.name && running.selects_same_interface(vip));
         vip.interface =
-            resolver.of_vip(vip, former.map_or(&vip.declared_interface, |known| &known.interface));
+            resolver.of_vip(vip, former.map_or(&vip.declared_interface, |running| &running.interface));
 
-        let of_routes = vip.routes.iter_mut().map(|route| &mut route.interface);
-        let of_snat = vip.snat.iter_mut().filter_map(|snat| snat.traffic.out.as_mut());
-        for name in of_routes.chain(of_snat) {
+        let route_interfaces = vip.routes.iter_mut().map(|route| &mut route.interface);
+        let snat_interfaces = vip.snat.iter_mut().filter_map(|snat| snat.traffic.out.as_mut());
+        for name in route_interfaces.chain(snat_interfaces) {
             if *name == vip.declared_interface {
                 name.clone_from(&vip.interface);
             } else if let Some(found) = resolver.by_name(name) {
@@ -58,9 +59,9 @@ pub fn changed(config: &Config, kernel: &KernelState) -> Vec<Interface> {
 }
 
 fn names(vip: &Vip) -> impl Iterator<Item = &Interface> {
-    let of_routes = vip.routes.iter().map(|route| &route.interface);
-    let of_snat = vip.snat.iter().filter_map(|snat| snat.traffic.out.as_ref());
-    of_routes.chain(of_snat).chain([&vip.interface])
+    let route_interfaces = vip.routes.iter().map(|route| &route.interface);
+    let snat_interfaces = vip.snat.iter().filter_map(|snat| snat.traffic.out.as_ref());
+    route_interfaces.chain(snat_interfaces).chain([&vip.interface])
 }
 
 struct Resolver<'a> {

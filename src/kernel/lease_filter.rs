@@ -176,9 +176,11 @@ impl LeaseFilter {
         let addresses = AddressMap::new(addresses, &globals)
             .map_err(Error::new("read the leases of the previous process"))?;
         // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
-        let served = addresses.slots().unwrap_or_default().into_iter().filter(|(_, slot)| *slot == NO_LEASE);
+        let slots = addresses.slots().unwrap_or_default();
+        let unleased = slots.into_iter().filter(|(_, slot)| *slot == NO_LEASE);
         let served =
-            Served { addresses: served.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
+            Served { addresses: unleased.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
+
         Ok(Self {
             leases: Leases {
                 times: bpf::share(&leases).map_err(Error::new("map the memory of a BPF map"))?,
@@ -249,11 +251,15 @@ impl LeaseFilter {
         }
         let inserted = self.addresses.insert(address, lease.slot);
         inserted.map_err(Error::new("add an address to the leases"))?;
-        if self.leased.insert(address, link.index).is_none() {
+        let is_new = self.leased.insert(address, link.index).is_none();
+        if is_new {
             self.set_forwarder(address, NOBODY)?;
         }
         // Remove the address if the filter cannot be attached, or a later process would believe that the kernel enforces this lease.
-        self.attachments.attach(link.index).inspect_err(|_| self.remove(address))?;
+        if let Err(error) = self.attachments.attach(link.index) {
+            self.remove(address);
+            return Err(error);
+        }
         let further = if address.is_ipv4() { self.attach_answering(link.index) } else { Ok(()) };
         self.attachments.check(link.index).and(further)
     }
@@ -284,14 +290,16 @@ impl LeaseFilter {
     /// Removes the lease filters from the interface with this index, also those of an earlier process, unless an address needs them.
     pub fn detach_unused(&mut self, interface: u32) {
         let has_lease = |index| self.leased.values().any(|leased| *leased == index);
+        let answers_for_lease =
+            |further: &Answering| further.interface == interface && has_lease(further.for_interface);
         let is_needed = self.served.interfaces.contains(&interface)
             || has_lease(interface)
-            || self
-                .answering
-                .iter()
-                .any(|further| further.interface == interface && has_lease(further.for_interface))
-            || self.prepared.contains(&interface) && self.attachments.wants_tcx(interface);
-        if !is_needed && let Err(error) = self.attachments.detach(interface) {
+            || self.answering.iter().any(answers_for_lease)
+            || (self.prepared.contains(&interface) && self.attachments.wants_tcx(interface));
+        if is_needed {
+            return;
+        }
+        if let Err(error) = self.attachments.detach(interface) {
             tracing::warn!(error = error_text(&error), "a filter stays on interface {interface}");
         }
     }

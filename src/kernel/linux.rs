@@ -71,7 +71,9 @@ pub enum OpenError {
 
 impl Linux {
     pub fn open() -> Result<Self, OpenError> {
-        let (table, notices, wakeups) = (TableCache::open()?, NetlinkMonitor::open()?, Wakeups::new()?);
+        let table = TableCache::open()?;
+        let notices = NetlinkMonitor::open()?;
+        let wakeups = Wakeups::new()?;
         wakeups.add(&notices);
         Ok(Self {
             table,
@@ -118,10 +120,12 @@ impl Linux {
     fn read_addresses(&mut self) -> Result<(), KernelError> {
         let KernelState { links, addresses, secondary, .. } =
             self.addresses.read().map_err(KernelError::new)?;
-        let known = &*self.state;
-        if links != known.links || addresses != known.addresses || secondary != known.secondary {
+        let cached = &*self.state;
+        if links != cached.links || addresses != cached.addresses || secondary != cached.secondary {
             let state = Arc::make_mut(&mut self.state);
-            (state.links, state.addresses, state.secondary) = (links, addresses, secondary);
+            state.links = links;
+            state.addresses = addresses;
+            state.secondary = secondary;
         }
         Ok(())
     }
@@ -130,17 +134,22 @@ impl Linux {
         self.sysctl_files = None;
         let mut values = BTreeMap::new();
         let has_timeouts = self.observed_sysctls.iter().any(Sysctl::is_timeout);
-        let timeouts =
-            has_timeouts.then(|| self.table.ipvs.timeouts()).transpose().map_err(KernelError::new)?;
+        let mut timeouts = if has_timeouts {
+            self.table.ipvs.timeouts().map_err(KernelError::new)?
+        } else {
+            Timeouts::default()
+        };
         for sysctl in &self.observed_sysctls {
-            let value = match sysctl.field_of(&mut timeouts.unwrap_or_default()) {
+            let value = match sysctl.field_of(&mut timeouts) {
                 Some(seconds) => Some((*seconds).into()),
                 None => self.sysctls.read(sysctl).map_err(KernelError::new)?,
             };
             if value == Some(false.into()) {
                 values.extend(self.sysctls.lost_by(sysctl));
             }
-            values.extend(value.map(|value| (sysctl.clone(), value)));
+            if let Some(value) = value {
+                values.insert(sysctl.clone(), value);
+            }
         }
         if values != self.state.sysctls {
             Arc::make_mut(&mut self.state).sysctls = values;
@@ -181,7 +190,9 @@ impl Linux {
             KernelChange::Advertise(address) => self.advertise(*address).map_err(KernelError::new),
             KernelChange::Withdraw(address) => self.withdraw(*address).map_err(KernelError::new),
         };
-        failures.extend(result.err().map(Failure::Refused));
+        if let Err(error) = result {
+            failures.push(Failure::Refused(error));
+        }
         Ok(())
     }
 
@@ -250,7 +261,10 @@ impl Kernel for Linux {
         let mut failures = Vec::new();
         let changed = self.change_table(&trigger, &mut failures);
         self.write_sysctl(&Sysctl::ExpireNodestConn, &before)?;
-        failures.into_iter().next().map_or(changed, |(Failure::Raced(it) | Failure::Refused(it))| Err(it))
+        match failures.into_iter().next() {
+            Some(Failure::Raced(error) | Failure::Refused(error)) => Err(error),
+            None => changed,
+        }
     }
 
     fn flush_time(&mut self, deleted: u32) -> Result<Duration, KernelError> {
@@ -282,18 +296,23 @@ impl Kernel for Linux {
             self.routes_changed = false;
             Arc::make_mut(&mut self.state).routes += 1;
         }
-        if !self.sysctl_files.as_ref().is_some_and(|files| files.iter().all(WatchedFile::is_unchanged)) {
+
+        let are_sysctls_unchanged =
+            self.sysctl_files.as_ref().is_some_and(|files| files.iter().all(WatchedFile::is_unchanged));
+        if !are_sysctls_unchanged {
             // An IPVS timeout has no file to watch, so it is read at each poll.
             let files = self.observed_sysctls.iter().map(|sysctl| self.sysctls.watch(sysctl)).collect();
             self.read_sysctls()?;
             self.sysctl_files = files;
         }
+
         let has_changed = before != self.state;
         if !has_changed {
             // Reading the IPVS table has cloned the `KernelState`. Drop the equal clone, so that one copy is shared with the director.
             self.state = before;
         }
-        Ok(self.table.take_hidden_drift() || has_changed)
+        let may_hide_drift = self.table.take_hidden_drift();
+        Ok(may_hide_drift || has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {
@@ -349,8 +368,11 @@ impl Kernel for Linux {
 
     fn load(&mut self, service: ServiceId, destination: Endpoint) -> Result<DestinationLoad, KernelError> {
         let listing = self.table.ipvs.list_service(service).map_err(KernelError::new)?;
-        let mut destinations = listing.iter().flat_map(|it| &it.destinations);
-        Ok(destinations.find(|it| it.endpoint == destination).map(DestinationLoad::new).unwrap_or_default())
+        let mut destinations = listing.iter().flat_map(|service| &service.destinations);
+        Ok(destinations
+            .find(|server| server.endpoint == destination)
+            .map(DestinationLoad::new)
+            .unwrap_or_default())
     }
 
     fn timeouts(&mut self) -> Option<Timeouts> {

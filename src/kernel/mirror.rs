@@ -73,7 +73,7 @@ impl MirrorHandle {
 
     fn send(&self, request: Request) {
         if let Some(requests) = &self.0 {
-            drop(requests.send(request));
+            let _ = requests.send(request);
         }
     }
 }

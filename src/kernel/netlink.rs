@@ -63,7 +63,8 @@ impl NetlinkClient {
                 bodies.push(body);
                 ControlFlow::Continue(())
             };
-            if !self.exchange(kind, flags, body, &mut add)? {
+            let is_interrupted = self.exchange(kind, flags, body, &mut add)?;
+            if !is_interrupted {
                 return Ok(bodies);
             }
         }
@@ -89,6 +90,14 @@ impl NetlinkClient {
         self.exchange(kind, NLM_F_DUMP, body, handle).map(drop)
     }
 
+    /// Takes the socket, or opens a new one. The caller puts it back after a complete answer.
+    fn take_socket(&mut self) -> io::Result<Socket> {
+        match self.socket.take() {
+            Some(socket) => Ok(socket),
+            None => connect(self.protocol, self.strict),
+        }
+    }
+
     /// Sends a netlink request, and passes the bodies of the answer to `handle`. Returns whether a concurrent change interrupted the dump.
     fn exchange(
         &mut self,
@@ -97,18 +106,22 @@ impl NetlinkClient {
         body: &[u8],
         handle: &mut impl FnMut(Vec<u8>) -> ControlFlow<()>,
     ) -> io::Result<bool> {
-        let socket = self.socket.take().map_or_else(|| connect(self.protocol, self.strict), Ok)?;
+        let socket = self.take_socket()?;
         self.sequence = self.sequence.wrapping_add(1);
         let mut message = Vec::new();
         write(&mut message, kind, flags | NLM_F_ACK, self.sequence, body)?;
         send(&socket, &message)?;
+
         let mut answer = Answer::new(kind, self.sequence);
         let mut complete = false;
         receive(&socket, &mut self.buffer, TIMEOUT, |datagram| {
             complete = answer.take(datagram)?;
-            Ok(answer.bodies.drain(..).try_for_each(&mut *handle).is_break() || complete)
+            let handled = answer.bodies.drain(..).try_for_each(&mut *handle);
+            Ok(handled.is_break() || complete)
         })?;
-        self.socket = Some(socket).filter(|_| complete);
+        if complete {
+            self.socket = Some(socket);
+        }
         Ok(answer.interrupted)
     }
 
@@ -122,7 +135,7 @@ impl NetlinkClient {
     ) -> io::Result<Vec<io::Result<Vec<u8>>>> {
         let mut outcomes = Vec::with_capacity(bodies.len());
         for batch in bodies.chunks(BATCH) {
-            let socket = self.socket.take().map_or_else(|| connect(self.protocol, self.strict), Ok)?;
+            let socket = self.take_socket()?;
             let first = self.sequence.wrapping_add(1);
             let mut messages = Vec::new();
             for body in batch {
@@ -162,7 +175,8 @@ fn write(datagram: &mut Vec<u8>, kind: u16, flags: u16, sequence: u32, body: &[u
 
     let start = datagram.len();
     datagram.resize(start + header.buffer_len(), 0);
-    header.emit(datagram.split_at_mut(start).1);
+    let (_, header_bytes) = datagram.split_at_mut(start);
+    header.emit(header_bytes);
     datagram.extend_from_slice(body);
     datagram.resize(start + length.next_multiple_of(NLMSG_ALIGNTO.into()), 0);
     Ok(())
@@ -186,8 +200,13 @@ fn receive(
     let mut deadline = Instant::now() + silence;
     while Instant::now() < deadline {
         match datagram(socket, buffer) {
-            Ok(Some(datagram)) if take(datagram)? => return Ok(()),
-            Ok(Some(_)) => deadline = Instant::now() + silence,
+            Ok(Some(datagram)) => {
+                let is_complete = take(datagram)?;
+                if is_complete {
+                    return Ok(());
+                }
+                deadline = Instant::now() + silence;
+            }
             Ok(None) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

@@ -20,14 +20,20 @@ impl Overload {
     pub(super) fn next(self, now: Instant, thresholds: Thresholds, before: u64, connections: u64) -> Self {
         let upper = thresholds.upper();
         let lower = match thresholds.lower() {
+            // Without a lower threshold, the kernel uses three quarters of the upper one.
             0 => (3 * u64::from(upper)).div_ceil(4),
             lower => lower.into(),
         };
+        if upper == 0 || connections < lower {
+            return Self::No;
+        }
+
         let is_full = connections >= upper.into();
         match self {
-            _ if upper == 0 || connections < lower => Self::No,
             // A higher upper threshold clears the kernel's flag. Further connections suggest that it was cleared between two readings.
-            Self::Reached { upper: former, since } if is_full || upper <= former && connections <= before => {
+            Self::Reached { upper: former, since }
+                if is_full || (upper <= former && connections <= before) =>
+            {
                 Self::Reached { upper, since }
             }
             _ if is_full => Self::Reached { upper, since: now },

@@ -38,7 +38,9 @@ impl HostRoute {
     /// Removes lvsd's route to this address, if there is one.
     pub(crate) fn remove(to: IpAddr) {
         let body = rtnetlink::host_route_body(to, None);
-        drop(NetlinkClient::open(NETLINK_ROUTE).and_then(|mut it| it.request(libc::RTM_DELROUTE, 0, &body)));
+        if let Ok(mut netlink) = NetlinkClient::open(NETLINK_ROUTE) {
+            let _ = netlink.request(libc::RTM_DELROUTE, 0, &body);
+        }
     }
 }
 

@@ -149,13 +149,13 @@ pub(super) fn parse_address(body: &[u8]) -> io::Result<Option<AddressEntry>> {
     let attributes = after(&header, body);
     let peer = attribute(attributes, libc::IFA_ADDRESS, parse_ip)?;
     let local = attribute(attributes, libc::IFA_LOCAL, parse_ip)?.or(peer);
-    let Some((local, peer)) = local.zip(peer.or(local)) else {
+    let Some(local) = local else {
         return Err(malformed("an address without its address"));
     };
     let flags =
         attribute(attributes, libc::IFA_FLAGS, parse_u32)?.unwrap_or_else(|| header.flags.bits().into());
     let net = IpNet::new(local, header.prefix_len).map_err(malformed)?;
-    let network = IpNet::new(peer, header.prefix_len).map_err(malformed)?.trunc();
+    let network = IpNet::new(peer.unwrap_or(local), header.prefix_len).map_err(malformed)?.trunc();
     Ok(Some(AddressEntry {
         interface: header.index,
         net,
@@ -182,7 +182,8 @@ pub(super) fn address_body(interface: u32, address: IpNet, lifetime: u32) -> Vec
     message.attributes = vec![AddressAttribute::Local(ip), AddressAttribute::Address(ip)];
     let mut lifetimes = CacheInfo::default();
     // The kernel uses the latest IPv6 address as source of its own connections, unless it is deprecated.
-    (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (if ip.is_ipv4() { lifetime } else { 0 }, lifetime);
+    lifetimes.ifa_preferred = if ip.is_ipv4() { lifetime } else { 0 };
+    lifetimes.ifa_valid = lifetime;
     message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
     bytes(&message)
 }
@@ -204,7 +205,7 @@ pub(super) fn parse_link(body: &[u8]) -> io::Result<Option<(Interface, Link)>> {
     let mac = attribute(attributes, libc::IFLA_ADDRESS, |mac| Ok(mac.try_into().ok()))?.flatten();
     let link = Link {
         index: header.index,
-        mac: mac.filter(|_| header.link_layer_type == LinkLayerType::Ether),
+        mac: if header.link_layer_type == LinkLayerType::Ether { mac } else { None },
         up: header.flags.contains(LinkFlags::Up),
         carrier: header.flags.contains(LinkFlags::LowerUp),
         loopback: header.flags.contains(LinkFlags::Loopback),
@@ -329,7 +330,8 @@ pub(super) fn route_from_body(to: IpAddr, from: IpAddr) -> Vec<u8> {
     let mut message = RouteMessage::default();
     let length = IpNet::from(to).prefix_len();
     message.header.address_family = family(to);
-    (message.header.destination_prefix_length, message.header.source_prefix_length) = (length, length);
+    message.header.destination_prefix_length = length;
+    message.header.source_prefix_length = length;
     message.attributes = vec![RouteAttribute::Destination(to.into()), RouteAttribute::Source(from.into())];
     bytes(&message)
 }
@@ -434,7 +436,7 @@ pub(super) fn is_multipath(body: &[u8]) -> bool {
     let Ok(header) = RouteHeader::parse(body) else { return false };
     let has = |kind| matches!(attribute(after(&header, body), kind, |_| Ok(())), Ok(Some(())));
     // With `net.ipv4.nexthop_compat_mode=0`, the kernel lists only the identifier of the next hops.
-    has(libc::RTA_MULTIPATH) || has(RTA_NH_ID) && !has(libc::RTA_OIF)
+    has(libc::RTA_MULTIPATH) || (has(RTA_NH_ID) && !has(libc::RTA_OIF))
 }
 
 pub(super) fn family(address: IpAddr) -> AddressFamily {

@@ -37,7 +37,7 @@ pub fn advance_handshakes(connections: impl Iterator<Item = (SocketAddr, SocketA
         };
         if let Some(packet) = invalid_acknowledgement(client, service) {
             // A firewall can drop the segment with an error, but only after IPVS has seen it.
-            drop(socket.send_to(&packet, &route.into()));
+            let _ = socket.send_to(&packet, &route.into());
         }
     }
     Ok(())

@@ -162,10 +162,13 @@ impl KernelState {
     #[must_use]
     pub fn owns(&self, config: &Config, address: IpAddr) -> bool {
         let vip = config.vips.iter().find(|vip| vip.addresses.iter().any(|net| net.addr() == address));
-        let interface = vip.filter(|_| config.cluster.is_some()).map(|vip| &vip.interface);
-        self.addresses
-            .iter()
-            .any(|own| own.net.addr() == address && interface.is_none_or(|it| *it == own.interface))
+        match vip {
+            Some(vip) if config.cluster.is_some() => self
+                .addresses
+                .iter()
+                .any(|local| local.net.addr() == address && local.interface == vip.interface),
+            _ => self.is_local(address),
+        }
     }
 
     /// Whether the address belongs to a VIP that this director does not own, so that its connections are only copies.
@@ -186,14 +189,15 @@ impl KernelState {
     #[must_use]
     pub fn misplaced(&self, vips: &BTreeSet<InterfaceAddress>) -> BTreeSet<InterfaceAddress> {
         let network = |address: &InterfaceAddress| (address.interface.clone(), address.net.trunc());
-        let own = self.secondary.iter().filter(|address| !vips.contains(address));
-        let own: BTreeSet<_> = own.map(network).collect();
-        if own.is_empty() {
+        let own_secondaries = self.secondary.iter().filter(|address| !vips.contains(address));
+        let own_networks: BTreeSet<_> = own_secondaries.map(network).collect();
+        if own_networks.is_empty() {
             return BTreeSet::new();
         }
         let present: Vec<_> = vips.iter().filter(|vip| self.addresses.contains(vip)).collect();
-        let first = present.iter().filter(|vip| !self.secondary.contains(vip));
-        let affected: BTreeSet<_> = first.map(|vip| network(vip)).filter(|it| own.contains(it)).collect();
+        let primaries = present.iter().filter(|vip| !self.secondary.contains(vip));
+        let affected: BTreeSet<_> =
+            primaries.map(|vip| network(vip)).filter(|network| own_networks.contains(network)).collect();
         present.into_iter().filter(|vip| affected.contains(&network(vip))).cloned().collect()
     }
 
@@ -226,8 +230,12 @@ impl KernelState {
             connections: _,
             unknown: _,
         } = self;
-        (links, addresses, secondary) == (&other.links, &other.addresses, &other.secondary)
-            && (local_routes, routes, sysctls) == (&other.local_routes, &other.routes, &other.sysctls)
+        *links == other.links
+            && *addresses == other.addresses
+            && *secondary == other.secondary
+            && *local_routes == other.local_routes
+            && *routes == other.routes
+            && *sysctls == other.sysctls
     }
 
     pub fn set_listing(&mut self, listing: &Listing) {
@@ -267,7 +275,7 @@ impl KernelState {
     /// The destinations of an IPVS service, oldest first.
     pub fn by_age(&self, id: ServiceId) -> impl Iterator<Item = &Endpoint> {
         let order = self.orders.get(&id);
-        let table = self.table.get(&id).filter(|_| order.is_none());
+        let table = if order.is_none() { self.table.get(&id) } else { None };
         let sorted = table.into_iter().flat_map(|service| service.destinations.keys());
         order.into_iter().flatten().chain(sorted)
     }

@@ -233,19 +233,22 @@ impl FromStr for Sysctl {
     fn from_str(text: &str) -> Result<Self, Error> {
         let name = text.split_once(".conf.").and_then(|(_, rest)| rest.split('.').next());
         let interface = name.and_then(|name| Interface::new(&name.replace('/', ".")));
-        let of_interface = interface.map(|it| {
-            [
+        let mut candidates: Vec<Self> = Self::iter().collect();
+        if let Some(interface) = interface {
+            let variants = [
                 Self::SendRedirects,
                 Self::AcceptLocal,
                 Self::RpFilter,
                 Self::AcceptRa,
                 Self::Ipv4Forwarding,
                 Self::Ipv6Forwarding,
-            ]
-            .map(|new| new(it.clone()))
-        });
-        let mut known = Self::iter().chain(of_interface.into_iter().flatten());
-        known.find(|sysctl| sysctl.to_string() == text).ok_or_else(|| Error::Unknown(text.to_owned()))
+            ];
+            candidates.extend(variants.map(|variant| variant(interface.clone())));
+        }
+        candidates
+            .into_iter()
+            .find(|sysctl| sysctl.to_string() == text)
+            .ok_or_else(|| Error::Unknown(text.to_owned()))
     }
 }
 

@@ -109,9 +109,9 @@ impl TableCache {
             Arc::make_mut(state).set_service(id, observed.as_ref());
             let counters = Arc::make_mut(&mut self.counters);
             let before = counters.remove(&id);
-            counters.extend(
-                observed.as_ref().map(|it| (id, ServiceCounters::new(Instant::now(), it, before.as_ref()))),
-            );
+            if let Some(listing) = &observed {
+                counters.insert(id, ServiceCounters::new(Instant::now(), listing, before.as_ref()));
+            }
             if let Some(read) = &mut self.read_during_poll {
                 read.insert(id);
             }
@@ -126,16 +126,20 @@ impl TableCache {
         ops: &[Op],
         on_refusal: impl FnMut(ipvs::Failure),
     ) -> Result<(), KernelError> {
-        let was_valid = mem::take(&mut self.is_valid);
+        // The cache stays invalid if an error ends this function early.
+        let was_valid = self.is_valid;
+        self.is_valid = false;
         let start = Instant::now();
         let refused = self.ipvs.apply(ops).map_err(KernelError::new)?;
         tracing::debug!(ops = ops.len(), elapsed = ?start.elapsed(), "changed the table");
         refused.into_iter().for_each(on_refusal);
+
         let affected: BTreeSet<ServiceId> = ops.iter().map(Op::service).collect();
-        // Only a listing can read a service that lvsd cannot represent.
-        self.is_valid = was_valid
-            && affected.len() <= SINGLE_READS.max(state.table.len() / 2)
-            && self.read_services(state, affected).is_ok();
+        let are_few = affected.len() <= SINGLE_READS.max(state.table.len() / 2);
+        if was_valid && are_few {
+            // This fails for a service that lvsd cannot represent, which only a listing can read.
+            self.is_valid = self.read_services(state, affected).is_ok();
+        }
         self.may_hide_drift |= !self.is_valid;
         self.read_if_invalid(state)
     }
@@ -143,20 +147,24 @@ impl TableCache {
     /// Prepares a poll, unless kprobes prove that the cache is current, or the last poll needs a longer pause.
     pub(super) fn begin_poll(&mut self, state: &KernelState, wakeups: &Wakeups) -> Option<TablePoll> {
         self.detector.get_or_insert_with(|| ChangeDetector::open(wakeups));
-        let (cached, counted) = (self.cached_version(state), self.counted_version());
-        if cached.is_some() && cached == counted || Instant::now() < self.next_poll {
+        let cached = self.cached_version(state);
+        let counted = self.counted_version();
+        let is_current = cached.is_some() && cached == counted;
+        if is_current || Instant::now() < self.next_poll {
             return None;
         }
         self.watch_traffic(state);
         self.read_during_poll = Some(BTreeSet::new());
-        let (ipvs, writes) = (Arc::clone(&self.poll_ipvs), self.ipvs.writes());
+        let ipvs = Arc::clone(&self.poll_ipvs);
+        let writes = self.ipvs.writes();
         Some(TablePoll { ipvs, cached, counted, writes, text_time: Duration::ZERO, result: Ok(None) })
     }
 
     /// Whether another program has changed the table while the poll listed it. The text cannot tell that if lvsd has changed it too.
     pub(super) fn has_raced(&mut self, poll: &TablePoll) -> bool {
         let has_text_changed = matches!(&poll.result, Ok(Some(dump)) if dump.has_text_changed);
-        has_text_changed && poll.writes == self.ipvs.writes() || poll.counted != self.counted_version()
+        let has_own_writes = poll.writes != self.ipvs.writes();
+        (has_text_changed && !has_own_writes) || poll.counted != self.counted_version()
     }
 
     /// Caches what a poll has listed.
@@ -167,11 +175,15 @@ impl TableCache {
     ) -> Result<(), KernelError> {
         let pause = (poll.text_time * TEXT_PAUSE_FACTOR).min(MAX_TEXT_PAUSE).max(poll.text_time);
         self.next_poll = Instant::now() + pause;
-        let newer = self.read_during_poll.take();
+        let newer_services = self.read_during_poll.take();
         self.is_valid &= poll.result.is_ok();
-        if let Some((dump, newer)) = poll.result?.zip(newer).filter(|_| self.is_valid) {
+        let dump = poll.result?;
+        if self.is_valid
+            && let Some(dump) = dump
+            && let Some(newer_services) = newer_services
+        {
             self.store(state, &dump);
-            self.is_valid = self.read_services(state, newer).is_ok();
+            self.is_valid = self.read_services(state, newer_services).is_ok();
         }
         self.read_if_invalid(state)
     }
@@ -182,7 +194,8 @@ impl TableCache {
     }
 
     fn list(&mut self, state: &mut Arc<KernelState>) -> Result<(), KernelError> {
-        (self.is_valid, self.read_during_poll) = (false, None);
+        self.is_valid = false;
+        self.read_during_poll = None;
         self.watch_traffic(state);
         let version = self.counted_version();
         let mut dump = Dump::read(&mut self.ipvs, version)?;
@@ -203,7 +216,9 @@ impl TableCache {
         Arc::make_mut(state).set_listing(&dump.listing);
         let services = dump.listing.services.iter();
         let counters = services
-            .map(|it| (it.id, ServiceCounters::new(dump.start, it, self.counters.get(&it.id))))
+            .map(|service| {
+                (service.id, ServiceCounters::new(dump.start, service, self.counters.get(&service.id)))
+            })
             .collect();
         // Keep the `Arc` if the counters are unchanged, so that the director can recognise them by pointer equality.
         if *self.counters != counters {
@@ -225,7 +240,7 @@ impl TableCache {
             self.counters_at = now;
             self.next_audit = self.audit_deadline.min(now + self.audit_interval);
         }
-        self.version.filter(|_| self.is_valid && now < self.next_audit)
+        if self.is_valid && now < self.next_audit { self.version } else { None }
     }
 
     /// The table's current version. `None` without kprobes.
@@ -236,13 +251,15 @@ impl TableCache {
     fn watch_traffic(&mut self, state: &KernelState) {
         let may_be_idle =
             self.has_kprobes() && state.connections.is_empty() && Instant::now() >= self.syncs_until;
-        self.traffic = may_be_idle.then(|| WatchedFile::open(TRAFFIC)).flatten();
+        self.traffic = if may_be_idle { WatchedFile::open(TRAFFIC) } else { None };
     }
 
     /// Whether the counters cannot have changed. Absence of traffic is not enough: connections expire without a packet, and a
     /// synchronisation daemon adds connections without one.
     fn is_idle(&mut self, state: &KernelState) -> bool {
-        if !(state.connections.is_empty() && self.traffic.as_ref().is_some_and(WatchedFile::is_unchanged)) {
+        let is_quiet =
+            state.connections.is_empty() && self.traffic.as_ref().is_some_and(WatchedFile::is_unchanged);
+        if !is_quiet {
             return false;
         }
         let is_idle = self.ipvs.daemons().is_ok_and(|daemons| daemons.is_empty());

@@ -36,18 +36,31 @@ pub(crate) fn send_all(kinds: &[Tickle], connections: &[Established], former: &B
                     thread::sleep(reserve_batch());
                 }
                 attempts += 1;
-                let mut results = kinds.iter().map(|kind| send(*kind, socket, connection));
-                match results
-                    .find(|result| !result.as_ref().is_err_and(|error| error.raw_os_error() == Some(EPERM)))
-                {
+                match send_first_permitted(kinds, socket, connection) {
+                    Some(Ok(_)) => {}
                     Some(Err(error)) if is_buffer_full(&error) => return false,
-                    result => is_complete &= matches!(result, Some(Ok(_))),
+                    Some(Err(_)) | None => is_complete = false,
                 }
             }
             Err(error) => is_complete &= is_standby(error, vip, former),
         }
     }
     is_complete
+}
+
+/// Returns `None` if this machine's firewall refuses all `kinds`.
+fn send_first_permitted(
+    kinds: &[Tickle],
+    socket: &Socket,
+    connection: &Established,
+) -> Option<io::Result<usize>> {
+    for kind in kinds {
+        match send(*kind, socket, connection) {
+            Err(error) if error.raw_os_error() == Some(EPERM) => {}
+            result => return Some(result),
+        }
+    }
+    None
 }
 
 /// Binding a socket succeeds only on the director that has the VIP. If the VIP has just left, its next owner may tell nobody.

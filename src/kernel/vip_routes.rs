@@ -60,17 +60,20 @@ pub(super) fn list(state: &KernelState) -> io::Result<BTreeSet<RoutingEntry>> {
     // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
     let mut requests = NetlinkClient::open_strict(NETLINK_ROUTE)?;
     let mut entries = BTreeSet::new();
-    for all in [true, false].map(all_addresses) {
-        let any = RouteHeader { address_family: family(all.addr()), ..RouteHeader::default() };
-        let own = RouteHeader { protocol: RouteProtocol::Other(PROTOCOL), ..any.clone() };
-        for body in dump(&mut requests, libc::RTM_GETROUTE, &bytes(&own))? {
-            if RouteHeader::parse(&body).is_ok_and(|header| header.protocol == own.protocol) {
-                entries.extend(parse_route(&body, all, state).map(RoutingEntry::Route));
+    for is_ipv4 in [true, false] {
+        let whole_family = all_addresses(is_ipv4);
+        let family_filter =
+            RouteHeader { address_family: family(whole_family.addr()), ..RouteHeader::default() };
+        let protocol_filter =
+            RouteHeader { protocol: RouteProtocol::Other(PROTOCOL), ..family_filter.clone() };
+        for body in dump(&mut requests, libc::RTM_GETROUTE, &bytes(&protocol_filter))? {
+            if RouteHeader::parse(&body).is_ok_and(|header| header.protocol == protocol_filter.protocol) {
+                entries.extend(parse_route(&body, whole_family, state).map(RoutingEntry::Route));
             }
         }
         // The header of a rule has the same layout as that of a route.
-        for body in dump(&mut requests, libc::RTM_GETRULE, &bytes(&any))? {
-            entries.extend(parse_own_rule(&body, all).map(RoutingEntry::Rule));
+        for body in dump(&mut requests, libc::RTM_GETRULE, &bytes(&family_filter))? {
+            entries.extend(parse_own_rule(&body, whole_family).map(RoutingEntry::Rule));
         }
     }
     Ok(entries)

@@ -13,7 +13,8 @@ pub(super) struct WatchedFile {
 
 impl WatchedFile {
     pub(super) fn open(path: impl AsRef<Path>) -> Option<Self> {
-        let (mut file, mut content) = (File::open(path).ok()?, Vec::new());
+        let mut file = File::open(path).ok()?;
+        let mut content = Vec::new();
         file.read_to_end(&mut content).ok()?;
         Some(Self { file, content })
     }

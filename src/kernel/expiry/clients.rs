@@ -46,16 +46,19 @@ impl Clients {
         let found = Pending::start("expiry", MIRROR_TIMEOUT, move || mirror.find(request)).wait();
         let Found { connections: mut mirrored, mut is_complete } = found.unwrap_or_default();
         let is_mirrored = is_complete;
+
         let mut listed = BTreeSet::new();
         if !is_complete {
             mirrored.sort_unstable();
             is_complete = connection_table::search(must_end, |entry| {
                 let connection = endpoints(entry);
-                entry.kind == "TCP"
-                    && entry.state == "ESTABLISHED"
-                    && (wanted.by_address(&connection) || wanted.by_mark(&connection))
-                    && mirrored.binary_search(&connection).is_err()
-                    && listed.insert(connection)
+                let is_established = entry.kind == "TCP" && entry.state == "ESTABLISHED";
+                let is_wanted =
+                    is_established && (wanted.by_address(&connection) || wanted.by_mark(&connection));
+                if !is_wanted || mirrored.binary_search(&connection).is_ok() {
+                    return false;
+                }
+                listed.insert(connection)
             });
         }
         let addresses = state.addresses.iter().map(|address| address.net.addr()).collect();
@@ -79,13 +82,17 @@ impl Clients {
     pub(crate) fn reset(mut self, state: &KernelState) -> bool {
         let mut doubtful = self.take_doubtful(state);
         self.mirrored.extend(self.listed);
-        let mut is_complete = tell(&self.mirrored, state, &self.addresses) && self.is_complete;
+        let are_told = tell(&self.mirrored, state, &self.addresses);
+        let mut is_complete = are_told && self.is_complete;
         // A connection that still exists must not even get a tickle ACK. With NAT, conntrack gives the segment another port, and the
         // client's reset then closes the connection in IPVS.
         if !doubtful.is_empty() {
-            let is_known = connection_table::search(|| false, |entry| doubtful.remove(&endpoints(entry)));
+            let has_seen_all = connection_table::search(|| false, |entry| doubtful.remove(&endpoints(entry)));
+            if !has_seen_all {
+                return false;
+            }
             let ended: Vec<_> = doubtful.into_iter().collect();
-            is_complete &= is_known && tell(&ended, state, &self.addresses);
+            is_complete &= tell(&ended, state, &self.addresses);
         }
         is_complete
     }
@@ -100,17 +107,20 @@ impl Clients {
         let kept =
             services.flat_map(|(id, entry)| entry.destinations.keys().map(move |endpoint| (*id, *endpoint)));
         let kept = Selector::new(kept);
-        let mut doubtful = BTreeSet::new();
-        let mut has_ended = |connection: &Established, may_be_kept: bool| {
-            let is_doubtful = may_be_kept && !deleted.by_port(connection);
-            doubtful.extend(is_doubtful.then_some(*connection));
-            !is_doubtful
+
+        let is_doubtful = |connection: &Established, may_have_kept_mark: bool| {
+            let may_be_kept = kept.by_address(connection) || (may_have_kept_mark && kept.by_mark(connection));
+            may_be_kept && !deleted.by_port(connection)
         };
-        self.mirrored.retain(|connection| {
-            has_ended(connection, kept.by_address(connection) || (has_returned && kept.by_mark(connection)))
-        });
+        let mut doubtful: BTreeSet<_> =
+            self.mirrored.extract_if(.., |connection| is_doubtful(connection, has_returned)).collect();
         self.listed.retain(|connection| {
-            has_ended(connection, kept.by_address(connection) || kept.by_mark(connection))
+            // Unlike the mirror, a listing does not show the mark of a connection.
+            if is_doubtful(connection, true) {
+                doubtful.insert(*connection);
+                return false;
+            }
+            true
         });
         doubtful
     }
@@ -165,13 +175,14 @@ fn tell(connections: &[Established], state: &KernelState, addresses: &BTreeSet<I
 
 /// Without an entry in IPVS, packets for a VIP go to this machine's own server. So the clients of that server would stay connected.
 fn reset_local_node(connections: &[Established], state: &KernelState) -> bool {
-    let own = state.own_addresses();
+    let own_addresses = state.own_addresses();
     let loopback = state.loopback();
     // A director that has the VIP only on `lo` has deleted mere copies, and the VIP's owner may still forward these connections.
     let owned = state.addresses.iter().filter(|address| Some(&address.interface) != loopback);
     let owned: BTreeSet<_> = owned.map(|address| address.net.addr()).collect();
     let local = connections.iter().filter(|connection| {
-        own.contains(&connection.realserver.address()) && owned.contains(&connection.virtual_.address())
+        own_addresses.contains(&connection.realserver.address())
+            && owned.contains(&connection.virtual_.address())
     });
     let local: Vec<_> = local.map(|connection| (connection.client, connection.virtual_)).collect();
     if !local.is_empty()

@@ -36,9 +36,9 @@ impl LeaseFilter {
     }
 
     /// Attaches the filter to all interfaces that answer for this one, and returns the first error.
-    pub(super) fn attach_answering(&mut self, own: u32) -> Result<(), Error> {
+    pub(super) fn attach_answering(&mut self, vip_interface: u32) -> Result<(), Error> {
         let mut first_error = None;
-        for further in self.answering.iter().filter(|further| further.for_interface == own) {
+        for further in self.answering.iter().filter(|further| further.for_interface == vip_interface) {
             let interface = further.interface;
             let result = self.attachments.attach(interface).and_then(|()| match further.parent_mac {
                 // A parent lets requests pass, and needs the filter for its replies.

@@ -85,9 +85,10 @@ impl Attachments {
     /// Does the steps of [`attach`](Self::attach) that wait for a grace period of RCU. `attach` repeats failed steps, and reports the error.
     pub(super) fn prepare(&mut self, interface: u32) {
         if self.wants_tcx(interface) {
-            drop(self.attach(interface));
-        } else if self.has_qdisc.insert(interface) {
-            drop(self.tc.hooks(interface));
+            let _ = self.attach(interface);
+        } else if !self.has_qdisc.contains(&interface) {
+            self.has_qdisc.insert(interface);
+            let _ = self.tc.hooks(interface);
         }
     }
 
@@ -123,7 +124,9 @@ impl Attachments {
         let hooks = self.tc.hooks(interface)?;
         for (hook, program) in &self.programs {
             // Each change causes a notification, and so another attempt. A failed attempt must therefore change nothing twice.
-            if hooks.contains(hook) && self.tc.attached(interface, *hook).ok().flatten() != Some(program.id) {
+            let is_missing =
+                hooks.contains(hook) && self.tc.attached(interface, *hook).ok().flatten() != Some(program.id);
+            if is_missing {
                 match self.tc.attach(interface, *hook, program) {
                     Err(error) if *hook == Hook::Egress => {
                         self.bypasses.insert(interface, error.to_string());
@@ -142,7 +145,7 @@ impl Attachments {
 
     /// Fails if some packets of an interface do not pass the attached programs.
     pub(super) fn check(&self, interface: u32) -> Result<(), Error> {
-        if let Some(Attachment::Tc([_])) = self.attached.get(&interface) {
+        if let Some(Attachment::Tc([Hook::Ingress])) = self.attached.get(&interface) {
             let cause =
                 io::Error::other("the qdisc `ingress` of another program does not support it; use `clsact`");
             return Err(Error { operation: "attach the filter for packets that leave", cause });

@@ -40,14 +40,17 @@ impl LeaseFilter {
     /// Replaces the VIP addresses that this machine serves as a local node, which needs no lease.
     pub fn serve(&mut self, served: Served) -> Result<(), Error> {
         let former = std::mem::replace(&mut self.served, served.clone());
-        for address in former.addresses.keys().filter(|it| !served.addresses.contains_key(it)) {
+        for address in former.addresses.keys().filter(|address| !served.addresses.contains_key(address)) {
             // The removals fail only if the address is not in the BPF map.
             let _ = self.forwarders.remove(&key(*address));
             if !self.leased.contains_key(address) {
                 let _ = self.addresses.remove(*address);
             }
         }
-        former.interfaces.into_iter().for_each(|interface| self.detach_unused(interface));
+        for interface in former.interfaces {
+            self.detach_unused(interface);
+        }
+
         let new =
             served.addresses.iter().filter(|(address, index)| former.addresses.get(address) != Some(index));
         let mut results = Vec::new();
@@ -56,10 +59,13 @@ impl LeaseFilter {
                 results.push(self.set_forwarder(address, NOBODY));
             } else {
                 results.push(self.accept_from_all(address));
+                // For a served address, `remove` leaves an entry without a lease in the BPF map.
                 self.remove(address);
             }
         }
-        results.extend(served.interfaces.into_iter().map(|interface| self.attachments.attach(interface)));
+        for interface in served.interfaces {
+            results.push(self.attachments.attach(interface));
+        }
         results.into_iter().collect()
     }
 

@@ -27,7 +27,7 @@ pub(super) fn programs(interface: u32, hook: Hook) -> io::Result<Vec<u32>> {
 /// Whether a program other than lvsd's is at this hook.
 pub(super) fn has_foreign_program(interface: u32, hook: Hook) -> bool {
     let count = programs(interface, hook).unwrap_or_default().len();
-    count > 1 || count == 1 && !is_pinned(interface, hook)
+    count > 1 || (count == 1 && !is_pinned(interface, hook))
 }
 
 pub(super) fn has_pins(interface: u32) -> bool {
@@ -50,7 +50,9 @@ pub(super) fn attach(interface: u32, hook: Hook, program: &Program) -> io::Resul
     let link = Link::create(program, interface, attach_type(hook))?;
     let former = unpin(interface, hook)?;
     link.pin(&pin(interface, hook)?)?;
-    former.map_or(Ok(()), Link::detach)?;
+    if let Some(former) = former {
+        former.detach()?;
+    }
     Ok(Attached { hook, program: program.id, _link: link })
 }
 

@@ -45,13 +45,18 @@ impl Conflicts {
         let record = self.0.entry(conflict.address).or_default();
         record.shown = now..now.checked_add(conflict.hold_time).unwrap_or(now);
         if conflict.is_reported || record.reports == 0 {
-            (record.mac, record.reported_at, record.reports) = (conflict.mac, now, record.reports + 1);
+            record.mac = conflict.mac;
+            record.reported_at = now;
+            record.reports += 1;
         }
     }
 
     /// The other host that uses an address now, and when that conflict was last reported.
     pub(crate) fn current(&self, address: IpAddr, now: Timestamp) -> Option<(MacAddr, Timestamp)> {
-        self.0.get(&address).filter(|it| it.shown.contains(&now)).map(|it| (it.mac, it.reported_at))
+        self.0
+            .get(&address)
+            .filter(|record| record.shown.contains(&now))
+            .map(|record| (record.mac, record.reported_at))
     }
 
     pub(crate) fn count(&self, address: IpAddr) -> u64 {

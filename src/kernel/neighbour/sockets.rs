@@ -50,21 +50,27 @@ impl Listeners {
     /// Listens for ARP and neighbour advertisements on exactly these interfaces, except those that do not exist or are not Ethernet.
     pub(crate) fn listen(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
         let mut before = std::mem::take(&mut self.0);
-        for (name, link) in links.iter().filter(|(name, it)| it.mac.is_some() && interfaces.contains(name)) {
-            let known = before.remove(name).filter(|listener| listener.index == link.index);
-            match known.map_or_else(|| Listener::open(name, link.index), Ok) {
-                Ok(listener) => drop(self.0.insert(name.clone(), listener)),
+        for (name, link) in
+            links.iter().filter(|(name, link)| link.mac.is_some() && interfaces.contains(name))
+        {
+            let existing = before.remove(name).filter(|listener| listener.index == link.index);
+            match existing.map_or_else(|| Listener::open(name, link.index), Ok) {
+                Ok(listener) => {
+                    self.0.insert(name.clone(), listener);
+                }
                 Err(error) => tracing::warn!(%error, interface = %name, "neighbours are not heard"),
             }
         }
     }
 
     pub(crate) fn sockets(&self) -> impl Iterator<Item = &PacketListener> {
-        self.0.values().flat_map(|it| it.advertisements.iter().chain([&it.arp]))
+        self.0.values().flat_map(|listener| listener.advertisements.iter().chain([&listener.arp]))
     }
 
     pub(crate) fn arp(&self) -> impl Iterator<Item = (Interface, Arp)> {
-        self.0.iter().flat_map(|(name, it)| messages(&it.arp, Arp::parse).map(|arp| (name.clone(), arp)))
+        self.0
+            .iter()
+            .flat_map(|(name, listener)| messages(&listener.arp, Arp::parse).map(|arp| (name.clone(), arp)))
     }
 
     /// The neighbour advertisements, each with the address to which it was sent.
@@ -120,13 +126,15 @@ fn receive_advertisement(socket: &PacketListener, interface: &Interface) -> Opti
 pub(crate) fn frames(
     (InterfaceAddress { interface, net }, transmit): &(InterfaceAddress, Transmit),
     links: &BTreeMap<Interface, Link>,
-    own: &BTreeSet<InterfaceAddress>,
+    own_addresses: &BTreeSet<InterfaceAddress>,
 ) -> Option<(u32, Vec<Vec<u8>>)> {
-    let (link, address) = (links.get(interface)?, net.addr());
+    let link = links.get(interface)?;
+    let address = net.addr();
     if *transmit == Transmit::Probe {
-        return Some((link.index, vec![probe_frame(address, interface, link, own)?]));
+        return Some((link.index, vec![probe_frame(address, interface, link, own_addresses)?]));
     }
-    let forwards = || Sysctls::default().read(&Sysctl::Ipv6Forward).is_ok_and(|it| it == Some(true.into()));
+    let forwards =
+        || Sysctls::default().read(&Sysctl::Ipv6Forward).is_ok_and(|value| value == Some(true.into()));
     let router = address.is_ipv6() && forwards();
     Some((link.index, Announcement { address, mac: link.mac?, router }.frames()))
 }
@@ -141,10 +149,13 @@ pub fn who_has(
     let Some(link) = state.links.get(interface).filter(|link| link.carrier) else { return Ok(claims) };
     let listeners = Listeners([(interface.clone(), Listener::open(interface, link.index)?)].into());
     let packets = PacketSocket::open()?;
-    let questions: Vec<_> =
-        addresses.iter().filter_map(|it| probe_frame(*it, interface, link, &state.addresses)).collect();
+    let probes: Vec<_> = addresses
+        .iter()
+        .filter_map(|address| probe_frame(*address, interface, link, &state.addresses))
+        .collect();
     // Each probe is sent twice in case one is lost. The last round only waits for replies.
-    for burst in questions.chunks(BURST).chain(questions.chunks(BURST)).chain([&[][..]]) {
+    let empty_burst: &[Vec<u8>] = &[];
+    for burst in probes.chunks(BURST).chain(probes.chunks(BURST)).chain([empty_burst]) {
         burst.iter().try_for_each(|frame| packets.send(link.index, frame))?;
         thread::sleep(SPACING);
         let heard = listeners.claims(&state.links).filter(|claim| addresses.contains(&claim.address));
@@ -166,8 +177,8 @@ pub fn probe_frame(
         IpAddr::V4(address) => return Some(Arp::probe(link.mac?, address).broadcast()),
         IpAddr::V6(address) => address,
     };
-    let link_local = |it: &InterfaceAddress| match it.net.addr() {
-        IpAddr::V6(own) if it.interface == *interface && own.is_unicast_link_local() => Some(own),
+    let link_local = |candidate: &InterfaceAddress| match candidate.net.addr() {
+        IpAddr::V6(ip) if candidate.interface == *interface && ip.is_unicast_link_local() => Some(ip),
         _ => None,
     };
     let source: Ipv6Addr = own.iter().find_map(link_local)?;

@@ -90,9 +90,9 @@ impl AddressWatch {
             // A cluster has checked an IPv4 address for conflicts before acquiring it, so the next probe can wait.
             let delay = if self.is_in_cluster && address.net.addr().is_ipv4() { INTERVAL } else { SPACING };
             let new = Watched { has_carrier, next_probe: now + delay, ..Watched::default() };
-            let known = before.remove(address).unwrap_or(new);
-            self.watched.insert(address.clone(), Watched { has_carrier, ..known });
-            if has_carrier && !known.has_carrier {
+            let former = before.remove(address).unwrap_or(new);
+            self.watched.insert(address.clone(), Watched { has_carrier, ..former });
+            if has_carrier && !former.has_carrier {
                 self.announce(now, address);
             }
         }
@@ -117,15 +117,20 @@ impl AddressWatch {
     pub(crate) fn on_claim(&mut self, now: BootTime, claim: &Claim) -> Option<Conflict> {
         // The address conflict lasts for `MAX_LOST` probes, plus time for a reply to the last one.
         let hold_time = self.interval() * MAX_LOST + 2 * DEFEND_INTERVAL;
-        let is_claimed =
-            |it: &InterfaceAddress| it.net.addr() == claim.address && it.interface == claim.interface;
-        let (address, watched) = self.watched.iter_mut().find(|(it, _)| is_claimed(it))?;
+        let is_claimed = |address: &InterfaceAddress| {
+            address.net.addr() == claim.address && address.interface == claim.interface
+        };
+        let (address, watched) = self.watched.iter_mut().find(|(address, _)| is_claimed(address))?;
+
         let age = watched.last_conflict.map_or(Duration::MAX, |at| now.since(at));
         let pause = if claim.is_solicited { REMINDER_INTERVAL } else { DEFEND_INTERVAL };
-        let is_reported = age >= hold_time || self.is_in_cluster && watched.last_report + pause <= now;
+        let is_new = age >= hold_time;
+        let is_reminder_due = self.is_in_cluster && watched.last_report + pause <= now;
+        let is_reported = is_new || is_reminder_due;
         if age < DEFEND_INTERVAL && !is_reported {
             return None;
         }
+
         watched.last_conflict = Some(now);
         if is_reported {
             watched.last_report = now;
@@ -137,31 +142,31 @@ impl AddressWatch {
 
     /// Returns the announcements and conflict probes of VIP addresses that are due.
     pub(crate) fn poll(&mut self, now: BootTime) -> Vec<(InterfaceAddress, Transmit)> {
-        let (interval, mut probes) = (self.interval(), Vec::new());
-        for (address, it) in &mut self.watched {
-            if it.next_refresh.is_some_and(|due| due <= now) {
-                it.next_refresh = Some(now + REFRESH);
+        let interval = self.interval();
+        let mut probes = Vec::new();
+        for (address, watched) in &mut self.watched {
+            if watched.next_refresh.is_some_and(|due| due <= now) {
+                watched.next_refresh = Some(now + REFRESH);
                 self.announcements.start(now, address.clone());
             }
-            if it.next_probe.max(self.paused_until) <= now && probes.len() < BURST {
-                it.next_probe = now + interval;
+            if watched.next_probe.max(self.paused_until) <= now && probes.len() < BURST {
+                watched.next_probe = now + interval;
                 // Sending on an interface that is down would cause an error event each time.
-                probes.extend(it.has_carrier.then(|| (address.clone(), Transmit::Probe)));
+                if watched.has_carrier {
+                    probes.push((address.clone(), Transmit::Probe));
+                }
             }
         }
         if probes.len() == BURST {
             self.paused_until = now + SPACING;
         }
-        self.announcements
-            .poll(now)
-            .map(|it| (it, Transmit::Announcement))
-            .into_iter()
-            .chain(probes)
-            .collect()
+        let announcement = self.announcements.poll(now).map(|address| (address, Transmit::Announcement));
+        announcement.into_iter().chain(probes).collect()
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<BootTime> {
-        let timers = |it: &Watched| [Some(it.next_probe.max(self.paused_until)), it.next_refresh];
+        let timers =
+            |watched: &Watched| [Some(watched.next_probe.max(self.paused_until)), watched.next_refresh];
         self.watched.values().flat_map(timers).flatten().chain(self.announcements.poll_timeout()).min()
     }
 

@@ -76,16 +76,16 @@ impl Sysctls {
         let mut lost = Vec::new();
         match forward {
             Sysctl::Ipv4Forward => {
-                lost.extend(self.interfaces("ipv4").map(|it| (Sysctl::Ipv4Forwarding(it), true.into())));
+                lost.extend(self.interfaces("ipv4").map(|name| (Sysctl::Ipv4Forwarding(name), true.into())));
                 lost.push((Sysctl::AcceptRedirectsAll, false.into()));
             }
             Sysctl::Ipv6Forward => {
-                lost.extend(self.interfaces("ipv6").map(|it| (Sysctl::Ipv6Forwarding(it), true.into())));
+                lost.extend(self.interfaces("ipv6").map(|name| (Sysctl::Ipv6Forwarding(name), true.into())));
                 let hosts = self
                     .autoconfigured()
                     .into_iter()
-                    .filter(|it| self.has(&Sysctl::Ipv6Forwarding(it.clone()), &false.into()));
-                lost.extend(hosts.map(|it| (Sysctl::AcceptRa(it), 1.into())));
+                    .filter(|name| self.has(&Sysctl::Ipv6Forwarding(name.clone()), &false.into()));
+                lost.extend(hosts.map(|name| (Sysctl::AcceptRa(name), 1.into())));
             }
             _ => {}
         }
@@ -94,7 +94,7 @@ impl Sysctls {
     }
 
     fn has(&self, sysctl: &Sysctl, value: &Value) -> bool {
-        self.read(sysctl).is_ok_and(|it| it.as_ref() == Some(value))
+        self.read(sysctl).is_ok_and(|present| present.as_ref() == Some(value))
     }
 
     /// The interfaces with sysctls of a family. The directories `all` and `default` count as interfaces.
@@ -115,7 +115,7 @@ impl Sysctls {
         if defaults.is_empty() {
             return self
                 .interfaces("ipv6")
-                .filter(|it| !["all", "default", "lo"].contains(&it.as_str()))
+                .filter(|name| !["all", "default", "lo"].contains(&name.as_str()))
                 .collect();
         }
         defaults

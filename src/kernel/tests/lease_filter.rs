@@ -130,7 +130,8 @@ fn traffic_for_an_address_passes_until_its_lease_expires() {
 #[ignore = "needs the lab's kernel"]
 fn a_former_owner_that_is_a_realserver_answers_checks_but_no_clients() {
     let mut machine = Machine::new();
-    let (index, addresses) = (machine.link.index, LEASED.map(|address| address.parse().unwrap()));
+    let index = machine.link.index;
+    let addresses = LEASED.map(|address| address.parse().unwrap());
     let served =
         Served { addresses: addresses.map(|address| (address, index)).into(), interfaces: [index].into() };
     machine.filter.serve(served).unwrap();

@@ -8,7 +8,8 @@ use crate::kernel::local_routes::LocalRoutes;
 #[ignore = "needs the lab's kernel"]
 fn packets_are_accepted_with_and_without_the_address() {
     enter_new_network();
-    let (mut routes, mut addresses) = (LocalRoutes::open().unwrap(), Addresses::open().unwrap());
+    let mut routes = LocalRoutes::open().unwrap();
+    let mut addresses = Addresses::open().unwrap();
     let vips: [IpAddr; 2] = ["192.0.2.1".parse().unwrap(), "2001:db8::1".parse().unwrap()];
     ip("route add local 192.0.2.99 dev lo");
     assert!(routes.list().unwrap().is_empty(), "routes of others");

@@ -46,7 +46,8 @@ fn addresses_with_the_same_suffix_follow_their_own_leases() {
     };
     let programs: Vec<_> = ["fast", "plain"].into_iter().flat_map(load).collect();
     let mut map = AddressMap::new(map, &own.globals).unwrap();
-    let (expired, valid) = (0, 1);
+    let expired = 0;
+    let valid = 1;
     let leases = Leases { times: bpf::share(&leases).unwrap(), syn_log: None };
     leases.iter().nth(valid as usize).unwrap().set_end(BootTime::MAX);
 
@@ -87,7 +88,8 @@ fn new_programs_enforce_the_leases_of_the_previous_process_with_and_without_cap_
 #[expect(unsafe_code, reason = "nix lacks capset")]
 fn keep_only_cap_bpf_and_cap_net_admin() {
     let mut version_and_thread = [0x2008_0522_u32, 0];
-    let (net_admin, bpf) = (1_u32 << 12, 1 << (39 - 32));
+    let net_admin = 1_u32 << 12;
+    let bpf = 1 << (39 - 32);
     let sets = [[net_admin, net_admin, 0], [bpf, bpf, 0]];
     // SAFETY: the arrays have the layouts of capset(2).
     assert_eq!(unsafe { libc::syscall(libc::SYS_capset, &raw mut version_and_thread, &raw const sets) }, 0);
