@@ -264,7 +264,7 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
         request: Some(format!("GET http://{}/\u{2026}", it.address).into()),
         timeout_seconds: None,
     }));
-    service.serving = service.serving - 1;
+    service.serving -= 1;
     service.since = it.since;
     (service.state, service.reason) = match service.serving {
         0 => (ServiceState::Down, "no realserver serves".into()),
