@@ -271,16 +271,19 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some((program, arguments)) = ipvs::invocation(&arguments) {
         return ipvs::run(&program, &arguments);
     }
+
     let matches = help::with_groups(Arguments::command()).get_matches_from(&arguments);
     let Arguments { socket, node, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let invocation = Invocation::new(&matches, &arguments);
-    let result = match node.as_deref().map(|node| invocation.check(&socket, node)) {
-        Some(Err(refusal)) => {
-            let reply = api::Reply { done: false, message: refusal.to_string() };
-            apply::print_reply(&reply, Format { json: invocation.has_flag("json") })
-        }
-        Some(Ok(())) | None => dispatch(socket, node, command),
+
+    let result = if let Some(node) = &node
+        && let Err(refusal) = invocation.check(&socket, node)
+    {
+        let reply = api::Reply { done: false, message: refusal.to_string() };
+        apply::print_reply(&reply, Format { json: invocation.has_flag("json") })
+    } else {
+        dispatch(socket, node, command)
     };
     result.unwrap_or_else(|error| {
         log::print_error(&format!("{error:#}"));
@@ -350,9 +353,10 @@ fn load_discovered(purpose: &Purpose, path: &Path) -> Result<(Config, Vec<discov
     if config.discovered.is_empty() {
         return Ok((interface_names::resolve(config, &[]), Vec::new()));
     }
-    let mut known = state::read_discovered(&Store::default_directory());
-    let lookups = discovery::look_up_missing(&mut known, &config.discovered);
-    Ok((interface_names::resolve(config.with_discovered(&known)?, &[]), lookups))
+    let mut discovered = state::read_discovered(&Store::default_directory());
+    let lookups = discovery::look_up_missing(&mut discovered, &config.discovered);
+    let config = config.with_discovered(&discovered)?;
+    Ok((interface_names::resolve(config, &[]), lookups))
 }
 
 /// The node of `--node`, or the node with this machine's name.

@@ -42,11 +42,16 @@ pub(super) struct Options {
 
 pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<ExitCode> {
     let Options { fingerprint, print, without, off, json } = options;
-    let without = (!without.is_empty()).then(|| without.join(","));
+    let without = if without.is_empty() { None } else { Some(without.join(",")) };
     let query = AllowApplyQuery { fingerprint, print, without, off };
     let mut reply: AllowApplyReply =
         converse(socket, async |daemon| daemon.post("/v1/allow-apply", &query, Vec::new()).await)?;
-    if let Some(file) = reply.file.take().filter(|_| reply.done && !print)
+
+    // The path is only for the unit, and is left out of the JSON output.
+    let file = reply.file.take();
+    if reply.done
+        && !print
+        && let Some(file) = file
         && let Some(unit) = Unit::behind(socket)
     {
         let result = if off { Unit::forbid_writing() } else { unit.allow_writing(&file) };
@@ -58,6 +63,7 @@ pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<Exi
             }
         };
     }
+
     if json {
         print_json(&reply)?;
     } else if reply.done {
@@ -70,8 +76,8 @@ pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<Exi
 
 /// Lets the daemon replace `file`, if it runs in the director's unit. That can restart the daemon. Returns lines for the operator.
 pub(super) fn allow_writing(socket: &Path, file: &str) -> anyhow::Result<Vec<String>> {
-    let changes = Unit::behind(socket).map_or(Ok(Vec::new()), |unit| unit.allow_writing(file));
-    changes.with_context(|| format!("cannot change the write access of {UNIT}"))
+    let Some(unit) = Unit::behind(socket) else { return Ok(Vec::new()) };
+    unit.allow_writing(file).with_context(|| format!("cannot change the write access of {UNIT}"))
 }
 
 /// The main process of the director's systemd unit.
@@ -83,17 +89,24 @@ struct Unit {
 impl Unit {
     /// Returns `None` unless the main process of the unit listens on the control socket.
     fn behind(socket: &Path) -> Option<Self> {
-        let daemon = getsockopt(&UnixStream::connect(socket).ok()?, PeerCredentials).ok()?;
+        let stream = UnixStream::connect(socket).ok()?;
+        let daemon = getsockopt(&stream, PeerCredentials).ok()?;
+        let pid = daemon.pid();
         // Both a daemon in another PID namespace and a stopped unit have the PID 0.
-        let pid = Some(daemon.pid()).filter(|pid| *pid != 0)?;
-        (property(UNIT, "MainPID") == pid.to_string()).then(|| Self { pid, uid: daemon.uid() })
+        if pid == 0 || property(UNIT, "MainPID") != pid.to_string() {
+            return None;
+        }
+        Some(Self { pid, uid: daemon.uid() })
     }
 
     /// Lets the unit create and rename files beside `file`. Returns lines for the operator.
     fn allow_writing(&self, file: &str) -> anyhow::Result<Vec<String>> {
         let mut directory = fs::canonicalize(file).with_context(|| format!("find {file}"))?;
         directory.pop();
-        let mut lines = Vec::from_iter(write_drop_in(&directory)?);
+        let mut lines = Vec::new();
+        if let Some(line) = write_drop_in(&directory)? {
+            lines.push(line);
+        }
         if fs::metadata(&directory)?.uid() != self.uid {
             lines.push(format!(
                 "warning: {} belongs to another user; make sure that its permissions let the daemon (uid {}) create files",
@@ -101,10 +114,13 @@ impl Unit {
             ));
         }
         systemctl(&["daemon-reload"])?;
+
         // Look at the daemon's own mounts, so that a repetition completes an interrupted run.
         let mount = statvfs(format!("/proc/{}/root{}", self.pid, directory.display()).as_str());
-        if mount.ok().is_none_or(|it| it.flags().contains(FsFlags::ST_RDONLY)) {
-            lines.push(Self::restart()?);
+        let is_writable = mount.is_ok_and(|mount| !mount.flags().contains(FsFlags::ST_RDONLY));
+        if !is_writable {
+            let restarted = Self::restart()?;
+            lines.push(restarted);
         }
         Ok(lines)
     }
@@ -118,9 +134,10 @@ impl Unit {
 
         fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
         // This fails if the unit has other drop-ins.
-        drop(fs::remove_dir(DROP_INS));
+        let _ = fs::remove_dir(DROP_INS);
         systemctl(&["daemon-reload"])?;
-        Ok(vec![format!("removed {}", path.display()), Self::restart()?])
+        let restarted = Self::restart()?;
+        Ok(vec![format!("removed {}", path.display()), restarted])
     }
 
     fn restart() -> anyhow::Result<String> {
@@ -130,8 +147,9 @@ impl Unit {
 
 /// Gives the director's unit write access to `directory` from its next start. Returns a line for the operator if that is new.
 pub(super) fn write_drop_in(directory: &Path) -> anyhow::Result<Option<String>> {
-    let (path, text) = (Path::new(DROP_INS).join(DROP_IN), drop_in(directory)?);
-    if fs::read_to_string(&path).is_ok_and(|it| it == text) {
+    let path = Path::new(DROP_INS).join(DROP_IN);
+    let text = drop_in(directory)?;
+    if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
         return Ok(None);
     }
     fs::create_dir_all(DROP_INS)
@@ -141,7 +159,8 @@ pub(super) fn write_drop_in(directory: &Path) -> anyhow::Result<Option<String>> 
 }
 
 fn drop_in(directory: &Path) -> anyhow::Result<String> {
-    let name = directory.to_str().filter(|it| !it.contains(|c: char| c.is_control() || "\"\\%".contains(c)));
+    let is_special = |c: char| c.is_control() || matches!(c, '"' | '\\' | '%');
+    let name = directory.to_str().filter(|name| !name.contains(is_special));
     let name = name.with_context(|| {
         format!("systemd would misread the name {}; move the file to /etc/lvsd", directory.display())
     })?;

@@ -71,19 +71,24 @@ fn change(
         print_json(&report)?;
         return Ok(exit_status(report.done));
     }
+
     let mut out = String::new();
-    report.differences.iter().try_for_each(|it| writeln!(out, "{it}"))?;
+    for difference in &report.differences {
+        writeln!(out, "{difference}")?;
+    }
     for (nodes, plan) in report.joint(plan_text) {
         writeln!(out, "on {nodes}:")?;
-        plan.lines().try_for_each(|line| writeln!(out, "  {line}"))?;
+        for line in plan.lines() {
+            writeln!(out, "  {line}")?;
+        }
     }
     write!(io::stdout(), "{}", printable(&out))?;
     conclude(report.done, &report.message)
 }
 
 fn plan_text(plan: &NodePlan) -> String {
-    let changes = plan.changes.iter().map(|it| format!("{it}\n"));
-    let notes = plan.notes.iter().map(|it| format!("note: {it}\n"));
+    let changes = plan.changes.iter().map(|change| format!("{change}\n"));
+    let notes = plan.notes.iter().map(|note| format!("note: {note}\n"));
     changes.chain(plan.tried.iter().map(ToString::to_string)).chain(notes).collect()
 }
 
@@ -94,33 +99,51 @@ fn conclude(is_done: bool, message: &str) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn confirm(socket: &Path, format: Format) -> anyhow::Result<ExitCode> {
-    print_reply(&converse(socket, async |daemon| daemon.post("/v1/confirm", &(), Vec::new()).await)?, format)
+    let reply = converse(socket, async |daemon| daemon.post("/v1/confirm", &(), Vec::new()).await)?;
+    print_reply(&reply, format)
 }
 
 pub(super) fn print_reply(reply: &Reply, format: Format) -> anyhow::Result<ExitCode> {
     if format.json {
-        print_json(&reply).map(|()| exit_status(reply.done))
+        print_json(&reply)?;
+        Ok(exit_status(reply.done))
     } else {
         conclude(reply.done, &reply.message)
     }
 }
 
+/// Prints the message of a command, or its error.
+pub(super) fn print_result(result: anyhow::Result<String>, format: Format) -> anyhow::Result<ExitCode> {
+    let reply = match result {
+        Ok(message) => Reply { done: true, message },
+        Err(error) => Reply { done: false, message: format!("{error:#}") },
+    };
+    print_reply(&reply, format)
+}
+
 pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode> {
     let history: History = converse(socket, async |daemon| daemon.get("/v1/history", &()).await)?;
     if format.json {
-        return print_json(&history).map(|()| ExitCode::SUCCESS);
+        print_json(&history)?;
+        return Ok(ExitCode::SUCCESS);
     }
+
     let mut out = String::new();
-    for version @ Version { number, origin, at, user, node, comment, differences, .. } in &history.versions {
+    for version in &history.versions {
+        let Version { number, origin, at, user, node, comment, differences, .. } = version;
         let remark = match number {
             None => " (only on this node)",
-            _ if *number == history.current => " (current)",
+            Some(_) if *number == history.current => " (current)",
             Some(_) => "",
         };
-        let user = user.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
-        writeln!(out, "version {}{remark}  {}  {origin}{user} on {node}", version.name(), instant(*at))?;
-        comment.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(out, "  # {line}"))?;
-        differences.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
+        let by_user = user.as_ref().map(|name| format!(" by {name}")).unwrap_or_default();
+        writeln!(out, "version {}{remark}  {}  {origin}{by_user} on {node}", version.name(), instant(*at))?;
+        for line in comment.as_deref().unwrap_or_default().lines() {
+            writeln!(out, "  # {line}")?;
+        }
+        for difference in differences {
+            writeln!(out, "  {difference}")?;
+        }
     }
     write!(io::stdout(), "{}", printable(&out))?;
     Ok(ExitCode::SUCCESS)

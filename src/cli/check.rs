@@ -18,7 +18,7 @@ use crate::daemon;
 use crate::kernel::address::Addresses;
 use crate::kernel::ftp_modules::FtpModules;
 use crate::kernel::nat::{RuleSet, nft};
-use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
+use crate::kernel::{error_text, lease_filter, missing_interface};
 use crate::realservers::discovery::Lookup;
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
@@ -36,7 +36,7 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
             };
             // Ignore write errors: standard output may be closed.
             let _ = io::stdout().write_all(text.as_bytes());
-            let (errors, warnings) = examine(&config, &lookups);
+            let Diagnostics { errors, warnings } = examine(&config, &lookups);
             for warning in warnings {
                 let _ = writeln!(io::stderr(), "{}: warning: {warning}", path.display());
             }
@@ -56,14 +56,15 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
 pub(super) fn check_json(path: &Path, node: Option<&str>) -> anyhow::Result<ExitCode> {
     match super::load_discovered(&super::this_node(node), path) {
         Ok((config, lookups)) => {
-            let (errors, warnings) = examine(&config, &lookups);
-            let diagnostics: Vec<_> = errors.iter().chain(&warnings).map(JsonDiagnostic::of).collect();
+            let Diagnostics { errors, warnings } = examine(&config, &lookups);
+            let diagnostics: Vec<_> = errors.iter().chain(&warnings).map(JsonDiagnostic::from).collect();
             print_validation(is_valid(&config, &errors), Some(&summary(&config)), &diagnostics)
         }
         Err(report) => {
             let error =
                 |(line, message)| JsonDiagnostic::new(Severity::Error, (line > 0).then_some(line), message);
-            print_validation(false, None, &report.by_line().into_iter().map(error).collect::<Vec<_>>())
+            let diagnostics: Vec<_> = report.by_line().into_iter().map(error).collect();
+            print_validation(false, None, &diagnostics)
         }
     }
 }
@@ -72,58 +73,85 @@ fn is_valid(config: &Config, errors: &[Diagnostic]) -> bool {
     errors.is_empty() && !config.cluster.as_ref().is_some_and(refuses_keys)
 }
 
+pub(super) struct Diagnostics {
+    pub(super) errors: Vec<Diagnostic>,
+    warnings: Vec<Diagnostic>,
+}
+
 /// The errors and the warnings of a file that could be loaded.
-pub(super) fn examine(config: &Config, lookups: &[Lookup]) -> (Vec<Diagnostic>, Vec<Diagnostic>) {
-    let (errors, sources): (Vec<_>, Vec<_>) = sources::check(config, lookups).partition(Diagnostic::is_error);
-    let rules = !RuleSet::new(config).is_empty();
-    let nft = (rules && !nft::is_installed())
-        .then(|| Diagnostic::warning(Place::File, nft::Error::NotInstalled.to_string(), ""));
-    let keys = config.cluster.iter().flat_map(key_warnings);
-    let host = host_warnings(config).into_iter().chain(config.sandbox_warnings());
-    let paths =
-        limit_warnings(config, &assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()));
-    let file = config.warnings().into_iter().chain(sources).chain(config.permission_warning()).chain(paths);
-    (errors, file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host).collect())
+pub(super) fn examine(config: &Config, lookups: &[Lookup]) -> Diagnostics {
+    let (errors, source_warnings): (Vec<_>, Vec<_>) =
+        sources::check(config, lookups).partition(Diagnostic::is_error);
+    let lacks_nft = !RuleSet::new(config).is_empty() && !nft::is_installed();
+    let host_warnings = host_warnings(config);
+    let path_slots = assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now());
+
+    let mut warnings = config.warnings();
+    warnings.extend(source_warnings);
+    warnings.extend(config.permission_warning());
+    warnings.extend(limit_warnings(config, &path_slots));
+    if lacks_nft {
+        warnings.push(Diagnostic::warning(Place::File, nft::Error::NotInstalled.to_string(), ""));
+    }
+    if let Some(cluster) = &config.cluster {
+        warnings.extend(key_warnings(cluster));
+    }
+    warnings.extend(lease_warning(config));
+    warnings.extend(host_warnings);
+    warnings.extend(config.sandbox_warnings());
+    Diagnostics { errors, warnings }
 }
 
 /// Warns about modules, interfaces and routes of this machine. Returns nothing if the machine is probably not a director of this
 /// configuration, for example because it lacks IPVS or shares no subnet with a realserver.
 pub(super) fn host_warnings(config: &Config) -> Vec<Diagnostic> {
-    let is_director = |cluster| role_here(cluster).is_some_and(|role| role != Role::Witness);
-    if !Path::new("/proc/net/ip_vs").exists() || !config.cluster.as_ref().is_none_or(is_director) {
+    if !Path::new("/proc/net/ip_vs").exists() {
         return Vec::new();
     }
+    if let Some(cluster) = &config.cluster
+        && role_here(cluster) != Some(Role::Director)
+    {
+        return Vec::new();
+    }
+
     let modules = FtpModules::read();
-    let ftp = config.services.iter().filter_map(|service| {
-        let (what, command) = modules.obstacle(service)?;
-        Some(Diagnostic::warning(
-            Place::Named(format!("service {}", service.name)),
-            what,
-            format!("run `{command}`"),
-        ))
-    });
-    ftp.chain(network_warnings(config)).collect()
+    let mut warnings = Vec::new();
+    for service in &config.services {
+        if let Some((what, command)) = modules.obstacle(service) {
+            let place = Place::Named(format!("service {}", service.name));
+            warnings.push(Diagnostic::warning(place, what, format!("run `{command}`")));
+        }
+    }
+    warnings.extend(network_warnings(config));
+    warnings
 }
 
 fn network_warnings(config: &Config) -> Vec<Diagnostic> {
-    let look = || -> Result<_, rtnetlink::Error> {
-        let mut addresses = Addresses::open()?;
-        Ok((addresses.read()?, Paths::look_up(config, BTreeSet::new(), |to| addresses.routes(to))?))
+    let Ok(mut addresses) = Addresses::open() else { return Vec::new() };
+    let Ok(kernel) = addresses.read() else { return Vec::new() };
+    let Ok(paths) = Paths::look_up(config, BTreeSet::new(), |to| addresses.routes(to)) else {
+        return Vec::new();
     };
-    let Ok((kernel, paths)) = look() else { return Vec::new() };
+
     let mut realservers = config.services.iter().flat_map(|service| &service.realservers);
-    let is_near =
-        |it: &Realserver| kernel.addresses.iter().any(|own| own.net.contains(&it.endpoint.address()));
-    if !realservers.any(is_near) {
+    let shares_subnet = |realserver: &Realserver| {
+        kernel.addresses.iter().any(|local| local.net.contains(&realserver.endpoint.address()))
+    };
+    if !realservers.any(shares_subnet) {
         return Vec::new();
     }
-    let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
-    let routing_problems = paths
-        .routing_problems
-        .iter()
-        .map(|it| (Place::Named(format!("service {}", it.service)), it.to_string()));
-    let all = missing.map(|why| (Place::File, why)).chain(routing_problems);
-    all.map(|(place, message)| Diagnostic::warning(place, message, "")).collect()
+
+    let mut warnings = Vec::new();
+    for vip in &config.vips {
+        if let Some(message) = missing_interface(vip, &kernel.links) {
+            warnings.push(Diagnostic::warning(Place::File, message, ""));
+        }
+    }
+    for problem in &paths.routing_problems {
+        let place = Place::Named(format!("service {}", problem.service));
+        warnings.push(Diagnostic::warning(place, problem.to_string(), ""));
+    }
+    warnings
 }
 
 /// The cluster role of this machine, or `None` if it is not a node of the cluster.

@@ -115,13 +115,13 @@ pub(super) fn cib(socket: &Path, command: CibCommand, Format { json }: Format) -
             bail!("--xml and --json exclude each other; leave one out")
         }
         CibCommand::Query { .. } if json => query_json(socket),
-        CibCommand::Verify { file, xml, .. } if json => verify_json(socket, file.as_deref(), source(xml)),
         CibCommand::Query { xml: false, .. } => query(socket, Form::Toml),
         CibCommand::Query { pacemaker: false, .. } => query(socket, Form::Heartbeat),
         CibCommand::Query { pacemaker: true, .. } => query(socket, Form::Pacemaker),
+        CibCommand::Verify { file, xml, .. } if json => verify_json(socket, file.as_deref(), source(xml)),
         CibCommand::Verify { file: Some(file), xml, .. } => {
-            let name = display_name(&file);
-            Ok(read_document(&file, source(xml))?.map_or(ExitCode::FAILURE, |it| verify(&name, &it, None)))
+            let Some(document) = read_document(&file, source(xml))? else { return Ok(ExitCode::FAILURE) };
+            Ok(verify(&display_name(&file), &document, None))
         }
         CibCommand::Verify { file: None, .. } => {
             let (document, Committed { ping_hosts, timing, .. }) = active_document(socket)?;
@@ -176,11 +176,15 @@ fn read_document(file: &Path, source: Source) -> anyhow::Result<Option<Imported>
     let name = display_name(file);
     match read(&read_file(file)?, source, XML) {
         Ok(document) => {
-            document.notes.iter().for_each(|line| eprintln!("{name}: {}", printable(line)));
+            for note in &document.notes {
+                eprintln!("{name}: {}", printable(note));
+            }
             Ok(Some(document))
         }
         Err(error) => {
-            error.to_string().lines().for_each(|line| eprintln!("{name}: error: {}", printable(line)));
+            for line in error.to_string().lines() {
+                eprintln!("{name}: error: {}", printable(line));
+            }
             Ok(None)
         }
     }
@@ -225,27 +229,38 @@ fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option
 }
 
 fn verify_json(socket: &Path, file: Option<&Path>, source: Source) -> anyhow::Result<ExitCode> {
-    let (Imported { cib, whole, notes, .. }, ping_hosts, timing) = if let Some(file) = file {
-        match read(&read_file(file)?, source, XML) {
-            Ok(document) => (document, None, Vec::new()),
-            Err(errors) => {
-                let error = |line: &str| JsonDiagnostic::new(Severity::Error, None, line.to_owned());
-                return print_validation(
-                    false,
-                    None,
-                    &errors.to_string().lines().map(error).collect::<Vec<_>>(),
-                );
-            }
-        }
-    } else {
+    let Some(file) = file else {
         let (document, Committed { ping_hosts, timing, .. }) = active_document(socket)?;
-        (document, Some(ping_hosts), timing)
+        return print_findings_json(document, Some(ping_hosts), timing);
     };
-    let (findings, summary) =
-        if whole { (lint(&cib, ping_hosts), summary(&cib)) } else { (Vec::new(), PART.to_owned()) };
-    let notes = timing.into_iter().chain(notes).map(|it| JsonDiagnostic::new(Severity::Warning, None, it));
-    let diagnostics: Vec<_> = notes.chain(findings.iter().map(JsonDiagnostic::of)).collect();
-    print_validation(!findings.iter().any(Diagnostic::is_error), Some(&summary), &diagnostics)
+    match read(&read_file(file)?, source, XML) {
+        Ok(document) => print_findings_json(document, None, Vec::new()),
+        Err(errors) => {
+            let error = |line: &str| JsonDiagnostic::new(Severity::Error, None, line.to_owned());
+            let diagnostics: Vec<_> = errors.to_string().lines().map(error).collect();
+            print_validation(false, None, &diagnostics)
+        }
+    }
+}
+
+fn print_findings_json(
+    document: Imported,
+    ping_hosts: Option<u32>,
+    timing_warnings: Vec<String>,
+) -> anyhow::Result<ExitCode> {
+    let Imported { cib, whole, notes, .. } = document;
+    let mut diagnostics = Vec::new();
+    for warning in timing_warnings.into_iter().chain(notes) {
+        diagnostics.push(JsonDiagnostic::new(Severity::Warning, None, warning));
+    }
+    if !whole {
+        return print_validation(true, Some(PART), &diagnostics);
+    }
+
+    let findings = lint(&cib, ping_hosts);
+    diagnostics.extend(findings.iter().map(JsonDiagnostic::from));
+    let is_valid = !findings.iter().any(Diagnostic::is_error);
+    print_validation(is_valid, Some(&summary(&cib)), &diagnostics)
 }
 
 fn summary(cib: &Cib) -> String {
@@ -260,20 +275,25 @@ fn summary(cib: &Cib) -> String {
 
 fn compare(socket: &Path, files: &[PathBuf], source: Source, json: bool) -> anyhow::Result<ExitCode> {
     let (old, new) = match files {
-        [new] => {
-            let (old, mut new) = (active_document(socket)?.0, read_document(new, source)?);
+        [new_file] => {
+            let (old, _) = active_document(socket)?;
+            let mut new = read_document(new_file, source)?;
             // Heartbeat and Pacemaker name VIPs differently, so match their names to the active document first.
-            if let Some(new) = new.as_mut().filter(|_| source != Source::Toml) {
-                for line in match_declaration(&mut new.cib, &old.cib)? {
+            if source != Source::Toml
+                && let Some(new) = &mut new
+            {
+                let notes = match_declaration(&mut new.cib, &old.cib)?;
+                for line in notes {
                     eprintln!("{}", printable(&line));
                 }
             }
             (Some(old), new)
         }
-        [old, new] => (read_document(old, source)?, read_document(new, source)?),
+        [old_file, new_file] => (read_document(old_file, source)?, read_document(new_file, source)?),
         _ => (None, None),
     };
     let (Some(old), Some(new)) = (old, new) else { return Ok(ExitCode::FAILURE) };
+
     let changes = diff(&old.cib, &new.cib);
     if json {
         print_json(&json!({ "changes": changes }))?;
@@ -289,13 +309,15 @@ fn set(socket: &Path, file: &Path, options: &ChangeOptions) -> anyhow::Result<Ex
     if constraints.is_empty() {
         bail!("{name} has no [[location]], [[colocation]] or [[order]]");
     }
-    let mut document = active_document(socket)?.0.cib;
+    let (active, _) = active_document(socket)?;
+    let mut document = active.cib;
     document.constraints.extend(constraints);
     replace_active(socket, &document, options)
 }
 
 fn delete(socket: &Path, ids: &[String], options: &ChangeOptions) -> anyhow::Result<ExitCode> {
-    let mut document = active_document(socket)?.0.cib;
+    let (active, _) = active_document(socket)?;
+    let mut document = active.cib;
     let present = document.constraints.keys().cloned().collect::<Vec<_>>().join(", ");
     for id in ids {
         if document.constraints.remove(id).is_none() {
@@ -326,6 +348,7 @@ fn replace(
         print_json(&json!({ "done": done, "message": message, "notes": notes, "preview": preview }))?;
         return Ok(exit_status(done));
     }
+
     for line in &notes {
         eprintln!("{}", printable(line));
     }
@@ -334,7 +357,9 @@ fn replace(
         println!("{message}");
         return Ok(ExitCode::SUCCESS);
     }
-    message.lines().for_each(|line| eprintln!("{}", printable(line)));
+    for line in message.lines() {
+        eprintln!("{}", printable(line));
+    }
     Ok(ExitCode::FAILURE)
 }
 

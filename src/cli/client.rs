@@ -94,7 +94,8 @@ impl Daemon {
 
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<Response> {
         request.send().await.map_err(|error| {
-            let (error, socket) = (anyhow::Error::new(error.without_url()), self.socket.display());
+            let error = anyhow::Error::new(error.without_url());
+            let socket = self.socket.display();
             if has_cause(&error, &[io::ErrorKind::PermissionDenied]) {
                 anyhow!("this user has no permission for the socket {socket}; run the command as root, for example with sudo")
             } else {
@@ -121,15 +122,14 @@ pub(super) fn converse<T>(
 ) -> anyhow::Result<T> {
     let result = block_on(async { conversation(&Daemon::at(socket)?).await });
     result.map_err(|error| {
-        if is_absent(&error) {
-            let socket = socket.display();
-            if let Some(removal) = Removal::read(&Store::default_directory()) {
-                return anyhow!("no daemon answers at {socket}, since {removal}");
-            }
-            anyhow!("no daemon answers at {socket}; is `lvsd run` running? (--socket selects another socket)")
-        } else {
-            error
+        if !is_absent(&error) {
+            return error;
         }
+        let socket = socket.display();
+        if let Some(removal) = Removal::read(&Store::default_directory()) {
+            return anyhow!("no daemon answers at {socket}, since {removal}");
+        }
+        anyhow!("no daemon answers at {socket}; is `lvsd run` running? (--socket selects another socket)")
     })
 }
 
@@ -161,6 +161,9 @@ fn has_cause(error: &anyhow::Error, kinds: &[io::ErrorKind]) -> bool {
 /// The name of the invoking user (`SUDO_USER` under sudo), or else the numeric uid.
 fn user() -> String {
     let uid = Uid::current();
-    let name = env::var("SUDO_USER").ok().or_else(|| Some(User::from_uid(uid).ok()??.name));
+    let name = match env::var("SUDO_USER") {
+        Ok(name) => Some(name),
+        Err(_) => User::from_uid(uid).ok().flatten().map(|user| user.name),
+    };
     name.filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).unwrap_or_else(|| uid.to_string())
 }

@@ -77,8 +77,6 @@ pub(super) fn cluster(
 }
 
 fn post(socket: &Path, route: &str, query: &impl Serialize, format: Format) -> anyhow::Result<ExitCode> {
-    print_reply(
-        &converse(socket, async |daemon| daemon.post_as_user(route, query, Vec::new()).await)?,
-        format,
-    )
+    let reply = converse(socket, async |daemon| daemon.post_as_user(route, query, Vec::new()).await)?;
+    print_reply(&reply, format)
 }

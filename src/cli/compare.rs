@@ -25,8 +25,13 @@ use crate::reconcile::path_checks::{Hops, path_monitors};
 use crate::reconcile::state::{PathSlots, Store};
 use crate::support::watchdog::Watchdog;
 
-/// The health of each realserver, and the result of its last check.
-type HealthByKey = BTreeMap<Key, (Health, String)>;
+/// The health of a realserver, and the outcome of its last check.
+struct CheckResult {
+    health: Health,
+    detail: String,
+}
+
+type HealthByKey = BTreeMap<Key, CheckResult>;
 
 /// Checks all realservers, and prints where the kernel's table differs from the file and from the results. Changes nothing.
 pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
@@ -34,14 +39,19 @@ pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
     let health = client::block_on(check_realservers(&config))?;
     let listing = Connection::open().and_then(|mut ipvs| ipvs.list()).context("read the IPVS table")?;
     let differences = differences(&config, &health, &listing.table());
-    let (services, checked) = (config.services.len(), health.len());
+    let services = config.services.len();
+    let checked = health.len();
     if json {
         print_json(
             &serde_json::json!({ "differences": differences, "services": services, "checked_realservers": checked }),
         )?;
     } else if differences.is_empty() {
-        let (services, checked) = (count(services, "service"), count(checked, "checked realserver"));
-        writeln!(io::stdout(), "no differences: {services}, {checked}")?;
+        writeln!(
+            io::stdout(),
+            "no differences: {}, {}",
+            count(services, "service"),
+            count(checked, "checked realserver")
+        )?;
     } else {
         writeln!(io::stdout(), "{}", differences.join("\n"))?;
     }
@@ -57,6 +67,7 @@ async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     let paths =
         path_monitors(config, &BTreeSet::new(), &PathSlots::new(), &Hops::new(), &kernel, &BTreeSet::new());
     checks.watch(config, &HealthTracker::default(), &kernel, &paths).await;
+
     let grace = config.services.iter().map(|service| service.policy.first_check_grace).max();
     let deadline = Instant::now() + grace.unwrap_or_default() + Duration::from_secs(1);
     loop {
@@ -69,26 +80,26 @@ async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     }
 }
 
-fn describe(target: &TargetHealth) -> (Health, String) {
-    let result = target.last_check.as_ref().map_or_else(
-        || "no result".to_owned(),
-        |check| format!("{} {}", check.outcome.code.name(), check.outcome.detail),
-    );
-    (target.health, result)
+fn describe(target: &TargetHealth) -> CheckResult {
+    let detail = match &target.last_check {
+        Some(check) => format!("{} {}", check.outcome.code.name(), check.outcome.detail),
+        None => "no result".to_owned(),
+    };
+    CheckResult { health: target.health, detail }
 }
 
 fn differences(config: &Config, health: &HealthByKey, kernel: &Table) -> Vec<String> {
     let mut differences = Vec::new();
-    let mut known = Vec::new();
+    let mut configured_ids = Vec::new();
     for service in &config.services {
         for &id in &service.ids {
-            known.push(id);
+            configured_ids.push(id);
             let found = service_differences(service, id, health, kernel);
             differences
                 .extend(found.into_iter().map(|what| format!("{id} (service {}): {what}", service.name)));
         }
     }
-    let unknown = kernel.keys().filter(|id| !known.contains(id) && !is_path_check(**id));
+    let unknown = kernel.keys().filter(|id| !configured_ids.contains(id) && !is_path_check(**id));
     differences.extend(unknown.map(|id| format!("{id}: this service is not in the file")));
     differences
 }
@@ -104,61 +115,93 @@ fn service_differences(
     };
     let mut differences =
         compare_settings(&service_settings(&present.service), &service_settings(&service.definition_of(id)));
+
     let mut is_any_up = false;
     for realserver in service.realservers_of(id) {
         let endpoint = service.destination(id, realserver.endpoint);
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
-        let found = present.destinations.get(&endpoint);
-        // A monitor that reports a weight makes the kernel's weight differ from the configured weight, so do not compare the two.
-        let has_advice = monitors(service, realserver).iter().any(|monitor| monitor.check.gives_advice());
-        let is_passing = health.get(&key).is_some_and(|(health, _)| *health == Health::Up);
-        let advised = found
-            .filter(|_| has_advice && is_passing)
-            .map(|it| Destination { weight: realserver.destination.weight, ..*it });
-        let found = advised.as_ref().or(found);
-        let (is_up, difference) = compare_health(realserver, health.get(&key), found);
-        is_any_up |= is_up;
-        let settings =
-            found.filter(|found| difference.is_none() && found.weight != Weight::QUIESCED).map(|found| {
-                compare_settings(&destination_settings(found), &destination_settings(&realserver.destination))
-            });
-        let all = difference.into_iter().chain(settings.into_iter().flatten());
-        differences.extend(all.map(|what| format!("{endpoint}: {what}")));
+        let check = health.get(&key);
+        is_any_up |= is_up(check);
+        let in_kernel = present.destinations.get(&endpoint).copied();
+        for what in realserver_differences(service, realserver, check, in_kernel) {
+            differences.push(format!("{endpoint}: {what}"));
+        }
     }
-    let is_fallback =
+
+    let is_active_fallback =
         |endpoint| service.fallback.is_some_and(|fallback| fallback.endpoint == endpoint && !is_any_up);
-    let is_known = |endpoint| service.realservers_of(id).any(|realserver| realserver.endpoint == endpoint);
-    let unknown = present.destinations.keys().filter(|endpoint| {
-        let server = service.server(id, **endpoint);
-        !is_known(server) && !is_fallback(server)
-    });
-    differences.extend(unknown.map(|endpoint| format!("{endpoint}: this realserver is not in the file")));
+    let is_configured =
+        |endpoint| service.realservers_of(id).any(|realserver| realserver.endpoint == endpoint);
+    for &endpoint in present.destinations.keys() {
+        let server = service.server(id, endpoint);
+        if !is_configured(server) && !is_active_fallback(server) {
+            differences.push(format!("{endpoint}: this realserver is not in the file"));
+        }
+    }
     differences
 }
 
-/// Returns whether a realserver is up, and any mismatch between its health and its IPVS entry.
+fn realserver_differences(
+    service: &VirtualService,
+    realserver: &Realserver,
+    check: Option<&CheckResult>,
+    mut in_kernel: Option<Destination>,
+) -> Vec<String> {
+    // A monitor that reports a weight makes the kernel's weight differ from the configured weight, so do not compare the two.
+    let has_advice = monitors(service, realserver).iter().any(|monitor| monitor.check.gives_advice());
+    let is_passing = check.is_some_and(|check| check.health == Health::Up);
+    if has_advice
+        && is_passing
+        && let Some(destination) = &mut in_kernel
+    {
+        destination.weight = realserver.destination.weight;
+    }
+
+    if let Some(difference) = compare_health(realserver, check, in_kernel.as_ref()) {
+        return vec![difference];
+    }
+    match in_kernel {
+        Some(destination) if destination.weight != Weight::QUIESCED => compare_settings(
+            &destination_settings(&destination),
+            &destination_settings(&realserver.destination),
+        ),
+        _ => Vec::new(),
+    }
+}
+
+/// A realserver without a check or without a result counts as up.
+fn is_up(check: Option<&CheckResult>) -> bool {
+    check.is_none_or(|check| check.health != Health::Down)
+}
+
+/// Returns any mismatch between the health of a realserver and its IPVS entry.
 fn compare_health(
     realserver: &Realserver,
-    health: Option<&(Health, String)>,
-    found: Option<&Destination>,
-) -> (bool, Option<String>) {
-    let is_up = health.is_none_or(|(health, _)| *health != Health::Down);
-    let is_wanted = is_up && realserver.destination.weight != Weight::QUIESCED;
-    let serves = found.is_some_and(|found| found.weight != Weight::QUIESCED);
-    let result = match health {
+    check: Option<&CheckResult>,
+    in_kernel: Option<&Destination>,
+) -> Option<String> {
+    let should_serve = is_up(check) && realserver.destination.weight != Weight::QUIESCED;
+    let serves = in_kernel.is_some_and(|destination| destination.weight != Weight::QUIESCED);
+    if serves == should_serve {
+        return None;
+    }
+
+    let result = match check {
         None => "it has no check".to_owned(),
-        Some((Health::Up, result)) => format!("its check passes ({result})"),
-        Some((Health::Down, result)) => format!("its check fails ({result})"),
-        Some((Health::Unknown, _)) => "its check has no result yet".to_owned(),
+        Some(CheckResult { health: Health::Up, detail }) => format!("its check passes ({detail})"),
+        Some(CheckResult { health: Health::Down, detail }) => format!("its check fails ({detail})"),
+        Some(CheckResult { health: Health::Unknown, .. }) => "its check has no result yet".to_owned(),
     };
-    let difference = match (is_wanted, serves) {
-        (true, false) if found.is_none() => Some(format!("not in the kernel, but {result}")),
-        (true, false) => Some(format!("weight 0 in the kernel, but {result}")),
-        (false, true) if is_up => Some("weight 0 in the file, but the kernel sends connections".to_owned()),
-        (false, true) => Some(format!("the kernel sends connections, but {result}")),
-        _ => None,
+    let difference = if in_kernel.is_none() {
+        format!("not in the kernel, but {result}")
+    } else if !serves {
+        format!("weight 0 in the kernel, but {result}")
+    } else if is_up(check) {
+        "weight 0 in the file, but the kernel sends connections".to_owned()
+    } else {
+        format!("the kernel sends connections, but {result}")
     };
-    (is_up, difference)
+    Some(difference)
 }
 
 /// The settings of an IPVS service or realserver as names and values, for comparison.
@@ -172,7 +215,8 @@ fn compare_settings(kernel: &Settings, file: &Settings) -> Vec<String> {
 }
 
 fn service_settings(service: &Service) -> Settings {
-    let persistence = service.persistence.as_ref().map(|it| format!("{} s", it.timeout.as_seconds()));
+    let persistence =
+        service.persistence.as_ref().map(|persistence| format!("{} s", persistence.timeout.as_seconds()));
     let none = || "none".to_owned();
     let flags = service.flag_names().join(",");
     vec![

@@ -87,16 +87,19 @@ struct Connection<'a> {
 pub(super) fn connections(socket: &Path, mut options: Options) -> anyhow::Result<ExitCode> {
     if let Some(name) = options.realserver {
         let query = names::realserver(options.service, name)?;
-        (options.service, options.realserver) = (query.service, Some(query.realserver));
+        options.service = query.service;
+        options.realserver = Some(query.realserver);
     }
     let names: ConnectionNames =
         converse(socket, async |daemon| within(TIMEOUT, daemon.get("/v1/connections/names", &())).await)?;
+    let namespaces = names.namespace.zip(connection_table::namespace());
     ensure!(
-        names.namespace.zip(connection_table::namespace()).is_none_or(|(daemon, own)| daemon == own),
+        namespaces.is_none_or(|(daemon, command)| daemon == command),
         "the daemon at {} has another network namespace, and so other connections; run the command in its namespace or container",
         socket.display()
     );
     options.check_names(&names.destinations)?;
+
     let listing = options.list(&names).with_context(|| format!("read {CONNECTIONS}"))?;
     if !listing.standby_for.is_empty() {
         let services = listed(&listing.standby_for, MAX_NAMES);
@@ -112,14 +115,19 @@ pub(super) fn connections(socket: &Path, mut options: Options) -> anyhow::Result
     if listing.connections.is_empty() && listing.omits_closed && !options.json {
         eprintln!("note: there are only closed and half-closed connections; --all lists them");
     }
-    match if options.json { print_json(&listing) } else { print_table(&listing.connections) } {
-        // A reader such as `head` has enough.
-        Err(error)
-            if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) => {
-        }
-        result => result?,
+
+    let printed = if options.json { print_json(&listing) } else { print_table(&listing.connections) };
+    // A reader such as `head` closes the pipe when it has enough.
+    if let Err(error) = printed
+        && !is_broken_pipe(&error)
+    {
+        return Err(error);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
 }
 
 impl Options {
@@ -127,29 +135,31 @@ impl Options {
         self.service.as_ref().is_none_or(|name| *name == destination.service)
     }
 
-    fn selects(&self, it: &NamedDestination) -> bool {
+    fn selects(&self, destination: &NamedDestination) -> bool {
         // The status adds " at ADDRESS" to the name of a realserver that drains at a former address of its service.
         let name = self.realserver.as_ref().and_then(|name| name.split(" at ").next());
-        self.has_service(it) && name.is_none_or(|name| is_named(name, &it.realserver, it.address))
+        self.has_service(destination)
+            && name.is_none_or(|name| is_named(name, &destination.realserver, destination.address))
     }
 
     /// Refuses a misspelt name, whose empty list would look like an unused realserver.
     fn check_names(&self, all: &[NamedDestination]) -> anyhow::Result<()> {
-        let known = |names: BTreeSet<&String>| {
+        let list_names = |names: BTreeSet<&String>| {
             if names.is_empty() { "none".to_owned() } else { listed(&Vec::from_iter(names), MAX_NAMES) }
         };
-        let of_service = || all.iter().filter(|it| self.has_service(it));
+        let in_service: Vec<_> = all.iter().filter(|destination| self.has_service(destination)).collect();
+
         if let Some(name) = &self.service {
-            let services = known(all.iter().map(|it| &it.service).collect());
+            let services = list_names(all.iter().map(|destination| &destination.service).collect());
             ensure!(
-                of_service().count() > 0,
+                !in_service.is_empty(),
                 "--service: there is no service {name:?} with realservers; the services are {services}"
             );
         }
         if let Some(name) = &self.realserver {
-            let names = known(of_service().map(|it| &it.realserver).collect());
+            let names = list_names(in_service.iter().map(|destination| &destination.realserver).collect());
             ensure!(
-                all.iter().any(|it| self.selects(it)),
+                all.iter().any(|destination| self.selects(destination)),
                 "--realserver: there is no realserver {name:?}; the realservers are {names}"
             );
         }
@@ -157,19 +167,23 @@ impl Options {
     }
 
     fn list<'a>(&self, names: &'a ConnectionNames) -> io::Result<Listing<'a>> {
-        let (index, read_at, mut found) =
-            (Index::new(&names.destinations, |it| self.selects(it)), Timestamp::now(), BTreeMap::new());
+        let index = Index::new(&names.destinations, |destination| self.selects(destination));
+        let read_at = Timestamp::now();
+        let mut found = BTreeMap::new();
         let mut omits_closed = false;
+
+        // The closure returns whether it has found a new connection.
         let complete = connection_table::read(|entry| {
             let client = SocketAddr::from(entry.source);
             let is_check = NAT_SOURCES.contains(&client.ip()) || names.check_sources.contains(&client);
             if is_check || self.client.is_some_and(|network| !network.contains(&client.ip())) {
                 return false;
             }
-            let destination = index.find(entry).filter(|it| self.selects(it));
+            let destination = index.find(entry).filter(|destination| self.selects(destination));
             if destination.is_none() && (self.service.is_some() || self.realserver.is_some()) {
                 return false;
             }
+
             let key = (
                 client,
                 entry.protocol(),
@@ -182,14 +196,18 @@ impl Options {
                 omits_closed = true;
                 return false;
             }
-            found.insert(key, Connection::new(entry, destination)).is_none()
+            let previous = found.insert(key, Connection::new(entry, destination));
+            previous.is_none()
         })?;
+
         let mut connections: Vec<_> = found.into_values().collect();
         connections.sort_unstable();
-        let standby =
-            names.destinations.iter().filter(|it| it.role == ForwardingRole::Standby && self.selects(it));
-        let standby_for =
-            standby.map(|it| it.service.as_str()).collect::<BTreeSet<_>>().into_iter().collect();
+        let standby = names
+            .destinations
+            .iter()
+            .filter(|destination| destination.role == ForwardingRole::Standby && self.selects(destination));
+        let standby_services: BTreeSet<_> = standby.map(|destination| destination.service.as_str()).collect();
+        let standby_for = Vec::from_iter(standby_services);
         Ok(Listing { read_at, complete, standby_for, connections, omits_closed })
     }
 }
@@ -197,11 +215,11 @@ impl Options {
 impl<'a> Connection<'a> {
     fn new(entry: &ConnectionEntry<'_>, named: Option<&'a NamedDestination>) -> Self {
         Self {
-            service: named.map(|it| it.service.as_str()),
-            realserver: named.map(|it| it.realserver.as_str()),
+            service: named.map(|destination| destination.service.as_str()),
+            realserver: named.map(|destination| destination.realserver.as_str()),
             client: entry.source.into(),
             protocol: entry.protocol().map(Protocol::name),
-            vip: entry.protocol().map(|_| entry.virtual_.into()),
+            vip: if entry.protocol().is_some() { Some(entry.virtual_.into()) } else { None },
             destination: entry.destination.into(),
             // A persistence template has no source port.
             state: if entry.source.port() == 0 { "PERSISTENT" } else { entry.state }.to_owned(),
@@ -216,7 +234,7 @@ impl<'a> Connection<'a> {
             or_dash(self.realserver),
             self.client.to_string(),
             or_dash(self.protocol),
-            or_dash(self.vip.map(|it| it.to_string()).as_deref()),
+            or_dash(self.vip.map(|vip| vip.to_string()).as_deref()),
             self.destination.to_string(),
             self.state.clone(),
             format!("{}s", self.expires_seconds),
@@ -230,11 +248,16 @@ fn print_table(connections: &[Connection<'_>]) -> anyhow::Result<()> {
     let rows = || std::iter::once(titles.map(str::to_owned)).chain(connections.iter().map(Connection::cells));
     let mut widths = titles.map(str::len);
     for row in rows() {
-        widths.iter_mut().zip(row).for_each(|(width, cell)| *width = cell.len().max(*width));
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.len().max(*width);
+        }
     }
+
     let mut out = BufWriter::new(io::stdout().lock());
     for [cells @ .., last] in rows() {
-        cells.iter().zip(widths).try_for_each(|(cell, width)| write!(out, "{cell:width$}  "))?;
+        for (cell, width) in cells.iter().zip(widths) {
+            write!(out, "{cell:width$}  ")?;
+        }
         writeln!(out, "{last}")?;
     }
     Ok(out.flush()?)

@@ -39,10 +39,13 @@ pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow:
     let mut diagnosis: Diagnosis = daemon.get("/v1/doctor", &query).await?;
     let mut status: Status = daemon.get("/v1/status", &()).await?;
     let events: Vec<Event> = daemon.get("/v1/events", &()).await?;
-    status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
+    if let Some(name) = &query.service {
+        status.services.retain(|service| service.name == *name);
+    }
+
     // Look for network managers here, because the systemd unit hides other processes from the daemon.
     let mut untraced = status.clone();
-    untraced.services.retain(|it| !diagnosis.traced.contains(&it.name));
+    untraced.services.retain(|service| !diagnosis.traced.contains(&service.name));
     diagnosis.findings.extend(managers::findings(&untraced, &events));
     Ok((diagnosis, status))
 }

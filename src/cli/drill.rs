@@ -50,7 +50,7 @@ pub(super) struct Options {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct DrillReport {
     vip: String,
     server: SocketAddr,
     moves: [Move; 2],
@@ -77,19 +77,20 @@ pub(super) fn drill(socket: &Path, options: &Options) -> anyhow::Result<ExitCode
     Ok(if report.is_lossless() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
 
-async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
+async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<DrillReport> {
     let name = &options.vip;
     let mut status: Status = daemon.get("/v1/status", &()).await?;
     // Reject invalid arguments before the slow examination.
     prepare(&status, options)?;
     if !options.force {
-        let diagnosis;
-        (diagnosis, status) = examine(daemon, None).await?;
+        let (diagnosis, later_status) = examine(daemon, None).await?;
+        status = later_status;
         if let Some(why) = predict_loss(daemon, diagnosis, &status, options).await? {
             bail!("vip {name} was not moved, because {why}; {}, or add --force", remedy(&status));
         }
     }
-    let (vip, home, target) = prepare(&status, options)?;
+
+    let DrillPlan { vip, home, target } = prepare(&status, options)?;
     // Ignore signals from here on: the drill has to undo its changes, which takes a few seconds.
     let _ignored = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
     let mut drill = Drill::start(&target).await.with_context(|| format!("vip {name} was not moved"))?;
@@ -101,20 +102,21 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     };
     let moves = moves.await;
     drill.finish().await;
+
     if moves.is_err() {
         // The VIP may have moved despite the error, so move it back to its original owner.
         let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()), dry_run: false };
-        drop(command(daemon, "/v1/vip/move", &query).await);
+        let _ = command(daemon, "/v1/vip/move", &query).await;
     }
     if let Err(error) = restore(daemon, vip).await {
-        let undo = vip.moved_to.as_ref().map_or_else(
-            || format!("release {}", operand(&name)),
-            |node| format!("move {}", operands(&[&name, &node])),
-        );
+        let undo = match &vip.moved_to {
+            Some(node) => format!("move {}", operands(&[&name, &node])),
+            None => format!("release {}", operand(&name)),
+        };
         eprintln!("the drill could not undo its moves; run `lvsd vip {undo}` on any node");
         return Err(moves.err().unwrap_or(error));
     }
-    Ok(Report { vip: name.clone(), server: target.server, moves: moves? })
+    Ok(DrillReport { vip: name.clone(), server: target.server, moves: moves? })
 }
 
 /// Clears the drill's move from the cluster document, or restores an operator's earlier `lvsd vip move`.
@@ -126,13 +128,22 @@ async fn restore(daemon: &Daemon, before: &Vip) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the VIP of a failover drill, its owner, and what the test client connects to.
-fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip, &'a str, Target)> {
+struct DrillPlan<'a> {
+    vip: &'a Vip,
+    /// The owner of the VIP before and after the drill.
+    home: &'a str,
+    /// What the test client connects to.
+    target: Target,
+}
+
+/// Checks that the VIP can be moved, and chooses the server for the test client.
+fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPlan<'a>> {
     let name = &options.vip;
     let cluster =
         status.cluster.as_ref().context("this director has no [cluster], so its vips cannot move")?;
     let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.role == "witness");
     ensure!(!is_witness, "a witness knows no services; run the drill on a director");
+
     let vip = find(status, name)?;
     let explain = format!("see `lvsd vip explain {}`", operand(&name));
     let owner = vip.owner.as_deref().with_context(|| format!("vip {name} has no owner; {explain}"))?;
@@ -141,24 +152,29 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip
     let is_owner = options.node.as_ref().is_some_and(|node| node.eq_ignore_ascii_case(owner));
     ensure!(!is_owner, "vip {name} is on {owner} already; name another director, or none");
 
-    let own: Vec<IpAddr> = addresses(vip).collect();
-    let services = status.services.iter().filter(|service| service.protocols().any(|it| it == "tcp"));
+    let vip_addresses: Vec<IpAddr> = addresses(vip).collect();
+    let services =
+        status.services.iter().filter(|service| service.protocols().any(|protocol| protocol == "tcp"));
     let mut servers = services.flat_map(Service::endpoints);
-    let server = options.to.or_else(|| servers.find(|it| it.port() != 0 && own.contains(&it.ip())));
+    let server = options
+        .to
+        .or_else(|| servers.find(|server| server.port() != 0 && vip_addresses.contains(&server.ip())));
     let server = server.with_context(|| {
         format!(
             "vip {name} has no TCP service with a port; add --to ADDRESS:PORT of something that listens there"
         )
     })?;
-    let known = vip.addresses.join(", ");
     ensure!(
-        own.contains(&server.ip()),
-        "--to: {} is no address of vip {name}, which has {known}",
-        server.ip()
+        vip_addresses.contains(&server.ip()),
+        "--to: {} is no address of vip {name}, which has {}",
+        server.ip(),
+        vip.addresses.join(", ")
     );
+
     let interface = Interface::new(&vip.interface).context("the daemon names an invalid interface")?;
     let vips = status.vips.iter().flat_map(addresses).collect();
-    Ok((vip, owner, Target { server, interface, is_owner: vip.mine, vips }))
+    let target = Target { server, interface, is_owner: vip.mine, vips };
+    Ok(DrillPlan { vip, home: owner, target })
 }
 
 fn find<'a>(status: &'a Status, name: &str) -> anyhow::Result<&'a Vip> {
@@ -170,7 +186,7 @@ fn find<'a>(status: &'a Status, name: &str) -> anyhow::Result<&'a Vip> {
 }
 
 fn addresses(vip: &Vip) -> impl Iterator<Item = IpAddr> {
-    vip.addresses.iter().filter_map(|it| it.parse::<IpNet>().ok()).map(|net| net.addr())
+    vip.addresses.iter().filter_map(|address| address.parse::<IpNet>().ok()).map(|net| net.addr())
 }
 
 /// What to do about a refused drill. Once three members are heard, they get their votes without the operator.
@@ -195,18 +211,18 @@ async fn predict_loss(
         eprintln!("{}", text::diagnosis(&diagnosis, super::colour(&io::stderr())));
         return Ok(Some("clients would probably lose connections".to_owned()));
     }
+
     let owner = find(status, &options.vip)?.owner.as_ref();
     let is_involved = |node: &&Node| {
-        let is_next = options
-            .node
-            .as_ref()
-            .map_or_else(|| node.state.is_heard(), |it| it.eq_ignore_ascii_case(&node.name));
-        node.role == "director" && (is_next || owner == Some(&node.name))
+        let may_take_over = match &options.node {
+            Some(name) => name.eq_ignore_ascii_case(&node.name),
+            None => node.state.is_heard(),
+        };
+        node.role == "director" && (may_take_over || owner == Some(&node.name))
     };
     let is_synced = |node: &Node| {
-        node.sync
-            .as_ref()
-            .is_some_and(|sync| [sync.sent.state, sync.received.state] == [SyncState::Complete; 2])
+        let Some(sync) = &node.sync else { return false };
+        sync.sent.state == SyncState::Complete && sync.received.state == SyncState::Complete
     };
     let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let nodes: Vec<_> = nodes.filter(is_involved).collect();
@@ -219,6 +235,7 @@ async fn predict_loss(
     if let Some(node) = nodes.iter().find(|node| node.name != status.node && !is_synced(node)) {
         return Ok(Some(format!("connections are not synchronised with {}, so they would break", node.name)));
     }
+
     let document: Committed = daemon.get("/v1/cib", &FormQuery { form: Form::Toml }).await?;
     let config = super::load(&Purpose::Description, Path::new(&status.config.path))?;
     Ok(forecast::obstacle(&config, &Cib::read(document.text.as_bytes())?, &options.vip))
@@ -228,27 +245,32 @@ async fn predict_loss(
 async fn move_vip(
     daemon: &Daemon,
     drill: &mut Drill,
-    vip: &str,
+    name: &str,
     from: &str,
     node: Option<&str>,
 ) -> anyhow::Result<Move> {
     let start = Timestamp::now();
-    let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned), dry_run: false };
-    let moved = async {
+    let query = MoveQuery { vip: name.to_owned(), node: node.map(str::to_owned), dry_run: false };
+    let moving = async {
         command(daemon, "/v1/vip/move", &query).await?;
         let status = within(COMMAND_TIMEOUT, current_status(daemon)).await?;
-        let vip = find(&status, vip)?;
+        let vip = find(&status, name)?;
         // The document does not keep the move of a VIP with required monitors.
-        let owner = vip.owner.clone().filter(|_| vip.monitors.iter().any(|it| it.required));
-        let to = vip.moved_to.clone().or(owner).context("another command has released the vip")?;
+        let has_required_monitor = vip.monitors.iter().any(|monitor| monitor.required);
+        let mut to = vip.moved_to.as_ref();
+        if to.is_none() && has_required_monitor {
+            to = vip.owner.as_ref();
+        }
+        let to = to.cloned().context("another command has released the vip")?;
         anyhow::Ok((to, status))
     };
-    let (moved, losses) = drill.measure(moved).await?;
+    let (moved, losses) = drill.measure(moving).await?;
     let (to, status) = moved?;
-    let counted =
-        find(&status, vip)?.last_move.as_ref().filter(|it| it.verified && it.to == to && it.at >= start);
-    let (all, all_lost) =
-        counted.map(|it| (it.connections_total, it.connections_total.saturating_sub(it.connections))).unzip();
+
+    let last_move = find(&status, name)?.last_move.as_ref();
+    let counts = last_move.filter(|last| last.verified && last.to == to && last.at >= start);
+    let all = counts.map(|counts| counts.connections_total);
+    let all_lost = counts.map(|counts| counts.connections_total.saturating_sub(counts.connections));
     Ok(Move { from: from.to_owned(), to, losses, all, all_lost })
 }
 
@@ -271,13 +293,13 @@ async fn command(daemon: &Daemon, path: &str, query: &impl Serialize) -> anyhow:
     if reply.done { Ok(()) } else { bail!(reply.message) }
 }
 
-impl Report {
+impl DrillReport {
     fn is_lossless(&self) -> bool {
-        !self.moves.iter().any(|it| it.losses.is_any() || it.all_lost.is_some_and(|lost| lost > 0))
+        !self.moves.iter().any(|step| step.losses.is_any() || step.all_lost.is_some_and(|lost| lost > 0))
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for DrillReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.is_lossless() { "no connection was lost" } else { "connections were LOST" };
         writeln!(f, "vip {} at {}: {verdict}", self.vip, self.server)?;
@@ -295,7 +317,10 @@ impl fmt::Display for Report {
                 None => writeln!(f, "    all clients: not counted")?,
             }
         }
-        if self.moves.iter().any(|it| it.losses.open == 0 && it.losses.new > it.losses.new_lost) {
+
+        let had_only_new_connections =
+            |Move { losses, .. }: &Move| losses.open == 0 && losses.new > losses.new_lost;
+        if self.moves.iter().any(had_only_new_connections) {
             writeln!(
                 f,
                 "  the server closes idle connections too soon to tell whether they survive; try another one with --to"

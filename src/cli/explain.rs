@@ -10,7 +10,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::client::{converse, within};
+use super::client::{Daemon, converse, within};
 use super::names;
 use super::output::print_json;
 use crate::api::ExplainQuery;
@@ -61,17 +61,8 @@ pub(super) fn explain(
         "a {} has only one name; leave the last word out",
         kind.into_str()
     );
-    let (status, mut events, failed): (Status, Vec<Event>, Vec<FailedCheck>) =
-        converse(socket, async |daemon| {
-            let failed = if matches!(kind, SubjectKind::Service | SubjectKind::Realserver) {
-                // The rest is useful also if the director is busy, or has an earlier release.
-                within(CHECKS_TIMEOUT, daemon.get("/v1/checks/failed", &())).await.unwrap_or_default()
-            } else {
-                Vec::new()
-            };
-            Ok((daemon.get("/v1/status", &()).await?, daemon.get("/v1/events", &()).await?, failed))
-        })?;
-    events.reverse();
+    let Answers { status, events, failed_checks } =
+        converse(socket, async |daemon| fetch(daemon, kind).await)?;
     let subjects = match (kind, realserver) {
         (SubjectKind::Realserver, Some(realserver)) => {
             realservers(&status, &names::realserver(Some(name), realserver)?)
@@ -79,47 +70,84 @@ pub(super) fn explain(
         (SubjectKind::Realserver, None) => realservers(&status, &names::realserver(None, name)?),
         _ => vec![Subject { kind, name }],
     };
-    let (now, mut explained) = (Timestamp::now(), Vec::new());
+
+    let now = Timestamp::now();
+    let mut explained = Vec::new();
     for subject in &subjects {
         let mut explanation = status.explain(subject, now).with_context(|| status.missing(subject))?;
-        let failed =
-            failed.iter().find(|it| subject.includes(&Object::realserver(&it.service, &it.realserver)));
-        explanation.facts.extend(failed.map(|it| ("failed request", it.request.clone())));
+        let failed_check = failed_checks
+            .iter()
+            .find(|check| subject.includes(&Object::realserver(&check.service, &check.realserver)));
+        if let Some(check) = failed_check {
+            explanation.facts.push(("failed request", check.request.clone()));
+        }
         explained.push((subject, explanation));
     }
+
     if json {
-        print_json(&explained.iter().map(|(subject, it)| to_json(subject, it, &events)).collect::<Vec<_>>())?;
+        let objects: Vec<_> =
+            explained.iter().map(|(subject, explanation)| to_json(subject, explanation, &events)).collect();
+        print_json(&objects)?;
     } else {
         let texts: Vec<_> = explained
             .into_iter()
-            .map(|(subject, it)| render_explanation(it, subject, &events, now))
+            .map(|(subject, explanation)| render_explanation(explanation, subject, &events, now))
             .collect();
         io::stdout().write_all(texts.join("\n").as_bytes())?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
+struct Answers {
+    status: Status,
+    /// Recent events, newest first.
+    events: Vec<Event>,
+    failed_checks: Vec<FailedCheck>,
+}
+
+async fn fetch(daemon: &Daemon, kind: SubjectKind) -> anyhow::Result<Answers> {
+    let failed_checks = if matches!(kind, SubjectKind::Service | SubjectKind::Realserver) {
+        // The rest is useful also if the director is busy, or has an earlier release.
+        within(CHECKS_TIMEOUT, daemon.get("/v1/checks/failed", &())).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    let status = daemon.get("/v1/status", &()).await?;
+    let mut events: Vec<Event> = daemon.get("/v1/events", &()).await?;
+    events.reverse();
+    Ok(Answers { status, events, failed_checks })
+}
+
 /// The realservers with this name or address in all services, unless the query names one. An unknown name is returned as it is.
-fn realservers(status: &Status, RealserverQuery { service, realserver }: &RealserverQuery) -> Vec<Subject> {
-    let subject = |name| Subject { kind: SubjectKind::Realserver, name };
-    let written = service.as_ref().map_or_else(|| realserver.clone(), |it| format!("{it}/{realserver}"));
-    let is_wanted =
-        |it: &&Realserver| it.address.parse().is_ok_and(|address| is_named(realserver, &it.name, address));
-    let mut found = Vec::new();
-    for service in status.services.iter().filter(|it| service.as_ref().is_none_or(|name| *name == it.name)) {
-        let wanted = service.realservers.iter().filter(is_wanted);
-        found.extend(wanted.map(|it| format!("{}/{}", service.name, it.name)));
+fn realservers(status: &Status, query: &RealserverQuery) -> Vec<Subject> {
+    let mut names = Vec::new();
+    for service in &status.services {
+        if query.service.as_ref().is_some_and(|name| *name != service.name) {
+            continue;
+        }
+        for Realserver { name, address, .. } in &service.realservers {
+            if let Ok(address) = address.parse()
+                && is_named(&query.realserver, name, address)
+            {
+                names.push(format!("{}/{name}", service.name));
+            }
+        }
     }
+
+    let given_name = match &query.service {
+        Some(service) => format!("{service}/{}", query.realserver),
+        None => query.realserver.clone(),
+    };
     // SERVICE/REALSERVER means one realserver, even if its name is the address of others.
-    if found.is_empty() || found.contains(&written) {
-        found = vec![written];
+    if names.is_empty() || names.contains(&given_name) {
+        names = vec![given_name];
     }
-    found.into_iter().map(subject).collect()
+    names.into_iter().map(|name| Subject { kind: SubjectKind::Realserver, name }).collect()
 }
 
 fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[Event]) -> Value {
     let facts = explanation.facts.iter().map(|(name, value)| json!({ "name": name, "value": value }));
-    let problems = explanation.problems.iter().map(|it| Problem::from(Finding::clone(it)));
+    let problems = explanation.problems.iter().map(|finding| Problem::from(Finding::clone(finding)));
     json!({
         "kind": subject.kind.into_str(),
         "name": subject.name,
@@ -128,8 +156,8 @@ fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[
         "reason": explanation.reason,
         "facts": facts.collect::<Vec<_>>(),
         "problems": problems.collect::<Vec<_>>(),
-        "realservers": explanation.service.map(|it| &it.realservers),
-        "events": events.iter().filter(|it| subject.includes(&it.object)).collect::<Vec<_>>(),
+        "realservers": explanation.service.map(|service| &service.realservers),
+        "events": events.iter().filter(|event| subject.includes(&event.object)).collect::<Vec<_>>(),
     })
 }
 
@@ -141,9 +169,13 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         None => without.is_none(),
     };
     let routed: Vec<RoutedVip> = status.routed_vips.into_iter().filter(is_wanted).collect();
-    if let (Some(vip), Some(_), false) = (&vip, &without, routed.is_empty()) {
+    if let Some(vip) = &vip
+        && without.is_some()
+        && !routed.is_empty()
+    {
         bail!("vip {vip} is routed and does not move when a node fails: leave --without out");
     }
+
     // Skip the placement query if it cannot apply: it needs a cluster and a failover VIP.
     let has_placed = status.cluster.is_some() && !status.vips.is_empty();
     let only_routed = !routed.is_empty() && (vip.is_some() || !has_placed);
@@ -153,9 +185,11 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         let query = ExplainQuery { vip, without };
         converse(socket, async |daemon| daemon.get("/v1/vip/explain", &query).await)?
     };
+
     let text = if json {
         let all = placed.iter().map(serde_json::to_value).chain(routed.iter().map(serde_json::to_value));
-        printable_json(&serde_json::to_string(&all.collect::<Result<Vec<_>, _>>()?)?) + "\n"
+        let values = all.collect::<Result<Vec<_>, _>>()?;
+        printable_json(&serde_json::to_string(&values)?) + "\n"
     } else {
         let all = placed.iter().map(ToString::to_string).chain(routed.iter().map(explain_routed_vip));
         all.collect::<Vec<_>>().join("\n")

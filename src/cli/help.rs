@@ -29,17 +29,19 @@ Examples:
 The manual is in /usr/share/doc/lvsd.";
 
 pub(super) fn with_groups(command: Command) -> Command {
-    let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
-    let visible = || command.get_subcommands().filter(|it| !it.is_hide_set());
-    let width = visible().map(|it| it.get_name().len()).max().unwrap_or_default();
-    let others =
-        visible().map(Command::get_name).filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name)));
-    let others: Vec<_> = others.collect();
+    let header = command.get_styles().get_header();
+    let literal = command.get_styles().get_literal();
+    let visible = || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+    let width = visible().map(|subcommand| subcommand.get_name().len()).max().unwrap_or_default();
+    let has_group = |name: &str| GROUPS.iter().any(|(_, names)| names.contains(&name));
+    let others: Vec<_> = visible().map(Command::get_name).filter(|name| !has_group(name)).collect();
+
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (title, names) in GROUPS.into_iter().chain([(OTHERS, &others[..])]) {
         let _ = writeln!(template, "\n{header}{title}:{header:#}");
-        for it in names.iter().filter_map(|name| command.find_subcommand(name)) {
-            let (name, about) = (it.get_name(), it.get_about().unwrap_or_default());
+        for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let name = subcommand.get_name();
+            let about = subcommand.get_about().unwrap_or_default();
             let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
         }
     }

@@ -39,23 +39,23 @@ pub(super) struct Options {
     #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]")]
     node: Vec<String>,
     /// A node that only votes. Two directors need one.
-    #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]", value_parser = node)]
+    #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]", value_parser = parse_node)]
     witness: Vec<(String, Vec<IpAddr>)>,
     /// A host that a working director reaches, such as the router.
     #[arg(long, value_name = "ADDRESS")]
     ping: Vec<IpAddr>,
     /// The address of a host name in the files that this machine cannot resolve.
-    #[arg(long, value_name = "NAME=ADDRESS", value_parser = host)]
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = parse_host)]
     host: Vec<(String, IpAddr)>,
 }
 
-fn node(text: &str) -> Result<(String, Vec<IpAddr>), String> {
+fn parse_node(text: &str) -> Result<(String, Vec<IpAddr>), String> {
     let (name, addresses) = text.split_once('=').ok_or("write NAME=ADDRESS")?;
     let address = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an address"));
     Ok((name.to_owned(), addresses.split(',').map(address).collect::<Result<_, _>>()?))
 }
 
-fn host(text: &str) -> Result<(String, IpAddr), String> {
+fn parse_host(text: &str) -> Result<(String, IpAddr), String> {
     let (name, address) = text.split_once('=').ok_or("write NAME=ADDRESS")?;
     Ok((name.to_owned(), address.parse().map_err(|_| format!("{address:?} is not an address"))?))
 }
@@ -63,13 +63,13 @@ fn host(text: &str) -> Result<(String, IpAddr), String> {
 /// Prints the converted `lvsd.toml`, and lists on standard error what could not be converted.
 pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
     let Options { format, files, compare, json, node, witness, ping, host } = options;
-    let format = match (format, compare) {
-        (_, Some(file)) => return super::compare::compare(&file, json),
-        (Some(format), None) => format,
-        (None, None) => bail!("name a format"),
-    };
-    let nodes = node.iter().map(|text| self::node(text).map_err(|error| anyhow!("--node {text}: {error}")));
-    let options = import::Options {
+    if let Some(file) = compare {
+        return super::compare::compare(&file, json);
+    }
+    let Some(format) = format else { bail!("name a format") };
+
+    let nodes = node.iter().map(|text| parse_node(text).map_err(|error| anyhow!("--node {text}: {error}")));
+    let import_options = import::Options {
         nodes: nodes.collect::<Result<_, _>>()?,
         witnesses: witness,
         ping_hosts: ping,
@@ -77,7 +77,7 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
         offline: false,
     };
     let Converted { text, notes } =
-        import::convert(format, &files, options).inspect_err(|error| print(&error.notes))?;
+        import::convert(format, &files, import_options).inspect_err(|error| print(&error.notes))?;
     io::stdout().lock().write_all(text.as_bytes())?;
     print(&notes);
     Ok(if notes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })

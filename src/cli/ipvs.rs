@@ -26,16 +26,20 @@ const REFUSED: u8 = 255;
 pub(super) fn invocation(arguments: &[OsString]) -> Option<(String, Vec<OsString>)> {
     let (program, rest) = arguments.split_first()?;
     let name = program.to_string_lossy();
-    let option = match Path::new(program).file_name()?.to_str()? {
-        "ipvsadm" => None,
-        "ipvsadm-save" => Some("-S"),
-        "ipvsadm-restore" => Some("-R"),
+    let mut ipvsadm_arguments: Vec<OsString> = match Path::new(program).file_name()?.to_str()? {
+        "ipvsadm" => Vec::new(),
+        "ipvsadm-save" => vec!["-S".into()],
+        "ipvsadm-restore" => vec!["-R".into()],
         _ => {
             let (command, rest) = rest.split_first()?;
-            return (command == "ipvs").then(|| (format!("{name} ipvs"), rest.to_vec()));
+            if command != "ipvs" {
+                return None;
+            }
+            return Some((format!("{name} ipvs"), rest.to_vec()));
         }
     };
-    Some((name.into_owned(), option.map(OsString::from).into_iter().chain(rest.iter().cloned()).collect()))
+    ipvsadm_arguments.extend_from_slice(rest);
+    Some((name.into_owned(), ipvsadm_arguments))
 }
 
 /// Runs a command of ipvsadm.
@@ -44,16 +48,22 @@ pub(super) fn run(program: &str, arguments: &[OsString]) -> ExitCode {
     let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let arguments: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();
     let mut output = BufWriter::new(io::stdout().lock());
-    let outcome = perform(program, &arguments, &mut output)
-        .and_then(|status| output.flush().map(|()| status).map_err(CommandError::Output));
-    ExitCode::from(outcome.unwrap_or_else(|error| {
-        // Prints the output before the error. If standard error is closed, nobody can read the message.
-        let _ = output.flush();
-        if error.status() != BROKEN_PIPE {
-            let _ = writeln!(io::stderr(), "{error}");
+    let outcome = perform(program, &arguments, &mut output).and_then(|status| {
+        output.flush()?;
+        Ok(status)
+    });
+
+    match outcome {
+        Ok(status) => ExitCode::from(status),
+        Err(error) => {
+            // Prints the output before the error. If standard error is closed, nobody can read the message.
+            let _ = output.flush();
+            if error.status() != BROKEN_PIPE {
+                let _ = writeln!(io::stderr(), "{error}");
+            }
+            ExitCode::from(error.status())
         }
-        error.status()
-    }))
+    }
 }
 
 type Output<'a> = BufWriter<StdoutLock<'a>>;
@@ -120,28 +130,34 @@ impl<'a, 'b> Session<'a, 'b> {
         let mut status = 0;
         let mut batch = Batch::default();
         for (line, command) in commands {
-            let Command::Change(op) = command else {
-                status = status.max(self.apply(&mut batch)?);
-                match self.perform(command) {
-                    Ok(()) => {}
-                    Err(CommandError::Output(error)) => return Err(CommandError::Output(error)),
-                    Err(error) => {
-                        status = REFUSED;
-                        report_line(line, &error);
-                    }
-                }
+            if let Command::Change(op) = command {
+                batch.lines.push(line);
+                batch.ops.push(op);
                 continue;
-            };
-            batch.lines.push(line);
-            batch.ops.push(op);
+            }
+
+            // Other commands cannot join the batch, and must see the changes before them.
+            let batch_status = self.apply(&mut batch)?;
+            status = status.max(batch_status);
+            match self.perform(command) {
+                Ok(()) => {}
+                Err(CommandError::Output(error)) => return Err(CommandError::Output(error)),
+                Err(error) => {
+                    status = REFUSED;
+                    report_line(line, &error);
+                }
+            }
         }
-        Ok(status.max(self.apply(&mut batch)?))
+        let batch_status = self.apply(&mut batch)?;
+        Ok(status.max(batch_status))
     }
 
+    /// Sends the batch to the kernel and empties it. Returns the exit status.
     fn apply(&mut self, batch: &mut Batch) -> Result<u8, CommandError> {
         let Batch { lines, ops } = std::mem::take(batch);
         let mut status = 0;
-        for failure in self.connection.apply(&ops).map_err(CommandError::Write)? {
+        let failures = self.connection.apply(&ops).map_err(CommandError::Write)?;
+        for failure in failures {
             status = REFUSED;
             let line = lines.get(failure.index).copied().unwrap_or_default();
             report_line(line, &CommandError::Change(failure.op, failure.refusal));
@@ -191,8 +207,8 @@ impl<'a, 'b> Session<'a, 'b> {
     fn connections(&mut self, list: List) -> Result<(), CommandError> {
         let engines = list.columns == ipvsadm::Columns::PersistentConn;
         let names = names(self.names, list.numeric);
-        let mut lines =
-            BufReader::new(File::open(CONNECTIONS).map_err(CommandError::Connections)?).split(b'\n');
+        let file = File::open(CONNECTIONS).map_err(CommandError::Connections)?;
+        let mut lines = BufReader::new(file).split(b'\n');
         let Some(_header) = lines.next() else {
             return Err(CommandError::Connections(io::ErrorKind::UnexpectedEof.into()));
         };

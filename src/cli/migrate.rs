@@ -54,8 +54,8 @@ pub(super) fn migrate(socket: &Path, config: &Path, options: &Options) -> anyhow
 }
 
 /// Kills the previous load-balancer daemon before it can remove its services and addresses, and starts lvsd, which takes them over.
-fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
-    let config = super::load(&super::this_node(None), config)?;
+fn replace(file: &Path, unit: &str) -> anyhow::Result<()> {
+    let config = super::load(&super::this_node(None), file)?;
     if is_running(LVSD) {
         bail!("lvsd runs already; stop it first with `systemctl stop lvsd`");
     }
@@ -69,7 +69,9 @@ fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
             "this kernel cannot enforce leases, so the VIPs would be unavailable for some seconds",
         )?;
     }
-    if let Err(error) = end(unit).and_then(|()| start_lvsd()) {
+
+    let switched = disable_and_kill(unit).and_then(|()| start_lvsd());
+    if let Err(error) = switched {
         stop_lvsd()?;
         systemctl(&["enable", unit])?;
         systemctl(&["restart", unit])?;
@@ -83,7 +85,7 @@ fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
 }
 
 /// Kills all processes of a unit, and disables it.
-fn end(unit: &str) -> anyhow::Result<()> {
+fn disable_and_kill(unit: &str) -> anyhow::Result<()> {
     systemctl(&["disable", unit])?;
     let suffix = if unit.contains('.') { "" } else { ".service" };
     let drop_ins = PathBuf::from(format!("/run/systemd/system/{unit}{suffix}.d"));
@@ -92,6 +94,8 @@ fn end(unit: &str) -> anyhow::Result<()> {
     fs::create_dir_all(&drop_ins)
         .and_then(|()| fs::write(&no_restart, "[Service]\nRestart=no\n"))
         .with_context(|| format!("write {}", no_restart.display()))?;
+
+    // The drop-in is removed even if the kill fails.
     let killed = systemctl(&["daemon-reload"]).and_then(|()| kill(unit));
     fs::remove_file(&no_restart).with_context(|| format!("delete {}", no_restart.display()))?;
     systemctl(&["daemon-reload"])?;
@@ -139,14 +143,16 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
         for vip in status.vips.into_iter().filter(|vip| vip.mine) {
             addresses.extend(vip.addresses);
             // Unmanage the VIP, or another director would take it over when lvsd stops.
-            if status.cluster.is_some()
-                && operator::vip(socket, VipCommand::Unmanage { vip: vip.name }, Format { json: false })?
-                    != ExitCode::SUCCESS
-            {
-                bail!("lvsd still runs");
+            if status.cluster.is_some() {
+                let unmanage = VipCommand::Unmanage { vip: vip.name };
+                let exit_code = operator::vip(socket, unmanage, Format { json: false })?;
+                if exit_code != ExitCode::SUCCESS {
+                    bail!("lvsd still runs");
+                }
             }
         }
     }
+
     let mut kernel = Addresses::open()?;
     let copies = local_copies(&addresses, &kernel.list()?)?;
     add_for(&mut kernel, &copies, HANDOVER_SECONDS);
@@ -193,7 +199,7 @@ fn is_running(unit: &str) -> bool {
 pub(super) fn property(unit: &str, name: &str) -> String {
     let output =
         Command::new("systemctl").args(["show", &format!("--property={name}"), "--value", unit]).output();
-    output.map(|it| String::from_utf8_lossy(it.stdout.trim_ascii()).into_owned()).unwrap_or_default()
+    output.map(|output| String::from_utf8_lossy(output.stdout.trim_ascii()).into_owned()).unwrap_or_default()
 }
 
 pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {

@@ -13,7 +13,7 @@ pub(super) fn realserver(service: Option<String>, name: String) -> anyhow::Resul
         !prefix.is_empty() && !realserver.is_empty(),
         "{name:?} is incomplete; write SERVICE/REALSERVER, or only the realserver"
     );
-    if let Some(service) = service.filter(|it| it != prefix) {
+    if let Some(service) = service.filter(|service| service != prefix) {
         bail!("{name:?} is not in the service {service:?}; name the service only once");
     }
     Ok(RealserverQuery { service: Some(prefix.to_owned()), realserver: realserver.to_owned() })

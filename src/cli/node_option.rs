@@ -24,7 +24,7 @@ enum Use {
     Always,
     /// The command acts as the named node, unless it asks the daemon.
     WithoutDaemon,
-    /// The command only reads. Releases have accepted any name.
+    /// The command only reads. It accepts any name, for compatibility with earlier releases.
     Warn,
     Refuse,
 }
@@ -54,26 +54,29 @@ impl<'a> Invocation<'a> {
         if usage == Use::Always || self.target().is_some_and(|target| is_named(target, node)) {
             return Ok(());
         }
+
         let own_names = match daemon_name(socket) {
             Ok(name) => vec![name],
             Err(_) if usage == Use::WithoutDaemon => return Ok(()),
             Err(_) => names_without_daemon(),
         };
-        if own_names.iter().any(|own| is_named(own, node)) {
+        if own_names.iter().any(|name| is_named(name, node)) {
             if self.name.starts_with("vip ") && self.lacks_target() {
                 eprintln!(
                     "warning: --node is not the argument NODE; for that, run `{}`",
-                    self.right_command(node)
+                    self.suggested_command(node)
                 );
             }
             return Ok(());
         }
-        let own = own_names.first().map_or("unnamed", String::as_str);
+
+        let own_name = own_names.first().map_or("unnamed", String::as_str);
         let mut advice = format!(
-            "this node is {own}, and --node selects no other node; run `{}`",
-            self.right_command(node)
+            "this node is {own_name}, and --node selects no other node; run `{}`",
+            self.suggested_command(node)
         );
-        if matches!(self.matches.try_get_one("local"), Ok(Some(false))) {
+        let could_use_local = matches!(self.matches.try_get_one("local"), Ok(Some(false)));
+        if could_use_local {
             advice.push_str(", with --local if only that director is meant");
         }
         if usage == Use::Refuse {
@@ -85,7 +88,8 @@ impl<'a> Invocation<'a> {
 
     /// A new command is refused until it is listed here.
     fn usage(&self) -> Use {
-        match self.name.split(' ').collect::<Vec<_>>()[..] {
+        let words: Vec<_> = self.name.split(' ').collect();
+        match words[..] {
             ["run" | "check" | "route" | "import", ..] | ["cluster", "join"] => Use::Always,
             ["plan" | "report"] => Use::WithoutDaemon,
             [
@@ -115,16 +119,19 @@ impl<'a> Invocation<'a> {
         takes_node && self.target().is_none()
     }
 
-    fn right_command(&self, node: &str) -> String {
+    /// The command line without `--node` that has the intended effect on `node`.
+    fn suggested_command(&self, node: &str) -> String {
         let mut words = vec!["lvsd".to_owned()];
         let mut arguments = self.arguments.iter().map(|argument| argument.to_string_lossy());
         while let Some(argument) = arguments.next() {
             if argument == "--node" {
+                // Also skip the value of the option.
                 arguments.next();
             } else if !argument.starts_with("--node=") {
                 words.push(shell_word(&argument).to_string());
             }
         }
+
         let command = words.join(" ");
         let node = shell_word(node);
         if self.lacks_target() {

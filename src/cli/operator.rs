@@ -107,11 +107,11 @@ pub(super) fn alert(socket: &Path, command: AlertCommand, format: Format) -> any
 }
 
 pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyhow::Result<ExitCode> {
-    let (NodeName { node }, standby) = match command {
-        NodeCommand::Standby(name) => (name, true),
-        NodeCommand::Online(name) => (name, false),
+    let query = match command {
+        NodeCommand::Standby(NodeName { node }) => NodeQuery { node, standby: true, dry_run: false },
+        NodeCommand::Online(NodeName { node }) => NodeQuery { node, standby: false, dry_run: false },
     };
-    post_move(socket, format, "/v1/node", &NodeQuery { node, standby, dry_run: false })
+    post_move(socket, format, "/v1/node", &query)
 }
 
 pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow::Result<ExitCode> {
@@ -199,7 +199,8 @@ pub(super) fn release(socket: &Path) -> anyhow::Result<ExitCode> {
     let reply = client::block_on(async {
         match client::Daemon::at(socket)?.post("/v1/release", &(), Vec::new()).await {
             Err(error) if client::is_absent(&error) => {
-                Ok(Reply { done: true, message: release_without_daemon().await? })
+                let message = release_without_daemon().await?;
+                Ok(Reply { done: true, message })
             }
             reply => reply,
         }

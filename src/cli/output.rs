@@ -19,7 +19,9 @@ pub(super) struct Format {
 
 /// Prints a value as one line of JSON.
 pub(super) fn print_json(value: &impl Serialize) -> anyhow::Result<()> {
-    Ok(writeln!(io::stdout(), "{}", printable_json(&serde_json::to_string(value)?))?)
+    let json = serde_json::to_string(value)?;
+    writeln!(io::stdout(), "{}", printable_json(&json))?;
+    Ok(())
 }
 
 pub(super) const fn exit_status(is_success: bool) -> ExitCode {
@@ -38,8 +40,10 @@ impl JsonDiagnostic {
     pub(super) fn new(severity: Severity, line: Option<usize>, message: String) -> Self {
         Self { severity: severity.to_string(), line, message }
     }
+}
 
-    pub(super) fn of(diagnostic: &Diagnostic) -> Self {
+impl From<&Diagnostic> for JsonDiagnostic {
+    fn from(diagnostic: &Diagnostic) -> Self {
         let line = if let Place::Line(line) = diagnostic.place { Some(line) } else { None };
         Self::new(diagnostic.severity, line, diagnostic.to_string())
     }

@@ -12,14 +12,14 @@ use clap::Args;
 use super::output::print_json;
 use super::{File, check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
-use crate::config::Config;
+use crate::config::{Config, Role};
 use crate::director::{self, Current, Preview};
 use crate::doctor::exposure;
 use crate::kernel::nat::{self, Change, RuleSet, nft};
 use crate::kernel::{self, Linux};
 use crate::realservers::checks::trial::{Trial, TrialVerdict};
 use crate::realservers::health::HealthTracker;
-use crate::realservers::overrides::document;
+use crate::realservers::overrides::{Overrides, document};
 use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::{self, Found, State, Store};
 use crate::reconcile::{self, Observed};
@@ -42,25 +42,29 @@ pub(super) struct Options {
 
 /// Prints what a reload would change. Without a daemon, prints what `lvsd run` would change.
 pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyhow::Result<ExitCode> {
-    let (file, try_checks) = (&options.file.path, options.try_checks);
+    let file = &options.file.path;
+    let try_checks = options.try_checks;
     let (config, _) = load_discovered(&this_node(node), file)
         .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
     let query = PlanQuery { file: path::absolute(file)?, try_checks };
-    let of_rules = exposure::rule_effects(&config, config.tracks_connections());
+    let rule_notes = exposure::rule_effects(&config, config.tracks_connections());
+
     let mut planned: Planned = client::block_on(async {
         match client::Daemon::at(socket)?.post("/v1/plan", &query, config.text.expose().clone()).await {
             Err(error) if client::is_absent(&error) => {
                 let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
                 let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
-                Ok(without_daemon(config, is_witness, try_checks).await?.into())
+                let role = if is_witness { Role::Witness } else { Role::Director };
+                Ok(without_daemon(config, role, try_checks).await?.into())
             }
             planned => planned,
         }
     })?;
-    planned.notes.extend(of_rules);
+    planned.notes.extend(rule_notes);
     if options.kernel {
         planned.differences.clear();
     }
+
     if options.json {
         print_json(&planned)?;
     } else if planned.done {
@@ -69,14 +73,18 @@ pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyh
     if !planned.done {
         bail!(planned.message);
     }
-    let worst =
-        planned.tried.iter().flatten().flat_map(|tried| &tried.results).map(|result| result.verdict).max();
-    Ok(ExitCode::from(match worst {
+    Ok(exit_code(&planned))
+}
+
+fn exit_code(planned: &Planned) -> ExitCode {
+    let results = planned.tried.iter().flatten().flat_map(|tried| &tried.results);
+    let worst = results.map(|result| result.verdict).max();
+    ExitCode::from(match worst {
         Some(TrialVerdict::Fail) => 3,
         Some(TrialVerdict::Unknown) => 4,
         _ if planned.changes.is_empty() && planned.differences.is_empty() => 0,
         _ => 2,
-    }))
+    })
 }
 
 fn print(planned: &Planned) -> io::Result<()> {
@@ -87,9 +95,13 @@ fn print(planned: &Planned) -> io::Result<()> {
     for line in planned.changes.iter().chain([&planned.message]) {
         writeln!(out, "{line}")?;
     }
-    match planned.tried.as_deref() {
-        Some([]) => writeln!(out, "this node has no new or changed check to try")?,
-        tried => tried.into_iter().flatten().try_for_each(|tried| write!(out, "{tried}"))?,
+    if let Some(trials) = &planned.tried {
+        if trials.is_empty() {
+            writeln!(out, "this node has no new or changed check to try")?;
+        }
+        for trial in trials {
+            write!(out, "{trial}")?;
+        }
     }
     for note in &planned.notes {
         let _ = writeln!(io::stderr(), "note: {note}");
@@ -97,17 +109,14 @@ fn print(planned: &Planned) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) async fn without_daemon(
-    config: Config,
-    is_witness: bool,
-    try_checks: bool,
-) -> anyhow::Result<Preview> {
+pub(super) async fn without_daemon(config: Config, role: Role, try_checks: bool) -> anyhow::Result<Preview> {
     let directory = Store::default_directory();
     let mut state = match state::peek(&directory)? {
         Found::State(state) => state,
         Found::Nothing => State::default(),
         Found::Damaged(_) => bail!("the state file is damaged; `lvsd run` renames it and starts without it"),
     };
+    let is_witness = role == Role::Witness;
     if is_witness && !state.has_objects() {
         return Ok(Preview {
             summary: reconcile::summary(&[]),
@@ -115,6 +124,7 @@ pub(super) async fn without_daemon(
             ..Preview::default()
         });
     }
+
     let config = if is_witness { config.for_witness() } else { config };
     for warning in check::host_warnings(&config) {
         let _ = writeln!(io::stderr(), "warning: {warning}");
@@ -128,9 +138,13 @@ pub(super) async fn without_daemon(
     // At start-up, the daemon first removes the cluster's leftover VIP addresses or resumes their leases.
     let leaving: Vec<_> = state.of_cluster(&observed.kernel.addresses).cloned().collect();
     state.addresses.extend(leaving);
+
     let routed_vips = RoutedVips::default();
-    let overrides =
-        config.cluster.as_ref().map(|_| document::read(&cluster::stored_cib(&directory))).unwrap_or_default();
+    let overrides = if config.cluster.is_some() {
+        document::read(&cluster::stored_cib(&directory))
+    } else {
+        Overrides::default()
+    };
     let current = Current {
         health: &health,
         state: &state,
@@ -152,5 +166,6 @@ fn nat_changes(rule_set: &RuleSet) -> anyhow::Result<Vec<Change>> {
         Err(nft::Error::NotInstalled) if rule_set.is_empty() => Vec::new(),
         installed => installed?,
     };
-    Ok(nat::changes(&rule_set.rules(&rule_set.installed_vips(&installed)), &installed))
+    let owned_vips = rule_set.installed_vips(&installed);
+    Ok(nat::changes(&rule_set.rules(&owned_vips), &installed))
 }

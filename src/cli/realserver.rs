@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::bail;
 use clap::{Args, Subcommand};
 
 use super::client::{Daemon, converse};
 use super::names;
-use super::output::print_json;
+use super::output::{exit_status, print_json};
 use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 use crate::director::RealserverQuery;
 use crate::support::format::printable;
@@ -114,32 +114,41 @@ pub(super) struct Limit {
 }
 
 pub(super) fn run(socket: &Path, command: Command) -> anyhow::Result<ExitCode> {
-    let (action, wait) = match command {
+    let action = match command {
         Command::Setup(options) => return setup::setup(&options.with_plain_names()?),
-        Command::Drain { removal, wait, patience: Patience { timeout } } => {
-            (removal.action(RealserverState::Drain)?, wait.then_some(Wait { goal: Goal::Unused, timeout }))
+        Command::Drain { removal, wait, patience } => {
+            let mut action = removal.action(RealserverState::Drain)?;
+            if wait {
+                action.wait = Some(Wait { goal: Goal::Unused, timeout: patience.timeout });
+            }
+            action
         }
-        Command::Disable(removal) => (removal.action(RealserverState::Disable)?, None),
-        Command::Enable { realserver, wait, patience: Patience { timeout } } => {
-            (realserver.action()?, wait.then_some(Wait { goal: Goal::Serving, timeout }))
+        Command::Disable(removal) => removal.action(RealserverState::Disable)?,
+        Command::Enable { realserver, wait, patience } => {
+            let mut action = realserver.action()?;
+            if wait {
+                action.wait = Some(Wait { goal: Goal::Serving, timeout: patience.timeout });
+            }
+            action
         }
-        Command::Weight { mut words, common, limit } => {
-            let (weight, name) = (words.pop().unwrap_or_default(), words.pop().unwrap_or_default());
-            let number = weight.parse().ok();
-            let weight = number.with_context(|| {
-                format!("{weight:?} is not a weight; end the command with a number, such as 10")
-            })?;
-            let Action { query, json } = Realserver { service: words.pop(), name, common }.action()?;
-            (
-                Action {
-                    query: OverrideQuery { weight: Some(weight), duration: limit.duration, ..query },
-                    json,
-                },
-                None,
-            )
-        }
+        Command::Weight { words, common, limit } => weight_action(words, common, limit)?,
     };
-    converse(socket, async |daemon| action.run(daemon, wait).await)
+    converse(socket, async |daemon| action.run(daemon).await)
+}
+
+/// Reads the words `[SERVICE] REALSERVER WEIGHT` from the end, since the first is optional.
+fn weight_action(mut words: Vec<String>, common: Common, limit: Limit) -> anyhow::Result<Action> {
+    let weight_text = words.pop().unwrap_or_default();
+    let name = words.pop().unwrap_or_default();
+    let service = words.pop();
+    let Ok(weight) = weight_text.parse() else {
+        bail!("{weight_text:?} is not a weight; end the command with a number, such as 10");
+    };
+
+    let mut action = Realserver { service, name, common }.action()?;
+    action.query.weight = Some(weight);
+    action.query.duration = limit.duration;
+    Ok(action)
 }
 
 impl Realserver {
@@ -157,48 +166,48 @@ impl Realserver {
             keep: None,
             dry_run: false,
         };
-        Ok(Action { query, json })
+        Ok(Action { query, wait: None, json })
     }
 }
 
 impl Removal {
     fn action(self, state: RealserverState) -> anyhow::Result<Action> {
-        let Action { query, json } = self.realserver.action()?;
-        Ok(Action {
-            query: OverrideQuery {
-                state: Some(state),
-                duration: self.limit.duration,
-                keep: self.keep,
-                ..query
-            },
-            json,
-        })
+        let mut action = self.realserver.action()?;
+        action.query.state = Some(state);
+        action.query.duration = self.limit.duration;
+        action.query.keep = self.keep;
+        Ok(action)
     }
 }
 
-/// A request to the daemon, and the format of its result.
+/// A request to the daemon, what to wait for afterwards, and the format of its result.
 struct Action {
     query: OverrideQuery,
+    wait: Option<Wait>,
     json: bool,
 }
 
 impl Action {
-    async fn run(self, daemon: &Daemon, wait: Option<Wait>) -> anyhow::Result<ExitCode> {
-        let Self { query, json } = self;
+    async fn run(self, daemon: &Daemon) -> anyhow::Result<ExitCode> {
+        let Self { query, wait, json } = self;
         let target = RealserverQuery { service: query.service.clone(), realserver: query.realserver.clone() };
         if wait.is_some() {
             wait::check_support(daemon, &target).await?;
         }
+
         let OverrideReply { done, message, warnings } =
             daemon.post_as_user("/v1/realserver", &query, Vec::new()).await?;
-        match (json, done) {
-            (true, _) => {}
-            (false, true) => println!("{message}"),
-            (false, false) => eprintln!("{message}"),
+        if !json {
+            if done {
+                println!("{message}");
+            } else {
+                eprintln!("{message}");
+            }
         }
         for warning in &warnings {
             eprintln!("warning: {warning}");
         }
+
         let waited = match wait {
             Some(wait) if done => Some(wait.run(daemon, &target).await?),
             _ => None,
@@ -210,10 +219,7 @@ impl Action {
         } else if let Some(waited) = &waited {
             println!("{}", printable(&waited.message));
         }
-        Ok(match waited {
-            Some(waited) if !waited.done => ExitCode::from(2),
-            _ if done => ExitCode::SUCCESS,
-            _ => ExitCode::FAILURE,
-        })
+        let has_timed_out = waited.is_some_and(|waited| !waited.done);
+        Ok(if has_timed_out { ExitCode::from(2) } else { exit_status(done) })
     }
 }

@@ -36,6 +36,7 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
                 "the daemon has refused the reload; its log and `lvsd plan` have the reason".into();
         }
     }
+
     let mut out = io::stdout().lock();
     if options.json {
         print_json(&reply)?;

@@ -108,9 +108,11 @@ struct Entry {
 
 pub(super) fn report(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<ExitCode> {
     let now = Timestamp::now();
-    let mut lvsd = vec![OsStr::new("--socket"), socket.as_os_str()];
-    lvsd.extend(node.iter().flat_map(|node| ["--node", node]).map(OsStr::new));
-    let entries = collect(&lvsd, socket, &options.config)?;
+    let mut lvsd_options = vec![OsStr::new("--socket"), socket.as_os_str()];
+    if let Some(node) = node {
+        lvsd_options.extend([OsStr::new("--node"), OsStr::new(node)]);
+    }
+    let entries = collect(&lvsd_options, socket, &options.config)?;
     let node = daemon::node_name(node)?.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
     let name = format!("lvsd-report-{node}-{}", now.strftime("%Y%m%dT%H%M%SZ"));
     let archive = pack(&name, &entries, now).context("create the archive")?;
@@ -126,6 +128,7 @@ pub(super) fn report(socket: &Path, node: Option<&str>, options: &Options) -> an
         let _ = writeln!(summary, "incomplete, with the reason in the file: {}", incomplete.join(", "));
     }
     summary += "Check the archive before you publish it: it describes your network.";
+
     if path == Path::new("-") {
         io::stdout().write_all(&archive).context("write to standard output")?;
         eprintln!("{summary}");
@@ -153,7 +156,7 @@ fn pack(directory: &str, entries: &[Entry], now: Timestamp) -> io::Result<Vec<u8
     archive.into_inner()?.finish()
 }
 
-fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<Entry>> {
+fn collect(lvsd_options: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<Entry>> {
     let (file, secrets) = configuration(config);
     let mut entries = vec![file];
     for (name, path) in REQUESTS {
@@ -163,12 +166,13 @@ fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<
         let text = answer.unwrap_or_else(|error| format!("{error:#}\n"));
         entries.push(Entry { name, text: secrets.redact(&text), is_complete });
     }
+
     for (name, commands) in COMMANDS {
         let mut entry = Entry { name, text: String::new(), is_complete: true };
         for command in commands {
-            let (output, is_complete) = client::block_on(async { Ok(run(command, lvsd, config).await) })?;
-            let _ = writeln!(entry.text, "$ {command}\n{}", secrets.redact(&output));
-            entry.is_complete &= is_complete;
+            let output = client::block_on(async { Ok(run(command, lvsd_options, config).await) })?;
+            let _ = writeln!(entry.text, "$ {command}\n{}", secrets.redact(&output.text));
+            entry.is_complete &= output.is_complete;
         }
         entries.push(entry);
     }
@@ -177,43 +181,56 @@ fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<
 
 /// Returns the redacted configuration file for the report, and the secrets that were removed from it.
 fn configuration(path: &Path) -> (Entry, Secrets) {
-    let (text, secrets) = match read_limited(path, MAX_BYTES) {
+    let name = "lvsd.toml";
+    let reason = match read_limited(path, MAX_BYTES) {
         Ok(bytes) => match redact::config(&text::readable(&text::decode(&bytes))) {
-            Some((text, secrets)) => (Ok(text), secrets),
-            None => (Err("left out, because it is not valid TOML; see check.txt".into()), Secrets::default()),
+            Some((text, secrets)) => return (Entry { name, text, is_complete: true }, secrets),
+            None => "left out, because it is not valid TOML; see check.txt".to_owned(),
         },
-        Err(error) => (Err(error.to_string()), Secrets::default()),
+        Err(error) => error.to_string(),
     };
-    let is_complete = text.is_ok();
-    let text = text.unwrap_or_else(|error| format!("# {}: {error}\n", path.display()));
-    (Entry { name: "lvsd.toml", text, is_complete }, secrets)
+    let text = format!("# {}: {reason}\n", path.display());
+    (Entry { name, text, is_complete: false }, Secrets::default())
 }
 
-/// Runs a command, and returns its output and whether it produced a result. `lvsd` holds the global options for lvsd's own commands.
-async fn run(line: &str, lvsd: &[&OsStr], config: &Path) -> (String, bool) {
+struct CommandOutput {
+    text: String,
+    /// Whether the command produced a result.
+    is_complete: bool,
+}
+
+impl CommandOutput {
+    fn failed(text: String) -> Self {
+        Self { text, is_complete: false }
+    }
+}
+
+/// Runs a line of [`COMMANDS`]. `lvsd_options` are the global options for lvsd's own commands.
+async fn run(line: &str, lvsd_options: &[&OsStr], config: &Path) -> CommandOutput {
     let mut words = line.split(' ');
     let mut command = match words.next().unwrap_or_default() {
         "lvsd" => {
             // /proc/self/exe works even if an upgrade has replaced the binary.
             let mut command = Command::new("/proc/self/exe");
-            command.arg0("lvsd").args(lvsd);
+            command.arg0("lvsd").args(lvsd_options);
             command
         }
         program => Command::new(program),
     };
     for word in words {
         if word == "FILE" {
-            command.arg(config)
+            command.arg(config);
         } else {
-            command.arg(word)
-        };
+            command.arg(word);
+        }
     }
     command.env("PATH", nft::search_path()).env("LC_ALL", "C.UTF-8").env("NO_COLOR", "1");
     command.stdin(Stdio::null()).kill_on_drop(true);
+
     let output = match timeout(TIMEOUT, command.output()).await {
         Ok(Ok(output)) => output,
-        Ok(Err(error)) => return (format!("cannot be started: {error}\n"), false),
-        Err(_) => return (format!("did not end within {TIMEOUT:?}\n"), false),
+        Ok(Err(error)) => return CommandOutput::failed(format!("cannot be started: {error}\n")),
+        Err(_) => return CommandOutput::failed(format!("did not end within {TIMEOUT:?}\n")),
     };
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     text += &String::from_utf8_lossy(&output.stderr);
@@ -222,5 +239,5 @@ async fn run(line: &str, lvsd: &[&OsStr], config: &Path) -> (String, bool) {
     }
     // Some commands, such as `lvsd plan`, report a valid result with a non-zero exit status.
     let is_complete = output.status.success() || !output.stdout.is_empty();
-    (text, is_complete)
+    CommandOutput { text, is_complete }
 }

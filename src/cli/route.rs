@@ -68,9 +68,11 @@ pub(super) fn route(command: RouteCommand, node: Option<&str>) -> anyhow::Result
 
 /// Checks that each address of a routed VIP has a BGP neighbour of the same address family.
 fn check_neighbors(vips: &[RoutedVip], neighbors: &[Neighbor]) -> anyhow::Result<()> {
-    for (vip, address) in vips.iter().flat_map(|vip| vip.addresses.iter().map(move |address| (vip, address)))
-    {
-        if !neighbors.iter().any(|neighbor| neighbor.address.is_ipv4() == address.is_ipv4()) {
+    for vip in vips {
+        for address in &vip.addresses {
+            if neighbors.iter().any(|neighbor| neighbor.address.is_ipv4() == address.is_ipv4()) {
+                continue;
+            }
             let (family, example) =
                 if address.is_ipv4() { ("IPv4", "10.0.1.1=65000") } else { ("IPv6", "fd00:1::1=65000") };
             bail!(

@@ -30,18 +30,20 @@ pub(super) fn status(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
     if options.watch && !options.json && is_interactive {
         return watch::watch(socket);
     }
+    if !options.watch {
+        let status = fetch(socket)?;
+        print(&render(&status, options)?)?;
+        return Ok(match status.health {
+            Health::Ok => ExitCode::SUCCESS,
+            Health::Degraded | Health::Critical => ExitCode::from(2),
+        });
+    }
+
     loop {
         let text = match fetch(socket) {
-            Ok(status) if options.watch => render(&status, options)?,
-            Ok(status) => {
-                print(&render(&status, options)?)?;
-                return Ok(match status.health {
-                    Health::Ok => ExitCode::SUCCESS,
-                    Health::Degraded | Health::Critical => ExitCode::from(2),
-                });
-            }
+            Ok(status) => render(&status, options)?,
             // Keep watching after an error, since the daemon may come back.
-            Err(error) if options.watch && !options.json => format!("{error:#}\n"),
+            Err(error) if !options.json => format!("{error:#}\n"),
             Err(error) => return Err(error),
         };
         print(&text)?;
@@ -64,7 +66,10 @@ fn render(status: &Status, options: &Options) -> anyhow::Result<String> {
         return Ok(printable_json(&serde_json::to_string(status)?) + "\n");
     }
     let out = io::stdout();
-    let width = terminal_size().filter(|_| out.is_terminal()).map(|(Width(width), _)| usize::from(width));
+    let width = match terminal_size() {
+        Some((Width(width), _)) if out.is_terminal() => Some(usize::from(width)),
+        _ => None,
+    };
     let style = Style { colour: super::colour(&out), width };
     Ok(text::render(status, Timestamp::now(), style))
 }

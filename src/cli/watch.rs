@@ -3,7 +3,6 @@
 mod screen;
 
 use std::io;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -94,11 +93,16 @@ fn show(
         if has_changed {
             terminal.draw(|frame| screen.draw(frame, Timestamp::now()))?;
         }
-        has_changed = event::poll(TICK)?;
-        if has_changed
-            && let Input::Key(key) = event::read()?
-            && screen.on_key(key) == ControlFlow::Break(())
-        {
+
+        let has_input = event::poll(TICK)?;
+        // Any input needs a new frame, also a resize of the terminal.
+        has_changed = has_input;
+        if !has_input {
+            continue;
+        }
+        let Input::Key(key) = event::read()? else { continue };
+        let flow = screen.on_key(key);
+        if flow.is_break() {
             break;
         }
     }

@@ -17,6 +17,7 @@ pub(super) fn check(config: &Config, lookups: &[Lookup]) -> impl Iterator<Item =
             None => {}
         }
     }
+
     // A contradiction is only a warning, because the daemon starts and reloads with the saved realservers.
     if current != config.discovered
         && let Err(report) = config.with_discovered(&current)
@@ -28,9 +29,11 @@ pub(super) fn check(config: &Config, lookups: &[Lookup]) -> impl Iterator<Item =
 }
 
 fn check_name((source, result): &Lookup) -> Option<Diagnostic> {
+    if matches!(source, Source::File(_)) {
+        return None;
+    }
     let place = Place::Named(source.to_string());
     Some(match result {
-        _ if matches!(source, Source::File(_)) => return None,
         Ok(Found { warning, .. }) => Diagnostic::warning(place, warning.as_ref()?, ""),
         Err(error @ Error::TooMany) => {
             Diagnostic::error(place, error.to_string(), "divide the records among several names")
@@ -40,22 +43,23 @@ fn check_name((source, result): &Lookup) -> Option<Diagnostic> {
 }
 
 fn file_problem(source: &Source, error: list::Error) -> Diagnostic {
-    const LINES: &str =
+    const SYNTAX_HELP: &str =
         "write 192.0.2.10, 192.0.2.10:80 or [2001:db8::10]:80 in each line; comments begin with #";
-    const PATH: &str = "correct `file` in `realservers`, or create a file that lvsd can read";
-    let (place, what) = (Place::Named(source.to_string()), error.to_string());
+    const PATH_HELP: &str = "correct `file` in `realservers`, or create a file that lvsd can read";
+    let place = Place::Named(source.to_string());
+    let what = error.to_string();
     match error {
-        list::Error::Empty => Diagnostic::warning(place, what, LINES),
+        list::Error::Empty => Diagnostic::warning(place, what, SYNTAX_HELP),
         list::Error::Io(cause)
             if matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) =>
         {
-            Diagnostic::warning(place, what, PATH)
+            Diagnostic::warning(place, what, PATH_HELP)
         }
-        list::Error::Io(_) | list::Error::Pipe => Diagnostic::error(place, what, PATH),
-        list::Error::TooLarge => Diagnostic::error(place, what, LINES),
+        list::Error::Io(_) | list::Error::Pipe => Diagnostic::error(place, what, PATH_HELP),
+        list::Error::TooLarge => Diagnostic::error(place, what, SYNTAX_HELP),
         list::Error::Line(number, line) => {
             let place = Place::Named(format!("{source}:{number}"));
-            Diagnostic::error(place, format!("{line:?} is not an address"), LINES)
+            Diagnostic::error(place, format!("{line:?} is not an address"), SYNTAX_HELP)
         }
     }
 }

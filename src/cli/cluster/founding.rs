@@ -12,9 +12,9 @@ use clap::Args;
 use serde::Serialize;
 
 use super::token;
-use crate::api::{FoundingReply, InitQuery, RecoverQuery, Reply};
+use crate::api::{FoundingReply, InitQuery, RecoverQuery, TokenQuery};
 use crate::cli::allow_apply::allow_writing;
-use crate::cli::apply::print_reply;
+use crate::cli::apply::print_result;
 use crate::cli::client::converse;
 use crate::cli::output::Format;
 
@@ -39,44 +39,40 @@ pub(in crate::cli) struct InitOptions {
 
 pub(super) fn init(socket: &Path, options: InitOptions, format: Format) -> anyhow::Result<ExitCode> {
     let InitOptions { name, links, yes } = options;
-    let links =
-        Some(links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")).filter(|it| !it.is_empty());
+    let addresses: Vec<_> = links.iter().map(ToString::to_string).collect();
+    let links = if addresses.is_empty() { None } else { Some(addresses.join(",")) };
     let query = |yes| InitQuery { name: name.clone(), links: links.clone(), yes };
-    let result = found(socket, "/v1/cluster/init", query, yes, format).map(|message| {
+    let result = found_cluster(socket, "/v1/cluster/init", query, yes, format).map(|message| {
         let next = join_commands(socket)
             .unwrap_or_else(|error| format!("There is no token: {error:#}. `lvsd cluster token` makes one."));
         format!("{message}\n\n{next}")
     });
-    conclude(result, format)
+    print_result(result, format)
 }
 
 pub(super) fn recover(socket: &Path, yes: bool, format: Format) -> anyhow::Result<ExitCode> {
-    let result = found(socket, "/v1/cluster/recover", |yes| RecoverQuery { yes }, yes, format);
-    conclude(
-        result.map(|message| {
-            format!("{message}\n`lvsd cluster token` prints the command for the next machine")
-        }),
-        format,
-    )
+    let result = found_cluster(socket, "/v1/cluster/recover", |yes| RecoverQuery { yes }, yes, format)
+        .map(|message| format!("{message}\n`lvsd cluster token` prints the command for the next machine"));
+    print_result(result, format)
 }
 
 fn join_commands(socket: &Path) -> anyhow::Result<String> {
-    let command = |is_witness| {
-        let reply = token::request(socket, is_witness)?;
+    let command = |query| {
+        let reply = token::request(socket, &query)?;
         reply.command.context(reply.message)
     };
+    let for_director = command(TokenQuery { witness: false })?;
+    let for_witness = command(TokenQuery { witness: true })?;
     Ok(format!(
-        "Failover needs two more machines. On the second director, run:\n\n  {}\n\nOn a witness, run:\n\n  {}\n\n\
+        "Failover needs two more machines. On the second director, run:\n\n  {for_director}\n\nOn a witness, run:\n\n  {for_witness}\n\n\
          Each token works once, for 15 minutes. A director's token amounts to root on all directors.\n\
          For a third director, `lvsd cluster token` makes another one.\n\
-         With only two machines, add `--tie-break ROUTER_ADDRESS` to the first command, at the risk of two owners of a VIP.",
-        command(false)?,
-        command(true)?
+         With only two machines, add `--tie-break ROUTER_ADDRESS` to the first command, at the risk of two owners of a VIP."
     ))
 }
 
-/// Returns the lines for the operator. `query` takes the value of the parameter `yes`.
-fn found<Q: Serialize>(
+/// Founds a cluster of one, and returns the lines for the operator. `query` takes the value of the parameter `yes`.
+fn found_cluster<Q: Serialize>(
     socket: &Path,
     route: &str,
     query: impl Fn(bool) -> Q,
@@ -89,20 +85,31 @@ fn found<Q: Serialize>(
         ensure!(reply.done, reply.message);
         Ok(reply)
     };
-    let FoundingReply { warnings: mut lines, file, .. } = post(false)?;
-    if !yes && !lines.is_empty() {
-        confirm(&std::mem::take(&mut lines).join("\n"), format)?;
+    // Without `yes`, the daemon changes nothing and only reports.
+    let read_progress = || post(false);
+    let start_cluster = || post(true);
+
+    let FoundingReply { warnings, file, .. } = read_progress()?;
+    let mut lines = Vec::new();
+    if yes {
+        lines.extend(warnings);
+    } else if !warnings.is_empty() {
+        confirm(&warnings.join("\n"), format)?;
     }
-    lines.extend(allow_writing(socket, &file)?);
-    post(true)?;
-    let (start, mut answered) = (Instant::now(), Instant::now());
-    while start.elapsed() < START_TIMEOUT && answered.elapsed() < ABSENCE_TIMEOUT {
-        if let Ok(reply) = post(false) {
+    let unit_changes = allow_writing(socket, &file)?;
+    lines.extend(unit_changes);
+    start_cluster()?;
+
+    // The daemon restarts now, so requests can fail for a while.
+    let start = Instant::now();
+    let mut last_answer = Instant::now();
+    while start.elapsed() < START_TIMEOUT && last_answer.elapsed() < ABSENCE_TIMEOUT {
+        if let Ok(reply) = read_progress() {
             if reply.complete {
                 lines.push(reply.message);
                 return Ok(lines.join("\n"));
             }
-            answered = Instant::now();
+            last_answer = Instant::now();
         }
         sleep(POLL_INTERVAL);
     }
@@ -121,11 +128,4 @@ fn confirm(warnings: &str, format: Format) -> anyhow::Result<()> {
     io::stdin().read_line(&mut answer).context("read the answer")?;
     ensure!(answer.trim().eq_ignore_ascii_case("yes"), "nothing was changed");
     Ok(())
-}
-
-fn conclude(result: anyhow::Result<String>, format: Format) -> anyhow::Result<ExitCode> {
-    print_reply(
-        &Reply { done: result.is_ok(), message: result.unwrap_or_else(|error| format!("{error:#}")) },
-        format,
-    )
 }

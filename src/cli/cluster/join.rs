@@ -17,9 +17,8 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 
-use crate::api::Reply;
 use crate::cli::DEFAULT_CONFIG;
-use crate::cli::apply::print_reply;
+use crate::cli::apply::print_result;
 use crate::cli::client::block_on;
 use crate::cli::output::Format;
 use crate::cluster::peers::{Identity, pin_keys_of};
@@ -82,8 +81,9 @@ impl Machine {
             })
         })?;
         let config = interface_names::resolve(config, &[]);
-        let cluster =
-            config.cluster.clone().filter(|it| it.node(&self.name).is_some_and(|me| me.role == self.role));
+        let has_this_node =
+            |cluster: &Cluster| cluster.node(&self.name).is_some_and(|node| node.role == self.role);
+        let cluster = config.cluster.clone().filter(has_this_node);
         let cluster = cluster.context("the director has sent a file without this node")?;
         checks::key_file(self, &cluster.keys)?;
         Ok((config, cluster))
@@ -97,14 +97,12 @@ pub(super) fn join(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let result = run(socket, node, options);
-    print_reply(
-        &Reply { done: result.is_ok(), message: result.unwrap_or_else(|error| format!("{error:#}")) },
-        format,
-    )
+    print_result(result, format)
 }
 
 fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<String> {
-    let (token, director) = (read_token(&options.token)?, resolve(&options.address)?);
+    let token = read_token(&options.token)?;
+    let director = resolve(&options.address)?;
     let role = if options.witness { Role::Witness } else { Role::Director };
     let (state, other_state) =
         StateDirectory::open(role).context("cannot use the state directory; run the command as root")?;
@@ -117,28 +115,34 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
 
     let joiner = Joiner { director, token, role, identity };
     let welcome = block_on(joiner.greet())?;
-    let (cluster, role) = (&welcome.cluster, role.name());
+    let cluster_name = &welcome.cluster;
+    let role_name = role.name();
     let past = checks::past(&machine, &joiner, &welcome)?;
     if past == Past::Joined {
         checks::same_links(&machine, &options.links)?;
-        let mut output = vec![format!("{name} is a {role} of the cluster {cluster} already")];
+        let mut output = vec![format!("{name} is a {role_name} of the cluster {cluster_name} already")];
         if let Some(host) = options.tie_break {
             pair::add_tie_break(&machine.file, &joiner, host)?;
             output.push(pair::RISK.to_owned());
         }
         start.prepare()?;
-        output.push(start.run()?);
+        let started = start.run()?;
+        output.push(started);
         return Ok(output.join("\n"));
     }
+
     let applicant = Applicant {
         name: name.clone(),
         links: checks::links(&options.links, &welcome.links)?,
         tie_break: options.tie_break,
     };
-    let next = next_step(&enter(&machine, &joiner, &applicant, past, &start)?);
+    let cluster = enter(&machine, &joiner, &applicant, past, &start)?;
+    let next = next_step(&cluster);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let started = start.run().map_err(|error| unfinished(&name, &error))?;
-    Ok(format!("{name} has joined the cluster {cluster} as a {role}, at {links}\n{started}\n{next}"))
+    Ok(format!(
+        "{name} has joined the cluster {cluster_name} as a {role_name}, at {links}\n{started}\n{next}"
+    ))
 }
 
 /// Checks this machine, has it added, and writes its files.
@@ -162,8 +166,11 @@ fn enter(
     let (keys, text) = block_on(joiner.enter(applicant))?;
     let install = || {
         let (_, cluster) = machine.parse(&text)?;
+        // A member that has lost only its file must keep its votes.
         if past != Past::LostFile {
-            machine.states().try_for_each(StateDirectory::set_cluster_aside)?;
+            for state in machine.states() {
+                state.set_cluster_aside()?;
+            }
         }
         machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
         machine.state.access(|directory| record_joined_file(directory, &text))?;
@@ -184,7 +191,7 @@ fn unfinished(name: &str, error: &anyhow::Error) -> anyhow::Error {
 }
 
 fn next_step(cluster: &Cluster) -> &'static str {
-    if cluster.nodes.iter().filter(|it| it.role == Role::Director).count() < 2 {
+    if cluster.nodes.iter().filter(|node| node.role == Role::Director).count() < 2 {
         "There is no failover yet: it needs a second director. `lvsd cluster token` on the director prints the command."
     } else if cluster.nodes.len() < 3 && cluster.tie_break.is_none() {
         "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command.\n\
@@ -197,11 +204,12 @@ fn next_step(cluster: &Cluster) -> &'static str {
 }
 
 fn read_token(argument: &str) -> anyhow::Result<Token> {
-    let mut line = String::new();
-    if argument == "-" {
-        line = first_line(io::stdin().lock()).context("read the token from standard input")?;
-    }
-    Token::parse(if argument == "-" { &line } else { argument }).context(
+    let text = if argument == "-" {
+        first_line(io::stdin().lock()).context("read the token from standard input")?
+    } else {
+        argument.to_owned()
+    };
+    Token::parse(&text).context(
         "the token is incomplete or malformed; copy the whole command that `lvsd cluster token` has printed",
     )
 }
@@ -221,7 +229,7 @@ fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
         return Ok(SocketAddr::new(ip, DEFAULT_PORT));
     }
     let found = address.to_socket_addrs().or_else(|_| (address, DEFAULT_PORT).to_socket_addrs());
-    found.ok().and_then(|mut it| it.next()).with_context(|| {
+    found.ok().and_then(|mut addresses| addresses.next()).with_context(|| {
         format!("cannot find {address}; use the address that `lvsd cluster token` has printed")
     })
 }

@@ -9,14 +9,14 @@ use crate::cli::client::converse;
 use crate::cli::output::{Format, exit_status, print_json};
 
 pub(super) fn token(socket: &Path, is_witness: bool, format: Format) -> anyhow::Result<ExitCode> {
-    let reply = request(socket, is_witness)?;
+    let reply = request(socket, &TokenQuery { witness: is_witness })?;
     if format.json {
-        return print_json(&reply).map(|()| exit_status(reply.done));
+        print_json(&reply)?;
+        return Ok(exit_status(reply.done));
     }
     print_reply(&Reply { done: reply.done, message: reply.message }, format)
 }
 
-pub(super) fn request(socket: &Path, is_witness: bool) -> anyhow::Result<TokenReply> {
-    let query = TokenQuery { witness: is_witness };
-    converse(socket, async |daemon| daemon.post("/v1/cluster/token", &query, Vec::new()).await)
+pub(super) fn request(socket: &Path, query: &TokenQuery) -> anyhow::Result<TokenReply> {
+    converse(socket, async |daemon| daemon.post("/v1/cluster/token", query, Vec::new()).await)
 }

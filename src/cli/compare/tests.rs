@@ -37,7 +37,10 @@ fn checked(config: &Config, down: &[&str]) -> HealthByKey {
         let is_down = down.contains(&realserver.name.as_str());
         let (health, result) =
             if is_down { (Health::Down, "L4CON result") } else { (Health::Up, "L4OK result") };
-        (Key::Realserver(service.name.clone(), realserver.name.clone()), (health, result.to_owned()))
+        (
+            Key::Realserver(service.name.clone(), realserver.name.clone()),
+            CheckResult { health, detail: result.to_owned() },
+        )
     };
     service.realservers.iter().map(health).collect()
 }

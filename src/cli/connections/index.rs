@@ -12,7 +12,13 @@ use crate::kernel::connection_table::template_mark;
 const BLOCK: u16 = 256;
 
 /// The destinations for each address of a realserver and each key, with their rank, best first.
-pub(super) struct Index<'a>(HashMap<(IpAddr, Key), Vec<(usize, &'a NamedDestination)>>);
+pub(super) struct Index<'a>(HashMap<(IpAddr, Key), Vec<Candidate<'a>>>);
+
+struct Candidate<'a> {
+    /// Decides between destinations that fit equally well. The lowest rank wins.
+    rank: usize,
+    destination: &'a NamedDestination,
+}
 
 /// What a connection tells about its service.
 #[derive(PartialEq, Eq, Hash)]
@@ -40,11 +46,15 @@ impl<'a> Index<'a> {
         destinations: &'a [NamedDestination],
         is_preferred: impl Fn(&NamedDestination) -> bool,
     ) -> Self {
-        let (preferred, others): (Vec<_>, Vec<_>) = destinations.iter().partition(|it| is_preferred(it));
+        let (preferred, others): (Vec<_>, Vec<_>) =
+            destinations.iter().partition(|destination| is_preferred(destination));
         let mut index = HashMap::<_, Vec<_>>::new();
         for (rank, destination) in preferred.into_iter().chain(others).enumerate() {
             for key in keys(destination) {
-                index.entry((destination.address.ip(), key)).or_default().push((rank, destination));
+                index
+                    .entry((destination.address.ip(), key))
+                    .or_default()
+                    .push(Candidate { rank, destination });
             }
         }
         Self(index)
@@ -52,23 +62,28 @@ impl<'a> Index<'a> {
 
     /// The destination that fits best.
     pub(super) fn find(&self, entry: &ConnectionEntry<'_>) -> Option<&'a NamedDestination> {
-        let first = |key| {
-            let candidates = self.0.get(&(entry.destination.address(), key))?;
-            candidates.iter().find_map(|&(rank, it)| Some(((fit(it, entry)?, rank), it)))
-        };
-        let (address, port) = (entry.virtual_.address(), vip(entry).port());
-        let best = if entry.protocol().is_some() {
-            let keys = [
-                Key::Port(address, port),
-                Key::Block(address, port / BLOCK),
-                Key::Port(address, 0),
-                Key::Mark,
-            ];
-            keys.into_iter().filter_map(first).min_by_key(|(order, _)| *order)
-        } else {
-            first(Key::Template(template_mark(address)?))
-        };
-        best.map(|(_, it)| it)
+        let address = entry.virtual_.address();
+        // Only the persistence template of a firewall mark has no protocol.
+        if entry.protocol().is_none() {
+            let (_, candidate) = self.first_fit(Key::Template(template_mark(address)?), entry)?;
+            return Some(candidate.destination);
+        }
+
+        let port = vip(entry).port();
+        let keys =
+            [Key::Port(address, port), Key::Block(address, port / BLOCK), Key::Port(address, 0), Key::Mark];
+        let fitting = keys.into_iter().filter_map(|key| self.first_fit(key, entry));
+        let (_, best) = fitting.min_by_key(|(fit, candidate)| (*fit, candidate.rank))?;
+        Some(best.destination)
+    }
+
+    fn first_fit(&self, key: Key, entry: &ConnectionEntry<'_>) -> Option<(Fit, &Candidate<'a>)> {
+        for candidate in self.0.get(&(entry.destination.address(), key))? {
+            if let Some(fit) = fit(candidate.destination, entry) {
+                return Some((fit, candidate));
+            }
+        }
+        None
     }
 }
 
@@ -77,7 +92,8 @@ fn keys(destination: &NamedDestination) -> Vec<Key> {
     let Some(group) = &destination.ports else { return vec![template, Key::Mark] };
     let mut keys = vec![template];
     for range in &group.ports.ranges {
-        let (first, last) = (*range.start(), *range.end());
+        let first = *range.start();
+        let last = *range.end();
         if first == last {
             keys.push(Key::Port(group.address, first));
         } else {
@@ -93,18 +109,21 @@ fn vip(entry: &ConnectionEntry<'_>) -> Endpoint {
 }
 
 fn fit(destination: &NamedDestination, entry: &ConnectionEntry<'_>) -> Option<Fit> {
-    let ports = [destination.address.port(), entry.destination.port()];
-    if ports[0] != ports[1] && !ports.contains(&0) {
+    let configured_port = destination.address.port();
+    let entry_port = entry.destination.port();
+    let ports_match = configured_port == entry_port || configured_port == 0 || entry_port == 0;
+    if !ports_match {
         return None;
     }
     let Some(protocol) = entry.protocol() else {
-        return (template_mark(entry.virtual_.address()) == Some(destination.ipvs_service))
-            .then_some(Fit::Exact);
+        let has_mark = template_mark(entry.virtual_.address()) == Some(destination.ipvs_service);
+        return has_mark.then_some(Fit::Exact);
     };
     let Some(group) = &destination.ports else { return Some(Fit::Mark) };
-    group
-        .contains(protocol, vip(entry))
-        .then(|| if group.ports.first() == 0 { Fit::AnyPort } else { Fit::Exact })
+    if !group.contains(protocol, vip(entry)) {
+        return None;
+    }
+    if group.ports.first() == 0 { Some(Fit::AnyPort) } else { Some(Fit::Exact) }
 }
 
 #[cfg(test)]

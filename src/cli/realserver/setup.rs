@@ -76,16 +76,20 @@ impl Options {
 
 pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {
     if !options.apply && !options.undo {
-        io::stdout()
-            .write_all(script(&load(&Purpose::Description, &options.config)?, options)?.as_bytes())?;
+        let config = load(&Purpose::Description, &options.config)?;
+        let script = script(&config, options)?;
+        io::stdout().write_all(script.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
+
     ensure!(
         options.permanent.is_none(),
         "--apply writes no files; run it without --permanent, and then pipe the output of --permanent to sh"
     );
     ensure!(Uid::effective().is_root(), "--apply and --undo change this machine; run them as root");
-    let (service, directory) = (&options.service, Store::default_directory());
+
+    let service = &options.service;
+    let directory = Store::default_directory();
     if options.undo {
         // The file, or the service in it, may be gone by now.
         if !options.realservers.is_empty()
@@ -96,9 +100,10 @@ pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {
         }
         Record::open(&directory)?.undo(service)?;
     } else {
-        let (config, machine) = (load(&Purpose::Description, &options.config)?, Machine::read(&directory)?);
+        let config = load(&Purpose::Description, &options.config)?;
+        let machine = Machine::read(&directory)?;
         let servers = Servers::new(&config, options)?;
-        let needs = servers.needs(&servers.on(&machine)?)?;
+        let needs = servers.needs(&servers.on_machine(&machine)?)?;
         machine.check_is_no_director(&config, &needs)?;
         Record::open(&directory)?.apply(service, needs)?;
     }
@@ -109,10 +114,12 @@ fn script(config: &Config, options: &Options) -> anyhow::Result<String> {
     let servers = Servers::new(config, options)?;
     let needs = servers.needs(&servers.named_or_alike()?)?;
     let service = &options.service;
+    if needs.is_empty() {
+        return Ok(format!(
+            "# The realservers of service {service} need nothing, because it has source_nat.\n"
+        ));
+    }
     Ok(match options.permanent {
-        _ if needs.is_empty() => {
-            format!("# The realservers of service {service} need nothing, because it has source_nat.\n")
-        }
         Some(manager) => permanent::script(service, &needs, manager),
         None => commands::script(service, &needs),
     })

@@ -68,14 +68,16 @@ impl Wait {
             .await
             .context("the command was carried out, but waiting has failed")?;
         let seconds = start.elapsed().as_secs_f64();
-        let result = match self.goal {
-            _ if !obstacles.is_empty() => {
-                format!("timed out after {seconds:.1} s: {}", listed(&obstacles, MAX_LISTED))
+
+        let result = if obstacles.is_empty() {
+            match self.goal {
+                Goal::Unused => format!("has no open connections; it took {seconds:.1} s"),
+                Goal::Serving => format!("is up; it took {seconds:.1} s"),
             }
-            Goal::Unused => format!("has no open connections; it took {seconds:.1} s"),
-            Goal::Serving => format!("is up; it took {seconds:.1} s"),
+        } else {
+            format!("timed out after {seconds:.1} s: {}", listed(&obstacles, MAX_LISTED))
         };
-        let service = target.service.as_ref().map(|it| format!("{it}/")).unwrap_or_default();
+        let service = target.service.as_ref().map(|name| format!("{name}/")).unwrap_or_default();
         Ok(Waited {
             done: obstacles.is_empty(),
             message: format!("{service}{}: {result}", target.realserver),
@@ -91,33 +93,51 @@ impl Wait {
         target: &RealserverQuery,
         start: Instant,
     ) -> anyhow::Result<Vec<String>> {
-        let (mut last_progress, mut quiet_since, mut last_forwarders) = (start, None, Vec::new());
+        let mut last_progress = start;
+        let mut quiet_since = None;
+        let mut last_forwarders = Vec::new();
         loop {
             let asked = Instant::now();
             let usage = ask(daemon, target).await?;
-            let is_undone = |it: &DestinationUsage| it.overridden == matches!(self.goal, Goal::Serving);
+            let is_undone = |destination: &DestinationUsage| match self.goal {
+                Goal::Unused => !destination.overridden,
+                Goal::Serving => destination.overridden,
+            };
             ensure!(
                 !usage.own.iter().any(is_undone),
                 "the command is not in force: its time has ended, or another override applies; see `lvsd status`"
             );
+
             let obstacles = self.goal.obstacles(&usage, asked - start);
             // After a move, the new owner of a VIP can still be receiving connections.
-            let forwarders: Vec<_> = usage.destinations.into_iter().map(|it| (it.node, it.role)).collect();
-            quiet_since = quiet_since.filter(|_| obstacles.is_empty() && forwarders == last_forwarders);
+            let forwarders: Vec<_> = usage
+                .destinations
+                .into_iter()
+                .map(|destination| (destination.node, destination.role))
+                .collect();
+            if !obstacles.is_empty() || forwarders != last_forwarders {
+                quiet_since = None;
+            }
             last_forwarders = forwarders;
+
             let is_late = self.timeout.is_some_and(|timeout| start.elapsed() >= timeout);
-            let is_over = match self.goal {
-                _ if !obstacles.is_empty() => is_late,
-                Goal::Unused => asked >= *quiet_since.get_or_insert_with(Instant::now) + QUIET_TIME,
-                Goal::Serving => {
-                    usage.own.iter().all(|it| it.not_ready.is_none())
-                        || is_late
-                        || asked >= *quiet_since.get_or_insert_with(Instant::now) + OWN_CHECKS
+            let is_over = if obstacles.is_empty() {
+                let quiet_start = *quiet_since.get_or_insert_with(Instant::now);
+                match self.goal {
+                    Goal::Unused => asked >= quiet_start + QUIET_TIME,
+                    Goal::Serving => {
+                        let is_ready_here =
+                            usage.own.iter().all(|destination| destination.not_ready.is_none());
+                        is_ready_here || is_late || asked >= quiet_start + OWN_CHECKS
+                    }
                 }
+            } else {
+                is_late
             };
             if is_over {
                 return Ok(obstacles);
             }
+
             if !obstacles.is_empty() && last_progress.elapsed() >= PROGRESS_INTERVAL {
                 eprintln!("waiting: {}", printable(&listed(&obstacles, MAX_LISTED)));
                 last_progress = Instant::now();
@@ -138,32 +158,32 @@ async fn ask(daemon: &Daemon, target: &RealserverQuery) -> anyhow::Result<Usage>
 impl Goal {
     /// What the command still waits for. `waited` is the time from the command to the question for `usage`.
     fn obstacles(self, usage: &Usage, waited: Duration) -> Vec<String> {
-        let unanswered =
-            usage.unanswered.iter().map(|node| format!("{node} gives no answer about the realserver"));
-        let describe = |it: &DestinationUsage| {
-            Some(format!(
-                "{} ({}) on {}: {}",
-                it.service,
-                it.ipvs_service,
-                it.node,
-                self.obstacle(it, waited)?
-            ))
-        };
-        unanswered.chain(usage.destinations.iter().filter_map(describe)).collect()
+        let mut obstacles = Vec::new();
+        for node in &usage.unanswered {
+            obstacles.push(format!("{node} gives no answer about the realserver"));
+        }
+        for destination in &usage.destinations {
+            if let Some(obstacle) = self.obstacle(destination, waited) {
+                let DestinationUsage { service, ipvs_service, node, .. } = destination;
+                obstacles.push(format!("{service} ({ipvs_service}) on {node}: {obstacle}"));
+            }
+        }
+        obstacles
     }
 
     fn obstacle(self, usage: &DestinationUsage, waited: Duration) -> Option<String> {
         match self {
             Self::Unused if !usage.drained => Some("the drain is not in force".to_owned()),
             Self::Unused if usage.open > 0 => Some(count(usage.open as usize, "open connection")),
-            Self::Unused => {
-                (usage.persistent > 0).then(|| count(usage.persistent as usize, "persistent client"))
+            Self::Unused if usage.persistent > 0 => {
+                Some(count(usage.persistent as usize, "persistent client"))
             }
+            Self::Serving if usage.not_ready.is_some() => usage.not_ready.clone(),
             // An earlier check may have tested the server before its restart.
-            Self::Serving => usage.not_ready.clone().or_else(|| {
-                (usage.check_age_seconds? > waited.as_secs_f64())
-                    .then(|| "no check has run since the command".to_owned())
-            }),
+            Self::Serving if usage.check_age_seconds.is_some_and(|age| age > waited.as_secs_f64()) => {
+                Some("no check has run since the command".to_owned())
+            }
+            Self::Unused | Self::Serving => None,
         }
     }
 }

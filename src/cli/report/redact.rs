@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 use healthcheck::REDACTED;
 use regex::{Captures, Regex};
 use serde_json::Value;
+use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// [`REDACTED`] in double quotes, which replaces secret TOML values and quoted words in messages.
@@ -44,20 +45,23 @@ pub(super) struct Secrets(BTreeSet<String>);
 /// invalid TOML, in which values cannot be identified.
 pub(super) fn config(text: &str) -> Option<(String, Secrets)> {
     let file = DeTable::parse(text).ok()?;
-    let mut values = Values::default();
-    values.add_table(file.get_ref(), true, false);
-    values.0.sort_by_key(|value| value.span.start);
+    let mut scalars = Vec::new();
+    collect_table(file.get_ref(), KeyPath::Harmless, &mut scalars);
+    scalars.sort_by_key(|value| value.span.start);
+
     let mut redacted = String::with_capacity(text.len());
     let mut secrets = BTreeSet::new();
     let mut end = 0;
-    for Found { span, secret } in values.0 {
+    for Scalar { span, secret } in scalars {
         redacted.push_str(&without_comments(text.get(end..span.start)?));
         end = span.end;
         match secret {
             None => redacted.push_str(text.get(span)?),
             Some(secret) => {
                 redacted.push_str(QUOTED_REDACTED);
-                secrets.extend(Some(secret).filter(|secret| secret.len() >= MIN_SEARCHED));
+                if secret.len() >= MIN_SEARCHED {
+                    secrets.insert(secret);
+                }
             }
         }
     }
@@ -72,40 +76,59 @@ fn without_comments(text: &str) -> String {
 }
 
 /// A scalar TOML value found while redacting the configuration.
-struct Found {
+struct Scalar {
     span: Range<usize>,
     /// The text of the TOML value, if it may be a secret and must be redacted.
     secret: Option<String>,
 }
 
-#[derive(Default)]
-struct Values(Vec<Found>);
+/// What the keys that lead to a TOML value say about it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyPath {
+    Harmless,
+    /// The path is harmless, and ends at one of [`WITH_NAMES`].
+    HarmlessWithNames,
+    MaybeSecret,
+}
 
-impl Values {
-    fn add_table(&mut self, table: &DeTable<'_>, is_harmless: bool, has_names: bool) {
-        for (key, value) in table {
-            let key = key.get_ref().as_ref();
-            let is_harmless =
-                is_harmless && (has_names || HARMLESS.split_whitespace().any(|harmless| harmless == key));
-            self.add(value.span(), value.get_ref(), is_harmless, WITH_NAMES.contains(&key));
+impl KeyPath {
+    fn join(self, key: &str) -> Self {
+        let is_harmless = match self {
+            Self::Harmless => HARMLESS.split_whitespace().any(|harmless| harmless == key),
+            Self::HarmlessWithNames => true,
+            Self::MaybeSecret => false,
+        };
+        if !is_harmless {
+            Self::MaybeSecret
+        } else if WITH_NAMES.contains(&key) {
+            Self::HarmlessWithNames
+        } else {
+            Self::Harmless
         }
     }
+}
 
-    fn add(&mut self, span: Range<usize>, value: &DeValue<'_>, is_harmless: bool, has_names: bool) {
-        let text = match value {
-            DeValue::Table(table) => return self.add_table(table, is_harmless, has_names),
-            DeValue::Array(list) => {
-                for value in list {
-                    self.add(value.span(), value.get_ref(), is_harmless, has_names);
-                }
-                return;
+fn collect_table(table: &DeTable<'_>, path: KeyPath, scalars: &mut Vec<Scalar>) {
+    for (key, value) in table {
+        collect_value(value, path.join(key.get_ref()), scalars);
+    }
+}
+
+fn collect_value(value: &Spanned<DeValue<'_>>, path: KeyPath, scalars: &mut Vec<Scalar>) {
+    match value.get_ref() {
+        DeValue::Table(table) => collect_table(table, path, scalars),
+        DeValue::Array(list) => {
+            for element in list {
+                collect_value(element, path, scalars);
             }
-            DeValue::String(text) => text.as_ref(),
-            _ => "",
-        };
-        // An invalid value may be a URL with a password.
-        let secret = (!is_harmless || text.contains('@') || text.contains("://")).then(|| text.to_owned());
-        self.0.push(Found { span, secret });
+        }
+        scalar => {
+            let text = scalar.as_str().unwrap_or_default();
+            // An invalid value may be a URL with a password.
+            let is_secret = path == KeyPath::MaybeSecret || text.contains('@') || text.contains("://");
+            let secret = if is_secret { Some(text.to_owned()) } else { None };
+            scalars.push(Scalar { span: value.span(), secret });
+        }
     }
 }
 
@@ -137,6 +160,7 @@ impl Secrets {
         static VARIABLES: LazyLock<Regex> = LazyLock::new(|| {
             regex(r"(?m)^([#; \t]*(?:Environment|SetCredential\w*)[ \t]*=)(?:.*\\\n(?:[#;].*\n)*)*.*$")
         });
+
         let mut text = without_quotations(text);
         // Replace the longest secrets first, since one secret can contain another.
         let mut secrets: Vec<&String> = self.0.iter().collect();
@@ -159,19 +183,25 @@ fn without_quotations(text: &str) -> String {
     static QUOTED: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*("|$)"#));
     // The beginning of a line of `journalctl`.
     static PREFIX: LazyLock<Regex> = LazyLock::new(|| regex(r"^\S+ \S+ \S+\[\d+\]: "));
+
     let mut follows_problem = false;
     let mut kept = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
-        let prefix = PREFIX.find(line).map_or(0, |prefix| prefix.end());
-        let (_, message) = line.split_at(prefix);
+        let prefix_length = PREFIX.find(line).map_or(0, |prefix| prefix.end());
+        let (_, message) = line.split_at(prefix_length);
         let words = message.trim_start();
         let is_problem = PLACE.is_match(line);
         // The journal excerpt may start in the middle of a configuration error report.
-        follows_problem |= is_problem || prefix > 0;
-        let is_indented = follows_problem && message.len() - words.len() >= 4;
-        if is_problem || is_indented && words.starts_with("help: ") {
+        if is_problem || prefix_length > 0 {
+            follows_problem = true;
+        }
+
+        let indentation = message.len() - words.len();
+        let continues_problem = follows_problem && indentation >= 4;
+        let is_help = continues_problem && words.starts_with("help: ");
+        if is_problem || is_help {
             kept.push_str(&QUOTED.replace_all(line, QUOTED_REDACTED));
-        } else if !is_indented {
+        } else if !continues_problem {
             kept.push_str(line);
         }
     }

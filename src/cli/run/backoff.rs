@@ -40,7 +40,7 @@ impl Backoff {
     /// Delays the next start.
     pub(super) fn record_failure(&self) {
         if let (Some(path), Ok(text)) = (path(), serde_json::to_vec(self)) {
-            drop(fs::write(path, text));
+            let _ = fs::write(path, text);
         }
     }
 

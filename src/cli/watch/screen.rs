@@ -32,6 +32,14 @@ const BARS: [char; 9] =
 const CHART: usize = 30;
 const MAX_PROBLEMS: usize = 5;
 const MAX_EVENTS: usize = 4;
+/// An overview with fewer lines leaves the events out.
+const MIN_HEIGHT_FOR_EVENTS: u16 = 24;
+/// The maximum widths of the columns before the sparkline: name, state, since and load.
+const MAX_WIDTHS: [usize; 4] = [36, 24, 9, 7];
+/// The sparkline grows only into the width beyond this many columns.
+const TEXT_WIDTH: usize = 90;
+/// The number of samples in the narrowest sparkline.
+const MIN_CHART: usize = 8;
 /// How far Page Up and Page Down go.
 const PAGE: usize = 10;
 /// The maximum length of a displayed text, in characters.
@@ -59,8 +67,14 @@ pub(super) struct Screen {
     /// The user's search filter: only rows whose text contains all of its words are shown.
     filter: String,
     is_filter_edited: bool,
-    /// The node, VIP, service or realserver whose details are open, and the first visible line.
-    explanation: Option<(Subject, usize)>,
+    explanation: Option<OpenExplanation>,
+}
+
+/// The node, VIP, service or realserver whose details are open.
+struct OpenExplanation {
+    object: Subject,
+    /// The index of the first visible line.
+    first_line: usize,
 }
 
 impl Screen {
@@ -69,7 +83,9 @@ impl Screen {
             Ok(Answer { status, events }) => {
                 self.entries = entries(&status);
                 self.continue_charts();
-                (self.status, self.events, self.error) = (Some(status), events, None);
+                self.status = Some(status);
+                self.events = events;
+                self.error = None;
                 self.select_objects();
             }
             Err(error) => self.error = Some(format!("{error:#}")),
@@ -93,9 +109,10 @@ impl Screen {
     fn select_objects(&mut self) {
         let selected = self.objects.get(self.selected).cloned();
         let filter = Filter::new(&self.filter);
-        let matching = self.entries.iter().filter(|it| filter.matches(&[&it.object.to_string(), &it.state]));
+        let matching =
+            self.entries.iter().filter(|entry| filter.matches(&[&entry.object.to_string(), &entry.state]));
         self.objects = matching.map(|entry| entry.object.clone()).collect();
-        let place = selected.and_then(|selected| self.objects.iter().position(|it| *it == selected));
+        let place = selected.and_then(|selected| self.objects.iter().position(|object| *object == selected));
         self.selected = place.unwrap_or(self.selected).min(self.objects.len().saturating_sub(1));
     }
 
@@ -108,15 +125,18 @@ impl Screen {
             self.edit_filter(key);
             return ControlFlow::Continue(());
         }
-        let max = match &self.explanation {
-            Some((object, _)) => self.explain(object).len(),
+
+        // The same keys scroll an open explanation, or else move the selection.
+        let line_count = match &self.explanation {
+            Some(open) => self.explain(&open.object).len(),
             None => self.objects.len(),
         };
         let position = match &mut self.explanation {
-            Some((_, line)) => line,
+            Some(open) => &mut open.first_line,
             None => &mut self.selected,
         };
-        let last = max.saturating_sub(1);
+        let last = line_count.saturating_sub(1);
+
         match key.code {
             KeyCode::Char('q') => return ControlFlow::Break(()),
             KeyCode::Up | KeyCode::Char('k') => *position = position.saturating_sub(1),
@@ -126,14 +146,18 @@ impl Screen {
             KeyCode::Home => *position = 0,
             KeyCode::End => *position = last,
             KeyCode::Enter if self.explanation.is_none() => {
-                self.explanation = self.objects.get(self.selected).map(|object| (object.clone(), 0));
+                let selected = self.objects.get(self.selected).cloned();
+                self.explanation = selected.map(|object| OpenExplanation { object, first_line: 0 });
             }
             KeyCode::Esc if self.explanation.is_none() => {
                 self.filter.clear();
                 self.select_objects();
             }
             KeyCode::Esc | KeyCode::Enter | KeyCode::Backspace => self.explanation = None,
-            KeyCode::Char('/') => (self.explanation, self.is_filter_edited) = (None, true),
+            KeyCode::Char('/') => {
+                self.explanation = None;
+                self.is_filter_edited = true;
+            }
             _ => {}
         }
         ControlFlow::Continue(())
@@ -143,8 +167,12 @@ impl Screen {
         let has_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             // Some terminals send Ctrl-H for Backspace.
-            KeyCode::Char('h') if has_control => drop(self.filter.pop()),
-            KeyCode::Backspace => drop(self.filter.pop()),
+            KeyCode::Char('h') if has_control => {
+                self.filter.pop();
+            }
+            KeyCode::Backspace => {
+                self.filter.pop();
+            }
             KeyCode::Char(c) if !has_control => self.filter.push(c),
             KeyCode::Enter => self.is_filter_edited = false,
             KeyCode::Esc => {
@@ -170,10 +198,10 @@ impl Screen {
         frame.render_widget(self.foot(), foot);
         let Some(status) = &self.status else { return };
         match &self.explanation {
-            Some((object, first)) => {
+            Some(OpenExplanation { object, first_line }) => {
                 let lines = self.explain(object);
                 // The detail view may have become shorter since the user scrolled.
-                let first = lines.len().saturating_sub(1).min(*first);
+                let first = lines.len().saturating_sub(1).min(*first_line);
                 let lines: Vec<Line<'_>> = lines.into_iter().skip(first).map(Line::from).collect();
                 frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
             }
@@ -191,7 +219,8 @@ impl Screen {
                 head.push_span("  ");
                 head.push_span(Span::styled(quorum, style(level)));
             }
-            let total: f64 = status.services.iter().map(|it| it.total().connections_per_second).sum();
+            let total: f64 =
+                status.services.iter().map(|service| service.total().connections_per_second).sum();
             head.push_span(format!("  {} connections/s  {}", rate(total), instant(status.generated_at)));
             if now.duration_since(status.generated_at) > MAX_AGE {
                 head.push_span(Span::from(format!(" ({} ago)", age(now, status.generated_at))).red());
@@ -201,8 +230,10 @@ impl Screen {
     }
 
     fn foot(&self) -> Line<'_> {
+        if self.is_filter_edited {
+            return Line::from(format!("filter: {}\u{2588}", plain(&self.filter)));
+        }
         match &self.error {
-            _ if self.is_filter_edited => Line::from(format!("filter: {}\u{2588}", plain(&self.filter))),
             Some(error) => Line::from(plain(error)).red(),
             None if self.explanation.is_some() => Line::from(EXPLANATION_KEYS).dim(),
             None if self.filter.is_empty() => Line::from(KEYS).dim(),
@@ -213,7 +244,9 @@ impl Screen {
     fn draw_overview(&self, frame: &mut Frame<'_>, status: &Status, area: Rect, now: Timestamp) {
         let problems = problems(status, now);
         let events = self.events.iter().take(MAX_EVENTS).map(event_line);
-        let events: Vec<Line<'_>> = if area.height < 24 { Vec::new() } else { events.collect() };
+        let events: Vec<Line<'_>> =
+            if area.height < MIN_HEIGHT_FOR_EVENTS { Vec::new() } else { events.collect() };
+        // A section with lines also gets an empty line.
         let height = |lines: &[Line<'_>]| {
             let length = u16::try_from(lines.len()).unwrap_or_default();
             Constraint::Length(if length > 0 { length + 1 } else { 0 })
@@ -228,38 +261,54 @@ impl Screen {
     }
 
     fn table(&self, status: &Status, area: Rect, now: Timestamp) -> Table<'_> {
+        // The titles take one line. The selected row stays in the middle, except near the ends of the list.
         let height = usize::from(area.height).saturating_sub(1);
-        let first = self.selected.saturating_sub(height / 2).min(self.objects.len().saturating_sub(height));
-        let chart = usize::from(area.width).saturating_sub(90).clamp(8, CHART);
-        let visible = self.objects.iter().enumerate().skip(first).take(height);
-        let rows = visible.filter_map(|(index, object)| {
-            let explanation = status.explain(object, now)?;
-            let loads = self.charts.get(object);
-            let load = loads.and_then(|loads| loads.back()).map(|load| rate(*load));
-            let cells = [
-                Line::from(self.title(object)),
-                Line::styled(plain(&explanation.state), style(explanation.level)),
-                Line::from(short_age(now, explanation.since)).right_aligned(),
-                Line::from(load.unwrap_or_default()).right_aligned(),
-                Line::from(loads.map(|loads| sparkline(loads, chart)).unwrap_or_default()),
-                Line::from(plain(&explanation.reason)),
-            ];
-            Some((index, cells))
-        });
-        let rows: Vec<_> = rows.collect();
+        let max_first = self.objects.len().saturating_sub(height);
+        let first = self.selected.saturating_sub(height / 2).min(max_first);
+        let chart_width = usize::from(area.width).saturating_sub(TEXT_WIDTH).clamp(MIN_CHART, CHART);
+
         let titles = ["", "state", "since", "load", "", "reason"].map(Line::from);
-        let widths = [36, 24, 9, 7].into_iter().enumerate().map(|(column, max)| {
-            let cells = rows.iter().map(|(_, cells)| cells).chain([&titles]);
-            cells.filter_map(|cells| cells.get(column)).map(Line::width).max().unwrap_or_default().min(max)
-        });
-        let widths = widths.chain([chart]).map(|width| u16::try_from(width).unwrap_or(u16::MAX));
-        // The last column, the reason for a row's state, gets the remaining width.
-        let widths: Vec<_> = widths.map(Constraint::Length).chain([Constraint::Fill(1)]).collect();
-        let rows = rows.into_iter().map(|(index, cells)| {
+        let mut widths = titles.each_ref().map(Line::width);
+        let mut rows = Vec::new();
+        for (index, object) in self.objects.iter().enumerate().skip(first).take(height) {
+            let Some(cells) = self.cells(status, object, chart_width, now) else { continue };
+            for (width, cell) in widths.iter_mut().zip(&cells) {
+                *width = cell.width().max(*width);
+            }
             let row = Row::new(cells);
-            if index == self.selected { row.reversed() } else { row }
-        });
-        Table::new(rows, widths).header(Row::new(titles).dim())
+            rows.push(if index == self.selected { row.reversed() } else { row });
+        }
+
+        let fixed = |width: usize| Constraint::Length(u16::try_from(width).unwrap_or(u16::MAX));
+        let mut columns = Vec::new();
+        for (width, max) in widths.into_iter().zip(MAX_WIDTHS) {
+            columns.push(fixed(width.min(max)));
+        }
+        columns.push(fixed(chart_width));
+        // The last column, the reason for a row's state, gets the remaining width.
+        columns.push(Constraint::Fill(1));
+        Table::new(rows, columns).header(Row::new(titles).dim())
+    }
+
+    fn cells(
+        &self,
+        status: &Status,
+        object: &Subject,
+        chart_width: usize,
+        now: Timestamp,
+    ) -> Option<[Line<'static>; 6]> {
+        let explanation = status.explain(object, now)?;
+        let loads = self.charts.get(object);
+        let load = loads.and_then(|loads| loads.back()).map(|load| rate(*load));
+        let chart = loads.map(|loads| sparkline(loads, chart_width));
+        Some([
+            Line::from(self.title(object)),
+            Line::styled(plain(&explanation.state), style(explanation.level)),
+            Line::from(short_age(now, explanation.since)).right_aligned(),
+            Line::from(load.unwrap_or_default()).right_aligned(),
+            Line::from(chart.unwrap_or_default()),
+            Line::from(plain(&explanation.reason)),
+        ])
     }
 
     /// The name of an object in the table. Without a filter, realservers follow their service.
@@ -282,43 +331,50 @@ struct Entry {
 
 /// Builds the table rows: nodes, VIPs, and services with their realservers.
 fn entries(status: &Status) -> Vec<Entry> {
-    let entry = |kind, name: &str, state: &str, load| Entry {
-        object: Subject { kind, name: name.to_owned() },
-        state: state.to_owned(),
-        load,
+    let mut entries = Vec::new();
+    let mut add = |kind, name: &str, state: &str, load| {
+        let object = Subject { kind, name: name.to_owned() };
+        entries.push(Entry { object, state: state.to_owned(), load });
     };
-    let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| {
+
+    for node in status.cluster.iter().flat_map(|cluster| &cluster.nodes) {
         let load = node.traffic.connections_per_second;
-        entry(SubjectKind::Node, &node.name, node.state.into_str(), Some(load))
-    });
-    let vips = status.vips.iter().map(|vip| entry(SubjectKind::Vip, &vip.name, &vip.location().1, None));
-    let routed_vips = status.routed_vips.iter();
-    let routed_vips = routed_vips.map(|vip| entry(SubjectKind::Vip, &vip.name, vip.state.into_str(), None));
-    let mut entries: Vec<_> = nodes.chain(vips).chain(routed_vips).collect();
+        add(SubjectKind::Node, &node.name, node.state.into_str(), Some(load));
+    }
+    for vip in &status.vips {
+        let (_, location) = vip.location();
+        add(SubjectKind::Vip, &vip.name, &location, None);
+    }
+    for vip in &status.routed_vips {
+        add(SubjectKind::Vip, &vip.name, vip.state.into_str(), None);
+    }
+
     let deliveries = Deliveries::new(status);
     for service in status.services_by_state() {
         let load = service.total().connections_per_second;
-        entries.push(entry(
-            SubjectKind::Service,
-            &service.name,
-            deliveries.of(service).shown(service).1,
-            Some(load),
-        ));
-        entries.extend(service.realservers_by_level().into_iter().map(|realserver| {
+        let (_, state, _) = deliveries.of(service).shown(service);
+        add(SubjectKind::Service, &service.name, state, Some(load));
+        for realserver in service.realservers_by_level() {
             let name = realserver_name(&service.name, &realserver.name);
             let load = f64::from(realserver.active_everywhere);
-            entry(SubjectKind::Realserver, &name, realserver.state.into_str(), Some(load))
-        }));
+            add(SubjectKind::Realserver, &name, realserver.state.into_str(), Some(load));
+        }
     }
     entries
 }
 
 /// The problems that this director reports, followed by the problems that only other directors report.
 fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
-    let elsewhere = status.problems_elsewhere();
-    let elsewhere =
-        elsewhere.flat_map(|(node, problems)| problems.into_iter().map(move |it| (Some(node), it)));
-    let all: Vec<_> = status.problems.iter().map(|problem| (None, problem)).chain(elsewhere).collect();
+    let mut all = Vec::new();
+    for problem in &status.problems {
+        all.push((None, problem));
+    }
+    for (node, problems) in status.problems_elsewhere() {
+        for problem in problems {
+            all.push((Some(node), problem));
+        }
+    }
+
     let line = |(node, problem): &(Option<&str>, &Finding)| {
         let node = node.map(|node| format!(" on {}", plain(node))).unwrap_or_default();
         Line::from(vec![

@@ -19,7 +19,7 @@ use crate::kernel::missing_interface;
 use crate::membership::joining::{Joiner, Welcome};
 use crate::realservers::discovery;
 
-/// What this machine has from earlier times.
+/// What remains on this machine of an earlier membership in a cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Past {
     /// Nothing that is still valid: the machine is new, or a former member.
@@ -34,30 +34,20 @@ pub(super) enum Past {
 pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> anyhow::Result<Past> {
     let file = machine.file.display();
     let text = match read_limited(&machine.file, MAX_BYTES) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return match machine.states().filter(|it| it.has_cluster() && it.removal().is_none()).last() {
-                None => Ok(Past::Nothing),
-                Some(state) if welcome.member.is_some() && state.path == machine.state.path => {
-                    Ok(Past::LostFile)
-                }
-                Some(state) => bail!(
-                    "{} has the state of a member of a cluster; if this machine has left that cluster, run `lvsd release`, move the \
-                     directory's files away, and repeat this command",
-                    state.path.display()
-                ),
-            };
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return past_without_file(machine, welcome),
         text => text.with_context(|| format!("cannot read {file}"))?,
     };
     let nodes = edit::nodes(&text).unwrap_or_default();
-    let me = nodes.iter().find(|it| it.key == Some(joiner.identity.key()));
-    let has_director = nodes
-        .iter()
-        .any(|it| it.role == Role::Director && it.key.map(KeyHash::of) == Some(joiner.token.director));
-    if machine.states().filter_map(StateDirectory::removal).any(|it| nodes.iter().any(|node| it.is_of(node)))
-    {
+    let mut removals = machine.states().filter_map(StateDirectory::removal);
+    let was_removed = removals.any(|removal| nodes.iter().any(|node| removal.is_of(node)));
+    if was_removed {
         return Ok(Past::Nothing);
     }
+
+    let me = nodes.iter().find(|node| node.key == Some(joiner.identity.key()));
+    let lists_token_issuer = nodes
+        .iter()
+        .any(|node| node.role == Role::Director && node.key.map(KeyHash::of) == Some(joiner.token.director));
     match me {
         Some(me) if welcome.member == Some(me.id) => {
             ensure!(
@@ -70,12 +60,25 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
             Ok(Past::Joined)
         }
         // A director of its own cluster says that this member was removed.
-        Some(_) if has_director => Ok(Past::Nothing),
+        Some(_) if lists_token_issuer => Ok(Past::Nothing),
         _ => bail!(
             "{file} exists, and a join would replace it; if this machine no longer needs it, run `lvsd release`, move the file away, and \
              repeat this command"
         ),
     }
+}
+
+fn past_without_file(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Past> {
+    let member_states = machine.states().filter(|state| state.has_cluster() && state.removal().is_none());
+    // The directory of the other role comes last. A member's state in it always prevents the join.
+    let Some(state) = member_states.last() else { return Ok(Past::Nothing) };
+    ensure!(
+        welcome.member.is_some() && state.path == machine.state.path,
+        "{} has the state of a member of a cluster; if this machine has left that cluster, run `lvsd release`, move the \
+         directory's files away, and repeat this command",
+        state.path.display()
+    );
+    Ok(Past::LostFile)
 }
 
 /// Refuses a repeated join with other links, which would change nothing.
@@ -97,11 +100,7 @@ pub(super) fn links(given: &[IpAddr], director: &[IpAddr]) -> anyhow::Result<Vec
         "give --link with an address of this machine for each link of the director, in this order: {listed}"
     );
     let source = |to: &IpAddr| {
-        let any =
-            if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
-        let own = UdpSocket::bind((any, 0))
-            .and_then(|it| it.connect((*to, DEFAULT_PORT)).and_then(|()| it.local_addr()));
-        own.map(|it| it.ip()).map_err(|error| {
+        source_address(*to).map_err(|error| {
             anyhow!(
                 "this machine has no route to the director's link {to}: {error}; connect it to that network"
             )
@@ -112,14 +111,25 @@ pub(super) fn links(given: &[IpAddr], director: &[IpAddr]) -> anyhow::Result<Vec
     } else {
         given.to_vec()
     };
-    ensure!(
-        links.iter().map(IpAddr::is_ipv4).eq(director.iter().map(IpAddr::is_ipv4)),
-        "the links do not match those of the cluster; {help}"
-    );
-    if let Some(link) = links.iter().find(|link| links.iter().filter(|it| it == link).count() > 1) {
-        bail!("two links would have the address {link}; {help}");
+
+    let families_match = links.iter().map(IpAddr::is_ipv4).eq(director.iter().map(IpAddr::is_ipv4));
+    ensure!(families_match, "the links do not match those of the cluster; {help}");
+    for link in &links {
+        let uses = links.iter().filter(|other| *other == link).count();
+        ensure!(uses == 1, "two links would have the address {link}; {help}");
     }
     Ok(links)
+}
+
+/// The source address that the kernel selects for `destination`. Sends no packet.
+fn source_address(destination: IpAddr) -> io::Result<IpAddr> {
+    let unspecified: IpAddr = match destination {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((unspecified, 0))?;
+    socket.connect((destination, DEFAULT_PORT))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// The cluster's file names the path of the keys. That must not let a director write any file of a witness as root.
@@ -148,10 +158,11 @@ pub(super) fn fitness(
     cluster: &Cluster,
     links: &[IpAddr],
 ) -> anyhow::Result<()> {
-    let (kernel, port) = (Addresses::open()?.read()?, cluster.port);
+    let kernel = Addresses::open()?.read()?;
+    let port = cluster.port;
     for &link in links {
         ensure!(
-            kernel.addresses.iter().any(|it| it.net.addr() == link),
+            kernel.addresses.iter().any(|address| address.net.addr() == link),
             "{link} is not an address of this machine; name another one with --link"
         );
         UdpSocket::bind((link, port))
@@ -163,13 +174,16 @@ pub(super) fn fitness(
     if machine.role == Role::Witness {
         return Ok(());
     }
+
     let lookups = discovery::look_up_missing(&mut Discovered::new(), &config.discovered);
-    let (errors, _) = check::examine(&config, &lookups);
+    let errors = check::examine(&config, &lookups).errors;
     let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
     let problems: Vec<_> = missing.chain(errors.iter().map(ToString::to_string)).collect();
     ensure!(problems.is_empty(), problems.join("\n"));
     // The plan needs IPVS and nft, and refuses the services of other programs.
-    block_on(plan::without_daemon(config, false, false)).map(drop)
+    let try_checks = false;
+    block_on(plan::without_daemon(config, Role::Director, try_checks))?;
+    Ok(())
 }
 
 #[cfg(test)]

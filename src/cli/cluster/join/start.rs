@@ -22,38 +22,48 @@ const WITNESS_UNIT: &str = "lvsd-witness.service";
 const HEARD_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+#[derive(Clone, Copy)]
+struct Units {
+    /// The systemd unit for this machine's role.
+    unit: &'static str,
+    /// The systemd unit for the other role.
+    other: &'static str,
+}
+
 pub(super) struct Start<'a> {
     machine: &'a Machine,
     socket: &'a Path,
-    /// The unit of the role and that of the other role, or why no unit can run this node.
-    units: Result<[&'static str; 2], &'static str>,
+    /// The systemd units, or why no unit can run this node.
+    units: Result<Units, &'static str>,
     is_manual: bool,
 }
 
 impl<'a> Start<'a> {
     pub(super) fn choose(machine: &'a Machine, socket: &'a Path, is_manual: bool) -> anyhow::Result<Self> {
-        let [unit, other] = match machine.role {
-            Role::Director => [DIRECTOR_UNIT, WITNESS_UNIT],
-            Role::Witness => [WITNESS_UNIT, DIRECTOR_UNIT],
+        let units = match machine.role {
+            Role::Director => Units { unit: DIRECTOR_UNIT, other: WITNESS_UNIT },
+            Role::Witness => Units { unit: WITNESS_UNIT, other: DIRECTOR_UNIT },
         };
         let units = if !Path::new("/run/systemd/system").exists() {
             Err("systemd does not run here")
-        } else if !machine.state.is_of_unit || machine.file != Path::new(DEFAULT_CONFIG) {
+        } else if !machine.state.is_used_by_unit || machine.file != Path::new(DEFAULT_CONFIG) {
             Err("The systemd unit would use other files")
         } else if !node_name(None)?.eq_ignore_ascii_case(&machine.name) {
             Err("The systemd unit would use the host name")
-        } else if !is_installed(unit) {
+        } else if !is_installed(units.unit) {
             Err("The systemd unit is missing or masked")
         } else {
-            Ok([unit, other])
+            Ok(units)
         };
         Ok(Self { machine, socket, units, is_manual })
     }
 
     /// Makes sure that a reboot starts no unit of the wrong role, or without its write access.
     pub(super) fn prepare(&self) -> anyhow::Result<()> {
-        let Ok([unit, other]) = self.units else { return Ok(()) };
-        if let Some(directory) = self.machine.file.parent().filter(|_| unit == DIRECTOR_UNIT) {
+        let Ok(Units { unit, other }) = self.units else { return Ok(()) };
+        if unit == DIRECTOR_UNIT
+            && let Some(directory) = self.machine.file.parent()
+        {
             write_drop_in(&directory.canonicalize()?)?;
         }
         if is_installed(other) {
@@ -69,10 +79,10 @@ impl<'a> Start<'a> {
     pub(super) fn run(&self) -> anyhow::Result<String> {
         match self.units {
             Err(why) => Ok(format!("{why}. {}", self.instruction())),
-            Ok([unit, _]) if self.is_manual => {
+            Ok(Units { unit, .. }) if self.is_manual => {
                 Ok(format!("Start the daemon with:\n\n  systemctl enable --now {unit}\n"))
             }
-            Ok([unit, _]) => {
+            Ok(Units { unit, .. }) => {
                 systemctl(&["start", unit])?;
                 self.until_heard(unit)?;
                 Ok(format!("{unit} is enabled and runs, and the cluster hears it"))
@@ -82,38 +92,36 @@ impl<'a> Start<'a> {
 
     fn instruction(&self) -> String {
         let Machine { name, file, state, .. } = self.machine;
-        let unless = |path: &Path, default: &str, before: &str| {
-            (path != Path::new(default)).then(|| format!("{before}{}", shell_word(&path.to_string_lossy())))
-        };
-        let words = [
-            unless(&state.path, "/var/lib/lvsd", "STATE_DIRECTORY="),
-            Some(format!("lvsd run --node {name}")),
-            unless(file, DEFAULT_CONFIG, "-c "),
-            unless(self.socket, SOCKET, "--socket "),
-        ];
+        let quoted = |path: &Path| shell_word(&path.to_string_lossy()).to_string();
+        let mut words = Vec::new();
+        if state.path != Path::new("/var/lib/lvsd") {
+            words.push(format!("STATE_DIRECTORY={}", quoted(&state.path)));
+        }
+        words.push(format!("lvsd run --node {name}"));
+        if file != Path::new(DEFAULT_CONFIG) {
+            words.push(format!("-c {}", quoted(file)));
+        }
+        if self.socket != Path::new(SOCKET) {
+            words.push(format!("--socket {}", quoted(self.socket)));
+        }
+
         let user = if state.owner.is_some() { " as the owner of its state directory" } else { "" };
-        format!(
-            "Start the daemon{user} with:\n\n  {}\n",
-            words.into_iter().flatten().collect::<Vec<_>>().join(" ")
-        )
+        format!("Start the daemon{user} with:\n\n  {}\n", words.join(" "))
     }
 
     fn until_heard(&self, unit: &str) -> anyhow::Result<()> {
-        let (name, deadline) = (&self.machine.name, Instant::now() + HEARD_TIMEOUT);
+        let name = &self.machine.name;
+        let deadline = Instant::now() + HEARD_TIMEOUT;
         loop {
-            let status = converse(self.socket, async |daemon| {
+            let answer = converse(self.socket, async |daemon| {
                 within(TIMEOUT, daemon.get::<Status>("/v1/status", &())).await
             });
-            let cluster = status
-                .with_context(|| {
-                    format!("{unit} has started, but has no status; see `journalctl -u {unit}`")
-                })?
-                .cluster;
-            if cluster
-                .iter()
-                .flat_map(|it| &it.nodes)
-                .any(|it| it.name != *name && it.state.is_heard() && it.peers_heard.contains(name))
-            {
+            let status = answer.with_context(|| {
+                format!("{unit} has started, but has no status; see `journalctl -u {unit}`")
+            })?;
+            let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+            let mut heard_peers = nodes.filter(|node| node.name != *name && node.state.is_heard());
+            if heard_peers.any(|peer| peer.peers_heard.contains(name)) {
                 return Ok(());
             }
             ensure!(

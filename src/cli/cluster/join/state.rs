@@ -26,39 +26,40 @@ pub(super) struct StateDirectory {
     /// The user of the daemon, if that is not the user of this command.
     pub(super) owner: Option<Owner>,
     /// Whether the systemd unit of the role uses this directory.
-    pub(super) is_of_unit: bool,
+    pub(super) is_used_by_unit: bool,
 }
 
 impl StateDirectory {
     /// Creates the directory for `role`. Also returns that of the other role, if it exists.
     pub(super) fn open(role: Role) -> anyhow::Result<(Self, Option<Self>)> {
-        let is_usual = env::var_os("STATE_DIRECTORY").is_none();
+        let has_default_path = env::var_os("STATE_DIRECTORY").is_none();
         let default = Self {
             path: Store::default_directory(),
             owner: None,
-            is_of_unit: is_usual && role == Role::Director,
+            is_used_by_unit: has_default_path && role == Role::Director,
         };
-        let user = if is_usual { User::from_name(WITNESS_USER)? } else { None };
-        let witness = user.map(|it| Self {
+        let user = if has_default_path { User::from_name(WITNESS_USER)? } else { None };
+        let witness = user.map(|user| Self {
             path: WITNESS_DIRECTORY.into(),
-            owner: Some((it.uid, it.gid)),
-            is_of_unit: true,
+            owner: Some((user.uid, user.gid)),
+            is_used_by_unit: true,
         });
-        let (mut own, other) = match witness {
+
+        let (mut directory, other) = match witness {
             Some(witness) if role == Role::Witness => (witness, Some(default)),
             witness => (default, witness),
         };
-        own.create(role).with_context(|| own.path.display().to_string())?;
-        Ok((own, other.filter(|it| it.path.exists())))
+        directory.create(role).with_context(|| directory.path.display().to_string())?;
+        Ok((directory, other.filter(|other| other.path.exists())))
     }
 
     fn create(&mut self, role: Role) -> io::Result<()> {
         fs::create_dir_all(&self.path)?;
-        let found = fs::metadata(&self.path)?;
+        let metadata = fs::metadata(&self.path)?;
         if let Some((user, group)) = self.owner {
             chown(&self.path, Some(user), Some(group))?;
-        } else if role == Role::Witness && geteuid().is_root() && found.uid() != 0 {
-            self.owner = Some((found.uid().into(), found.gid().into()));
+        } else if role == Role::Witness && geteuid().is_root() && metadata.uid() != 0 {
+            self.owner = Some((metadata.uid().into(), metadata.gid().into()));
         }
         Ok(())
     }
@@ -66,7 +67,8 @@ impl StateDirectory {
     /// Runs `work` with the rights of the directory's owner, whose symbolic links could otherwise lead root to any file.
     pub(super) fn access<T>(&self, work: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let Some((user, group)) = self.owner else { return work(&self.path) };
-        let (own_user, own_group) = (geteuid(), getegid());
+        let own_user = geteuid();
+        let own_group = getegid();
         let changed = setgroups(&[]).and_then(|()| setegid(group)).and_then(|()| seteuid(user));
         let result = changed
             .with_context(|| format!("cannot act as the owner of {}", self.path.display()))
@@ -94,12 +96,11 @@ impl StateDirectory {
     /// Renames the votes, documents and versions of earlier times, which could otherwise prevail over those of the cluster.
     pub(super) fn set_cluster_aside(&self) -> anyhow::Result<()> {
         self.access(|directory| {
-            for path in MEMBER_FILES
-                .iter()
-                .chain([&VERSIONS])
-                .map(|name| directory.join(name))
-                .filter(|it| it.exists())
-            {
+            for name in MEMBER_FILES.into_iter().chain([VERSIONS]) {
+                let path = directory.join(name);
+                if !path.exists() {
+                    continue;
+                }
                 fs::rename(&path, backup_of(&path))
                     .with_context(|| format!("cannot rename {}", path.display()))?;
             }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::{Seq, serde_as};
 
 use super::commands::{Change, Commands, WAIT_FOR_UDEV};
-use super::needs::{Need, Needs};
+use super::needs::{Need, Needs, first_conflict};
 use crate::support::files::write_atomically;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -45,6 +45,7 @@ impl Record {
             .and_then(|()| File::open(directory))
             .and_then(|file| Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into()))
             .with_context(|| format!("lock {}", directory.display()))?;
+
         let path = directory.join("realserver.json");
         let content: Content = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).with_context(|| {
@@ -53,24 +54,27 @@ impl Record {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
             Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
         };
+
         let boot = fs::read_to_string(BOOT_ID).with_context(|| format!("read {BOOT_ID}"))?.trim().to_owned();
         let content = if content.boot == boot { content } else { Content { boot, ..Content::default() } };
         Ok(Self { path, content, _lock: lock })
     }
 
     pub(super) fn apply(mut self, service: &str, needs: Needs) -> anyhow::Result<()> {
-        for (other, others) in self.content.services.iter().filter(|(name, _)| *name != service) {
-            if let Some(conflict) = needs.iter().find_map(|one| others.iter().find_map(|it| one.conflict(it)))
+        for (other, other_needs) in &self.content.services {
+            if other != service
+                && let Some(conflict) = first_conflict(&needs, other_needs)
             {
                 bail!("service {service} would break service {other} on this machine: {conflict}");
             }
         }
+
         let former = self.content.services.get(service).cloned();
         if let Err(error) = self.set_needs(service, Some(needs)) {
             match self.set_needs(service, former) {
                 Ok(()) => bail!("{error:#}; the changes are rolled back"),
-                Err(second) => bail!(
-                    "{error:#}; the rollback failed too: {second:#}; correct this, and repeat --apply or --undo"
+                Err(rollback_error) => bail!(
+                    "{error:#}; the rollback failed too: {rollback_error:#}; correct this, and repeat --apply or --undo"
                 ),
             }
         }
@@ -100,14 +104,21 @@ impl Record {
             None => self.content.services.remove(service),
         };
         self.save()?;
+
+        // Undo in reverse order, so that a VIP is removed before its ARP sysctls.
         for (need, former) in self.content.changes.clone().into_iter().rev() {
-            if !self.content.services.values().any(|needs| needs.contains(&need)) {
+            let is_needed = self.content.services.values().any(|needs| needs.contains(&need));
+            if !is_needed {
                 restore(&need.commands(), former.as_deref())?;
                 self.content.changes.remove(&need);
                 self.save()?;
             }
         }
-        needs.into_iter().flatten().try_for_each(|need| self.meet(need))
+
+        for need in needs.unwrap_or_default() {
+            self.meet(need)?;
+        }
+        Ok(())
     }
 
     fn meet(&mut self, need: Need) -> anyhow::Result<()> {
@@ -119,10 +130,13 @@ impl Record {
         if is_met(&commands)? {
             return Ok(());
         }
+
         let current = current_value(&commands)?;
         let former = self.content.changes.entry(need).or_default();
         // If somebody has deleted the route that an earlier run added, still remember the original route for `--undo`.
-        *former = current.or_else(|| former.take());
+        if current.is_some() {
+            *former = current;
+        }
         self.save()?;
         change(&commands.change)
     }
@@ -141,21 +155,27 @@ impl Record {
 /// Reverses a change, unless it was never made or somebody has set another value since.
 fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
     let is_met = is_met(commands)?;
-    match (commands.replaces.as_ref().zip(former), &commands.remove) {
-        (Some((replaced, former)), remove) => {
-            // Also restore a route that has been deleted. A missing sysctl cannot be restored, because its device is gone.
-            let is_missing = || anyhow::Ok(remove.is_some() && current_value(commands)?.is_none());
-            if is_met || is_missing()? { change(&replaced.write(former)) } else { Ok(()) }
+    if let Some(replaced) = &commands.replaces
+        && let Some(former) = former
+    {
+        // Also restore a route that has been deleted. A missing sysctl cannot be restored, because its device is gone.
+        let is_route = commands.remove.is_some();
+        if is_met || (is_route && current_value(commands)?.is_none()) {
+            change(&replaced.write(former))?;
         }
-        (None, Some(remove)) if is_met => change(remove),
-        (None, _) => Ok(()),
+    } else if is_met && let Some(remove) = &commands.remove {
+        change(remove)?;
     }
+    Ok(())
 }
 
 /// Whether a required realserver setting is in place. False if its test command fails, as it does without the device or module.
 fn is_met(commands: &Commands) -> anyhow::Result<bool> {
     let stdout = output(&commands.test)?.stdout;
-    let is_expected = |line: &str| commands.expected.as_ref().map_or(!line.is_empty(), |it| it == line);
+    let is_expected = |line: &str| match &commands.expected {
+        Some(expected) => line == expected,
+        None => !line.is_empty(),
+    };
     Ok(String::from_utf8_lossy(&stdout).lines().map(str::trim).any(is_expected))
 }
 
@@ -169,14 +189,17 @@ fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
 
 /// Strips what `ip route replace` rejects from a listed route: state flags, and the expanded next hops of a route with `nhid`.
 fn writable(value: &str) -> String {
-    let has_object = value.contains(" nhid ");
+    let has_nhid = value.contains(" nhid ");
     let mut words = value.split_whitespace().filter(|word| !ROUTE_STATES.contains(word));
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
         match word {
-            "nexthop" if has_object => break,
-            "via" | "dev" if has_object => _ = words.find(|word| *word != "inet6"),
-            "onlink" if has_object => {}
+            "nexthop" if has_nhid => break,
+            "via" | "dev" if has_nhid => {
+                // Skip the argument, which for `via` can follow its family.
+                let _ = words.find(|word| *word != "inet6");
+            }
+            "onlink" if has_nhid => {}
             _ => kept.push(word),
         }
     }

@@ -74,15 +74,18 @@ impl Replaced {
 
 impl Commands {
     fn new(reason: &'static str, test: String, change: String, remove: Option<String>) -> Self {
-        let (change, remove) = (Change::Run(change), remove.map(Change::Run));
+        let change = Change::Run(change);
+        let remove = remove.map(Change::Run);
         Self { reason, test, expected: None, change, remove, replaces: None }
     }
 
     fn sysctl(reason: &'static str, (name, value): (String, u8)) -> Self {
         // Minimal systems lack the program sysctl. The names of lvsd's devices contain no dot.
         let path = format!("/proc/sys/{}", name.replace('.', "/"));
-        let (sysctl, value) = (Replaced::Sysctl { path }, value.to_string());
-        let (test, change) = (sysctl.read(), sysctl.write(&value));
+        let sysctl = Replaced::Sysctl { path };
+        let value = value.to_string();
+        let test = sysctl.read();
+        let change = sysctl.write(&value);
         Self { reason, test, expected: Some(value), change, remove: None, replaces: Some(sysctl) }
     }
 }

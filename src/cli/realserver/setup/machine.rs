@@ -26,20 +26,23 @@ pub(super) struct Address {
 
 impl Machine {
     pub(super) fn read(state_directory: &Path) -> anyhow::Result<Self> {
-        let addresses = getifaddrs().context("list the addresses of this machine")?.filter_map(|entry| {
-            let socket = entry.address?;
-            let v4 = socket.as_sockaddr_in().map(|v4| v4.ip().into());
-            Some(Address {
-                ip: v4.or_else(|| socket.as_sockaddr_in6().map(|v6| v6.ip().into()))?,
-                is_announced: !entry
-                    .flags
-                    .intersects(InterfaceFlags::IFF_LOOPBACK | InterfaceFlags::IFF_NOARP),
-                interface: entry.interface_name,
-            })
-        });
+        let mut addresses = Vec::new();
+        for entry in getifaddrs().context("list the addresses of this machine")? {
+            let Some(socket) = entry.address else { continue };
+            let ip = if let Some(v4) = socket.as_sockaddr_in() {
+                v4.ip().into()
+            } else if let Some(v6) = socket.as_sockaddr_in6() {
+                v6.ip().into()
+            } else {
+                continue;
+            };
+            let is_silent = entry.flags.intersects(InterfaceFlags::IFF_LOOPBACK | InterfaceFlags::IFF_NOARP);
+            addresses.push(Address { ip, interface: entry.interface_name, is_announced: !is_silent });
+        }
+
         let state = state::peek(state_directory)?;
         Ok(Self {
-            addresses: addresses.collect(),
+            addresses,
             has_director_state: matches!(state, Found::State(state) if state.has_objects()),
         })
     }
@@ -59,11 +62,13 @@ impl Machine {
             !self.has_director_state,
             "this machine is a director: lvsd has configured its kernel; {REMEDY}"
         );
+
         let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let mut directors = nodes.filter(|node| node.role == Role::Director);
         if let Some(node) = directors.find(|node| node.links.iter().any(|link| self.has(*link))) {
             bail!("this machine is the director {} in {}; {REMEDY}", node.name, config.path.display());
         }
+
         for Address { ip, interface, is_announced } in &self.addresses {
             ensure!(
                 !needs.contains(&Need::Gateway(*ip)),

@@ -54,18 +54,26 @@ impl Need {
                     "a machine has one default route, but both {one} and {other} would be its gateway; choose one with --gateway"
                 ))
             }
-            (Self::Gateway(gateway), Self::Vip { address, .. }) | (Self::Vip { address, .. }, Self::Gateway(gateway)) if gateway == address => {
+            (Self::Gateway(gateway), Self::Vip { address, .. })
+            | (Self::Vip { address, .. }, Self::Gateway(gateway))
+                if gateway == address =>
+            {
                 Some(format!("{gateway} cannot be both the gateway of a machine and its VIP; use one forwarding method for it"))
             }
             // The kernel ignores the checksum flag when it selects a GRE device, and the device drops packets whose flag does not match.
-            (Self::Device { kind, options, .. }, Self::Device { kind: other, options: others, .. })
-                if kind == other && kind.ends_with("gre") && options.is_some() != others.is_some() =>
+            (Self::Device { kind, options, .. }, Self::Device { kind: other_kind, options: other_options, .. })
+                if kind == other_kind && kind.ends_with("gre") && options.is_some() != other_options.is_some() =>
             {
                 Some("a machine receives GRE either with or without checksums; use the same `checksum` in all its tunnels".to_owned())
             }
             _ => None,
         }
     }
+}
+
+/// Returns the first conflict between one of `needs` and one of `others`.
+pub(super) fn first_conflict(needs: &Needs, others: &Needs) -> Option<String> {
+    needs.iter().find_map(|need| others.iter().find_map(|other| need.conflict(other)))
 }
 
 pub(super) fn direct_routing(vip: IpAddr) -> Vec<Need> {

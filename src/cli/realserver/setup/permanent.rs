@@ -17,12 +17,15 @@ pub(super) enum Manager {
 
 /// The files that make a realserver's setup survive a reboot: their lines, by path.
 #[derive(Default)]
-struct Files(BTreeMap<String, Vec<String>>);
+struct Files {
+    by_path: BTreeMap<String, Vec<String>>,
+}
 
 impl Files {
     /// Appends lines to a generated file. A new file starts with the header `head`.
     fn add(&mut self, path: String, head: &str, lines: impl IntoIterator<Item = String>) {
-        self.0.entry(path).or_insert_with(|| head.lines().map(str::to_owned).collect()).extend(lines);
+        let file = self.by_path.entry(path).or_insert_with(|| head.lines().map(str::to_owned).collect());
+        file.extend(lines);
     }
 }
 
@@ -49,23 +52,27 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
     let name = format!("lvsd-{}", service.replace('_', "__").replace('.', "_-"));
     // Without the suffix, a service named "witness" would collide with the packaged lvsd-witness.service.
     let unit = format!("/etc/systemd/system/{name}-tunnel.service");
+
     let mut files = Files::default();
     let mut networkd_vips = BTreeMap::<_, Vec<_>>::new();
-    let mut edits = Vec::new();
+    let mut gateway_edits = Vec::new();
     for need in needs {
         if let Some((key, value)) = need.sysctl() {
             files.add(format!("/etc/sysctl.d/90-{name}.conf"), "", [format!("{key} = {value}")]);
         }
-        if let (Need::Device { name, .. }, Manager::Networkmanager) = (need, manager) {
+        if manager == Manager::Networkmanager
+            && let Need::Device { name: device, .. } = need
+        {
             // When NetworkManager starts, it deletes the addresses of tunnels that it cannot describe.
-            let unmanaged = format!("[device-lvsd-{name}]\nmatch-device=interface-name:{name}\nmanaged=0");
-            files.add(format!("/etc/NetworkManager/conf.d/lvsd-{name}.conf"), &unmanaged, []);
+            let unmanaged =
+                format!("[device-lvsd-{device}]\nmatch-device=interface-name:{device}\nmanaged=0");
+            files.add(format!("/etc/NetworkManager/conf.d/lvsd-{device}.conf"), &unmanaged, []);
         }
         match (need, manager) {
             (Need::Module(module), _) => {
                 files.add(format!("/etc/modules-load.d/{name}.conf"), "", [module.clone()])
             }
-            (Need::Gateway(gateway), _) => edits.push(gateway_edit(manager, *gateway)),
+            (Need::Gateway(gateway), _) => gateway_edits.push(gateway_edit(manager, *gateway)),
             // ifupdown also gets the sysctls: without systemd, nothing applies sysctl.d to a new device.
             (_, Manager::Ifupdown) => {
                 files.add(
@@ -74,6 +81,7 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
                     [format!("    up {}", need.shell())],
                 );
             }
+            // The sysctls are in sysctl.d already, and networkd brings up the devices that it configures.
             (Need::ArpIgnore | Need::ArpAnnounce | Need::LooseFilter { .. }, _)
             | (Need::Up { .. }, Manager::Networkd) => {}
             (Need::Vip { device, address }, Manager::Networkd) => {
@@ -92,20 +100,20 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
          set -e\n\
          umask 022"
     )];
-    parts.extend(files.0.iter().map(|(path, lines)| write_file(path, lines)));
+    parts.extend(files.by_path.iter().map(|(path, lines)| write_file(path, lines)));
     parts.extend(networkd_vips.iter().map(|(device, lines)| networkd_drop_in(&name, device, lines)));
-    if files.0.contains_key(&unit) {
+    if files.by_path.contains_key(&unit) {
         parts.push(format!("systemctl enable {name}-tunnel.service"));
     }
     parts.push(warn_if_disabled(manager));
-    if !edits.is_empty() {
+    if !gateway_edits.is_empty() {
         parts.push(format!(
             "cat >&2 <<'END'\n\
              The gateway belongs to the existing configuration of the interface towards the director. Change it by hand:\n\
              {}\n\
              END\n\
              exit 1",
-            edits.join("\n")
+            gateway_edits.join("\n")
         ));
     }
     parts.join("\n\n") + "\n"
@@ -161,7 +169,8 @@ fn networkd_address(address: IpAddr) -> Vec<String> {
 
 /// Adds a `NetworkManager` profile with a dummy device for a VIP, because `lo` can have only one profile, and none before version 1.42.
 fn dummy_profile(files: &mut Files, address: IpAddr) {
-    let (device, host) = (device_name(&address.to_string()), IpNet::from(address));
+    let device = device_name(&address.to_string());
+    let host = IpNet::from(address);
     let (used, unused) = if address.is_ipv4() { ("ipv4", "ipv6") } else { ("ipv6", "ipv4") };
     let profile = format!(
         "[connection]\nid={device}\ntype=dummy\ninterface-name={device}\n\n\

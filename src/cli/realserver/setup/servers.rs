@@ -38,7 +38,8 @@ impl<'a> Server<'a> {
 
 impl<'a> Servers<'a> {
     pub(super) fn new(config: &'a Config, options: &'a Options) -> anyhow::Result<Self> {
-        let (path, name) = (config.path.display(), &options.service);
+        let path = config.path.display();
+        let name = &options.service;
         let service = config.services.iter().find(|service| service.name.as_str() == name);
         let service = service.with_context(|| {
             let names = list(config.services.iter().map(|service| service.name.as_str()));
@@ -70,9 +71,9 @@ impl<'a> Servers<'a> {
         let first = first.with_context(|| format!("{place} has no realservers; `lvsd check` tells why"))?;
         for server in &all {
             // A dual-stack machine is listed once per address family, so compare servers within a family.
-            let peer = all.iter().find(|peer| peer.address.is_ipv4() == server.address.is_ipv4());
-            let peer = peer.filter(|_| discriminant(&first.forward) == discriminant(&server.forward));
-            let peer = peer.unwrap_or(first);
+            let first_of_family = all.iter().find(|peer| peer.address.is_ipv4() == server.address.is_ipv4());
+            let has_same_method = discriminant(&first.forward) == discriminant(&server.forward);
+            let peer = if has_same_method { first_of_family.unwrap_or(first) } else { first };
             ensure!(
                 self.needs_of(peer)? == self.needs_of(server)?,
                 "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {}",
@@ -85,7 +86,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Returns the servers that the command names, or else all that have an address of the machine.
-    pub(super) fn on(&self, machine: &Machine) -> anyhow::Result<Vec<Server<'a>>> {
+    pub(super) fn on_machine(&self, machine: &Machine) -> anyhow::Result<Vec<Server<'a>>> {
         let place = &self.place;
         let mut servers = self.named()?;
         self.refuse_other_machine(machine)?;
@@ -119,7 +120,7 @@ impl<'a> Servers<'a> {
         for server in servers {
             needs.extend(self.needs_of(server)?);
         }
-        if let Some(conflict) = needs.iter().find_map(|one| needs.iter().find_map(|it| one.conflict(it))) {
+        if let Some(conflict) = needs::first_conflict(&needs, &needs) {
             bail!("{}: {conflict}", self.place);
         }
         for gateway in &self.options.gateways {
@@ -133,11 +134,17 @@ impl<'a> Servers<'a> {
     }
 
     fn realservers(&self) -> impl Iterator<Item = Server<'a>> {
-        self.service.realservers.iter().map(|it| Server::new(it.name.as_str(), it.endpoint, it.destination))
+        self.service
+            .realservers
+            .iter()
+            .map(|server| Server::new(server.name.as_str(), server.endpoint, server.destination))
     }
 
     fn all(&self) -> impl Iterator<Item = Server<'a>> {
-        let fallback = self.service.fallback.map(|it| Server::new("fallback", it.endpoint, it.destination));
+        let fallback = self
+            .service
+            .fallback
+            .map(|fallback| Server::new("fallback", fallback.endpoint, fallback.destination));
         self.realservers().chain(fallback.filter(|server| server.forward != Forward::Local))
     }
 
@@ -148,14 +155,17 @@ impl<'a> Servers<'a> {
     fn named(&self) -> anyhow::Result<Vec<Server<'a>>> {
         let mut servers = Vec::new();
         for name in &self.options.realservers {
-            let count = servers.len();
-            servers.extend(self.all().filter(|it| is_named(name, it.name, (it.address, it.port).into())));
+            let matching: Vec<_> = self
+                .all()
+                .filter(|server| is_named(name, server.name, (server.address, server.port).into()))
+                .collect();
             ensure!(
-                servers.len() > count,
+                !matching.is_empty(),
                 "{} has no realserver {name:?}; its realservers are: {}",
                 self.place,
                 self.names()
             );
+            servers.extend(matching);
         }
         Ok(servers)
     }
@@ -194,33 +204,41 @@ impl<'a> Servers<'a> {
         if !given.is_empty() {
             return Ok(given);
         }
-        let in_network = |vip: &'a Vip| Some((vip, vip.addresses.iter().find(|net| net.contains(&address))?));
-        let candidates: Vec<_> = self.config.vips.iter().filter_map(in_network).collect();
+
+        let mut candidates = Vec::new();
+        for vip in &self.config.vips {
+            if let Some(net) = vip.addresses.iter().find(|net| net.contains(&address)) {
+                candidates.push((vip, net.addr()));
+            }
+        }
         // A standalone director owns all VIPs. Choosing the first candidate gives all its services the same gateway.
         let moves_with_service = |vip: &Vip| {
             self.config.cluster.is_none()
                 || candidates.len() == 1
                 || vip.addresses.iter().any(|net| self.service.has_address(net.addr()))
         };
-        let (_, gateway) = candidates.iter().find(|(vip, _)| moves_with_service(vip)).with_context(|| {
-            let count = if candidates.is_empty() { "no VIP is" } else { "several VIPs are" };
-            let which = if self.config.cluster.is_some() {
-                "a VIP there that moves with the service"
-            } else {
-                "the director's address there"
-            };
-            format!(
-                "{}: the gateway of realserver {name} is unknown, because {count} in the network of {address}; add --gateway with {which}",
-                self.place
-            )
-        })?;
-        Ok(Needs::from([Need::Gateway(gateway.addr())]))
+        if let Some((_, gateway)) = candidates.iter().find(|(vip, _)| moves_with_service(vip)) {
+            return Ok(Needs::from([Need::Gateway(*gateway)]));
+        }
+
+        let count = if candidates.is_empty() { "no VIP is" } else { "several VIPs are" };
+        let suggestion = if self.config.cluster.is_some() {
+            "a VIP there that moves with the service"
+        } else {
+            "the director's address there"
+        };
+        bail!(
+            "{}: the gateway of realserver {name} is unknown, because {count} in the network of {address}; add --gateway with {suggestion}",
+            self.place
+        )
     }
 }
 
 fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     const MAX_NAMES: usize = 10;
     let mut shown: Vec<_> = names.by_ref().take(MAX_NAMES).collect();
-    shown.extend(names.next().map(|_| "..."));
+    if names.next().is_some() {
+        shown.push("...");
+    }
     if shown.is_empty() { "none".to_owned() } else { shown.join(", ") }
 }

@@ -179,7 +179,7 @@ fn apply_is_only_for_realservers_that_are_no_directors() {
             Machine { addresses: addresses.split(' ').map(address).collect(), has_director_state: false };
         let options = options(arguments);
         let servers = Servers::new(&config, &options).unwrap();
-        let needs = servers.on(&machine).and_then(|local| servers.needs(&local));
+        let needs = servers.on_machine(&machine).and_then(|local| servers.needs(&local));
         let result = needs.and_then(|needs| machine.check_is_no_director(&config, &needs));
         assert_in_order(&result.map_or_else(|error| error.to_string(), |()| "accepted".into()), &[expected]);
     }
@@ -245,7 +245,8 @@ fn no_service_overwrites_the_files_of_another_or_of_the_package() {
         let script = printed(&file, &format!("{name} gue --permanent {manager}"));
         script.lines().filter(|line| line.starts_with("cat >")).map(str::to_owned).collect::<Vec<_>>()
     };
-    let (dot, underscore) = (paths("a.b", "ifupdown"), paths("a_b", "ifupdown"));
+    let dot = paths("a.b", "ifupdown");
+    let underscore = paths("a_b", "ifupdown");
     assert!(!dot.is_empty() && dot.iter().all(|path| !underscore.contains(path)), "{dot:?}");
     assert!(!paths("witness", "networkd").concat().contains("/lvsd-witness.service"));
 }
