@@ -101,7 +101,7 @@ impl Events {
     #[cfg(test)]
     pub(crate) fn from_latest(latest: Vec<Event>) -> Self {
         let events = Self::default();
-        events.last_id.send_replace(latest.first().map_or(0, |it| it.id));
+        events.last_id.send_replace(latest.first().map_or(0, |event| event.id));
         events.log().recent.extend(latest.into_iter().rev());
         events
     }
@@ -140,11 +140,13 @@ impl Events {
             }
             _ => tracing::info!(kind = kind.into_str(), object = object.to_string(), cause, "{what}"),
         }
+
         let mut log = self.log();
         let id = self.last_id() + 1;
         *log.totals.entry(kind).or_default() += 1;
         let former_kind = kind.former_name().map(ToOwned::to_owned);
-        let (at, cause) = (Timestamp::now(), cause.to_owned());
+        let at = Timestamp::now();
+        let cause = cause.to_owned();
         log.recent.push_back(Event { id, at, kind, former_kind, object, what, cause, subkind });
         if log.recent.len() > CAPACITY {
             log.recent.pop_front();
@@ -204,7 +206,7 @@ impl Events {
     /// Waits until an event with an ID greater than `id` is recorded.
     pub async fn wait_after(&self, id: u64) {
         // Waiting cannot fail, since the channel's sender lives as long as `self`.
-        drop(self.last_id.subscribe().wait_for(|last| *last > id).await);
+        let _ = self.last_id.subscribe().wait_for(|last| *last > id).await;
     }
 
     fn log(&self) -> MutexGuard<'_, EventLog> {

@@ -1,13 +1,15 @@
 //! Formats times, rates and texts. Makes texts from other hosts safe to display.
 
+use std::fmt::Write as _;
+
 use jiff::Timestamp;
 
 /// Whether a terminal or a browser acts on a character instead of showing it: control characters except line breaks,
 /// and those that change the direction of text.
 fn is_control(c: char) -> bool {
-    c.is_control() && c != '\n'
-        || matches!(c,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    let changes_direction =
+        matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    (c.is_control() && c != '\n') || changes_direction
 }
 
 /// Formats a share of connections, such as `1,204 of 1,204 connections`.
@@ -50,15 +52,15 @@ pub fn printable(text: &str) -> String {
 #[must_use]
 pub fn printable_json(json: &str) -> String {
     // JSON has these control characters only inside strings, where `\u` escapes are valid.
-    let escaped = |mut text: String, c: char| {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
         if is_control(c) {
-            text + &format!("\\u{:04x}", u32::from(c))
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
         } else {
-            text.push(c);
-            text
+            escaped.push(c);
         }
-    };
-    json.chars().fold(String::with_capacity(json.len()), escaped)
+    }
+    escaped
 }
 
 /// Makes a text one printable line, and replaces anything beyond `max` characters with an ellipsis.
@@ -88,12 +90,17 @@ pub fn short_age(now: Timestamp, at: Timestamp) -> String {
 /// Formats a duration in its two largest units, such as hours and minutes.
 #[must_use]
 pub fn span(seconds: u64) -> String {
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds}s"),
-        (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
-        (0, ..) => format!("{hours}h {}m", minutes % 60),
-        _ => format!("{days}d {}h", hours % 24),
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86400;
+    if days > 0 {
+        format!("{days}d {}h", hours % 24)
+    } else if hours > 0 {
+        format!("{hours}h {}m", minutes % 60)
+    } else if minutes > 0 {
+        format!("{minutes}m {}s", seconds % 60)
+    } else {
+        format!("{seconds}s")
     }
 }
 

@@ -62,14 +62,19 @@ pub fn release_code() {
 /// The start and length of the mapping with the program's code, if a file backs that mapping. See `proc_pid_maps(5)`.
 fn code_mapping() -> Option<(NonNull<()>, usize)> {
     let function = release_code as *mut ();
-    std::fs::read_to_string("/proc/self/maps").ok()?.lines().find_map(|line| {
-        let [range, "r-xp", _offset, _device, inode, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
+    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    maps.lines().find_map(|line| {
+        let fields: Vec<_> = line.split(' ').collect();
+        let [addresses, "r-xp", _offset, _device, inode, ..] = fields[..] else {
             return None;
         };
-        let (start, end) = range.split_once('-')?;
+        let (start, end) = addresses.split_once('-')?;
         let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
-        let start = NonNull::new(function.with_addr(range.start))?;
-        (inode != "0" && range.contains(&function.addr())).then_some((start, range.len()))
+        if inode == "0" || !range.contains(&function.addr()) {
+            return None;
+        }
+        let pointer = NonNull::new(function.with_addr(range.start))?;
+        Some((pointer, range.len()))
     })
 }
 
@@ -84,7 +89,10 @@ impl Pages {
     fn read() -> Option<Self> {
         let text = std::fs::read_to_string("/proc/self/statm").ok()?;
         let mut fields = text.split(' ').map_while(|field| field.parse::<usize>().ok());
-        Some(Self { mapped: fields.next()?, resident: fields.next()?.checked_sub(fields.next()?)? })
+        let mapped = fields.next()?;
+        let resident = fields.next()?;
+        let file_backed = fields.next()?;
+        Some(Self { mapped, resident: resident.checked_sub(file_backed)? })
     }
 }
 

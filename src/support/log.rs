@@ -30,13 +30,14 @@ static QUEUE: OnceLock<Queue> = OnceLock::new();
 
 /// Starts the log: in the journal with fields if standard error is connected to it, otherwise as text on standard error.
 pub fn start(colour: bool) {
-    let (filter, invalid) = match env::var_os(VARIABLE).map(|text| parse(&text.to_string_lossy())) {
+    let (filter, filter_error) = match env::var_os(VARIABLE).map(|text| parse(&text.to_string_lossy())) {
         Some(Ok(filter)) => (filter, None),
         Some(Err(error)) => (default_filter(), Some(error)),
         None => (default_filter(), None),
     };
     let (filter, handle) = reload::Layer::new(filter);
-    let journal = is_journal().then(|| Journal::new(journal::SOCKET)).and_then(Result::ok);
+
+    let journal = if is_journal() { Journal::new(journal::SOCKET).ok() } else { None };
     let text = fmt::layer().with_ansi(colour).with_target(false);
     let output = match journal {
         Some(journal) => journal.boxed(),
@@ -48,9 +49,10 @@ pub fn start(colour: bool) {
             Err(_) => text.with_writer(io::stderr).boxed(),
         },
     };
+
     registry().with(filter).with(output).init();
-    drop(FILTER.set(handle));
-    if let Some(error) = invalid {
+    let _ = FILTER.set(handle);
+    if let Some(error) = filter_error {
         tracing::warn!("{VARIABLE} is ignored: {error}");
     }
 }
@@ -86,21 +88,29 @@ pub fn set_filter(text: &str) -> Result<(), FilterError> {
 
 /// Parses a log filter, a list of `LEVEL` and `MODULE=LEVEL`. [`Targets`] would also accept a misspelt level, as the name of a module.
 fn parse(text: &str) -> Result<Targets, FilterError> {
-    text.split(',').map(str::trim).try_fold(Targets::new(), |filter, part| {
-        let (module, level) =
-            part.split_once('=').map_or((None, part), |(module, level)| (Some(module), level));
-        let is_word = !level.is_empty() && level.bytes().all(|byte| byte.is_ascii_alphabetic());
-        let level: LevelFilter = Some(level)
-            .filter(|_| is_word && module != Some(""))
-            .and_then(|level| level.parse().ok())
-            .ok_or_else(|| FilterError::Invalid(part.to_owned()))?;
-        Ok(match module {
-            Some(module) => filter
-                .with_target(module, level)
-                .with_targets(current_names(module).map(|name| (name, level))),
-            None => filter.with_default(level),
-        })
-    })
+    let mut filter = Targets::new();
+    for directive in text.split(',').map(str::trim) {
+        let invalid = || FilterError::Invalid(directive.to_owned());
+        match directive.split_once('=') {
+            None => {
+                let level = parse_level(directive).ok_or_else(invalid)?;
+                filter = filter.with_default(level);
+            }
+            Some(("", _)) => return Err(invalid()),
+            Some((module, level)) => {
+                let level = parse_level(level).ok_or_else(invalid)?;
+                filter = filter.with_target(module, level);
+                filter = filter.with_targets(current_names(module).map(|name| (name, level)));
+            }
+        }
+    }
+    Ok(filter)
+}
+
+/// Accepts only the names of levels. [`LevelFilter`] would also accept numbers and an empty text.
+fn parse_level(text: &str) -> Option<LevelFilter> {
+    let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic());
+    if is_word { text.parse().ok() } else { None }
 }
 
 /// Waits a moment until the log is written. Call it before the process ends.
@@ -150,6 +160,7 @@ const MOVED_MODULES: [(&str, &str); 13] = [
 
 fn current_names(module: &str) -> impl Iterator<Item = String> {
     MOVED_MODULES.iter().filter_map(move |(former, current)| {
-        Some(format!("lvsd::{current}{}", module.strip_prefix("lvsd::")?.strip_prefix(former)?))
+        let suffix = module.strip_prefix("lvsd::")?.strip_prefix(former)?;
+        Some(format!("lvsd::{current}{suffix}"))
     })
 }

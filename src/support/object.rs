@@ -60,30 +60,38 @@ impl Object {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let owned = |(first, second): (&str, &str)| (first.to_owned(), second.to_owned());
-        let (first, rest) = owned(text.split_once(' ').unwrap_or((text, "")));
-        if let Some(id) = rest.strip_prefix('(').and_then(|it| it.strip_suffix(')')) {
-            return Some(Self::IpvsService(first, id.to_owned()));
+        let (first, rest) = text.split_once(' ').unwrap_or((text, ""));
+        if let Some(id) = rest.strip_prefix('(').and_then(|inner| inner.strip_suffix(')')) {
+            return Some(Self::IpvsService(first.to_owned(), id.to_owned()));
         }
-        Some(match (&*first, &*rest) {
+
+        Some(match (first, rest) {
             ("file", "") => Self::File,
             ("connections", "") => Self::Connections,
-            (_, "") => first
-                .split_once('/')
-                .filter(|it| Name::new(it.0).is_some())
-                .map(owned)
-                .map(|it| Self::Member(it.0, it.1))?,
-            ("service", _) => Self::Service(rest),
-            ("realserver", _) => rest.split_once('/').map(|it| Self::realserver(it.0, it.1))?,
-            ("vip", _) => Self::Vip(rest),
-            ("node", _) => Self::Node(rest),
-            ("link", _) => {
-                rest.split_once(" to ").and_then(|it| Some(Self::Link(it.0.parse().ok()?, it.1.into())))?
+            (word, "") => {
+                let (service, realserver) = word.split_once('/')?;
+                // An absolute path also has a slash, but no service name before it.
+                let service = Name::new(service)?;
+                Self::Member(service.to_string(), realserver.to_owned())
             }
-            ("interface", _) => Self::Interface(rest),
-            ("source", _) => Self::Source(rest),
+            ("service", name) => Self::Service(name.to_owned()),
+            ("realserver", name) => {
+                let (service, realserver) = name.split_once('/')?;
+                Self::realserver(service, realserver)
+            }
+            ("vip", name) => Self::Vip(name.to_owned()),
+            ("node", name) => Self::Node(name.to_owned()),
+            ("link", link) => {
+                let (number, peer) = link.split_once(" to ")?;
+                Self::Link(number.parse().ok()?, peer.to_owned())
+            }
+            ("interface", name) => Self::Interface(name.to_owned()),
+            ("source", name) => Self::Source(name.to_owned()),
             (count, "more") => Self::More(count.parse().ok()?),
-            (net, _) => Self::Address(net.parse().ok()?, rest.strip_prefix("on ")?.to_owned()),
+            (net, place) => {
+                let interface = place.strip_prefix("on ")?;
+                Self::Address(net.parse().ok()?, interface.to_owned())
+            }
         })
     }
 }
@@ -93,7 +101,10 @@ impl Object {
 impl<T: AsRef<str>> From<T> for Object {
     fn from(text: T) -> Self {
         let text = text.as_ref();
-        Self::parse(text).filter(|it| it.to_string() == text).unwrap_or_else(|| Self::Named(text.to_owned()))
+        match Self::parse(text) {
+            Some(object) if object.to_string() == text => object,
+            _ => Self::Named(text.to_owned()),
+        }
     }
 }
 

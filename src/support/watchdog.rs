@@ -29,6 +29,13 @@ pub enum Component {
     Cluster,
 }
 
+impl Component {
+    /// Whether a bit mask of components contains this one.
+    fn is_in(self, mask: u8) -> bool {
+        mask & (1 << self as u8) != 0
+    }
+}
+
 /// The watchdog, which tracks the progress of the daemon's components. Clones share its state.
 #[derive(Clone, Debug, Default)]
 pub struct Watchdog(Arc<Shared>);
@@ -68,23 +75,26 @@ impl Watchdog {
     #[must_use]
     pub fn hung(&self) -> Option<Component> {
         let hung = self.0.hung.load(Ordering::Relaxed);
-        Component::VARIANTS.iter().copied().find(|component| hung & 1 << *component as u8 != 0)
+        Component::VARIANTS.iter().copied().find(|component| component.is_in(hung))
     }
 }
 
 fn watch(shared: &Weak<Shared>) {
     let mut silences = Silences::default();
     while let Some(shared) = shared.upgrade() {
-        let hung = silences.update(shared.reports.each_ref().map(|reports| reports.load(Ordering::Relaxed)));
-        let before = shared.hung.swap(hung, Ordering::Relaxed);
+        let reports = shared.reports.each_ref().map(|count| count.load(Ordering::Relaxed));
+        let hung = silences.update(reports);
+        let hung_before = shared.hung.swap(hung, Ordering::Relaxed);
         for component in Component::VARIANTS.iter().copied() {
-            let bit = 1 << component as u8;
-            match (before & bit != 0, hung & bit != 0) {
-                (false, true) => tracing::error!("the component {component} makes no progress"),
-                (true, false) => tracing::info!("the component {component} makes progress again"),
-                _ => {}
+            let was_hung = component.is_in(hung_before);
+            let is_hung = component.is_in(hung);
+            if is_hung && !was_hung {
+                tracing::error!("the component {component} makes no progress");
+            } else if was_hung && !is_hung {
+                tracing::info!("the component {component} makes progress again");
             }
         }
+
         if !needs_restart(hung, waits_for_disk) {
             // Notifying systemd fails only if there is no service manager.
             let _ = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]);
@@ -98,7 +108,7 @@ fn watch(shared: &Weak<Shared>) {
 /// process cannot exit during that wait, and its successor would need the same disk. Meanwhile, the heartbeats of this process keep the
 /// VIPs of the whole cluster alive.
 fn needs_restart(hung: u8, waits_for_disk: impl FnOnce() -> bool) -> bool {
-    hung & 1 << Component::Cluster as u8 != 0 || hung != 0 && !waits_for_disk()
+    Component::Cluster.is_in(hung) || (hung != 0 && !waits_for_disk())
 }
 
 /// Whether a thread of this process is in uninterruptible sleep.
@@ -111,17 +121,30 @@ fn waits_for_disk() -> bool {
 /// For how many watchdog checks each component has reported no progress. Counting checks instead of time avoids false alarms after the
 /// whole process was stopped.
 #[derive(Debug, Default)]
-struct Silences([(u32, u32); Component::VARIANTS.len()]);
+struct Silences([Silence; Component::VARIANTS.len()]);
+
+#[derive(Debug, Default)]
+struct Silence {
+    /// The component's number of reports at the last check.
+    reports: u32,
+    /// The consecutive checks that have found no new report.
+    checks: u32,
+}
 
 impl Silences {
     /// Runs one watchdog check, and returns a bit mask of the hung components.
     fn update(&mut self, reports: [u32; Component::VARIANTS.len()]) -> u8 {
         let mut hung = 0;
-        for (index, (known, silence)) in self.0.iter_mut().enumerate() {
+        for (index, silence) in self.0.iter_mut().enumerate() {
             let latest = reports.get(index).copied().unwrap_or_default();
-            *silence = if *known == latest && latest > 0 { *silence + 1 } else { 0 };
-            *known = latest;
-            if INTERVAL * *silence >= TIMEOUT {
+            let is_watched = latest > 0;
+            if is_watched && silence.reports == latest {
+                silence.checks += 1;
+            } else {
+                silence.checks = 0;
+            }
+            silence.reports = latest;
+            if INTERVAL * silence.checks >= TIMEOUT {
                 hung |= 1 << index;
             }
         }

@@ -26,9 +26,10 @@ impl Queue {
         let lost = Arc::clone(&dropped);
         let entries = AppendWriter::start("log", MAX_WAITING, move |entry: Vec<u8>| {
             // A failed write to standard error cannot be reported anywhere.
-            drop(output.write_all(&entry));
-            if let dropped @ 1.. = lost.swap(0, Ordering::Relaxed) {
-                drop(writeln!(output, "standard error was blocked: {dropped} entries are lost"));
+            let _ = output.write_all(&entry);
+            let count = lost.swap(0, Ordering::Relaxed);
+            if count > 0 {
+                let _ = writeln!(output, "standard error was blocked: {count} entries are lost");
             }
         })?;
         Ok(Self { entries, dropped })
@@ -45,7 +46,8 @@ impl Queue {
 
 impl Write for Queue {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        if !self.entries.append(entry.to_vec(), entry.len()) {
+        let is_queued = self.entries.append(entry.to_vec(), entry.len());
+        if !is_queued {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
         Ok(entry.len())
