@@ -29,6 +29,9 @@
 //! ChaCha20-Poly1305 (RFC 8439) for an empty plaintext, with the body as associated data and the number of the message as nonce. The key
 //! is the SHA-256 of the HMAC of `poly1305`, `stream` and both nonces. It depends on the sender's own random nonce, so no peer can make
 //! the sender use a key and a number twice.
+//!
+//! The streams of connections switch, because the owner signs each record for each peer, and HMAC is slow without SHA instructions. Peers
+//! without Poly1305 keep HMAC.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, Tag, UnboundKey};
 use ring::digest::{SHA256, digest};

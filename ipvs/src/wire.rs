@@ -30,6 +30,9 @@
 //! ignores attributes that it does not know.
 //!
 //! Source: `include/uapi/linux/ip_vs.h`, `include/uapi/linux/genetlink.h` and `net/netfilter/ipvs/ip_vs_ctl.c` of Linux.
+//!
+//! neli carries the messages, but does not encode them. With its builder, 10,100 requests take 8.4 ms instead of 2.0 ms to encode, and a
+//! quarter longer to apply in User-Mode Linux.
 
 mod destination;
 mod netlink;

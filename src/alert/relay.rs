@@ -1,6 +1,9 @@
 //! The request by which a director asks another one for a delivery, and its checks.
 //!
 //! A request can start a program as root. So the director delivers only what one of its own alerts could have sent.
+//!
+//! Directors pass a failed alert on instead of comparing what they have sent: their checks notice a failure at different times, so their
+//! messages differ.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

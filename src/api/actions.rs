@@ -1,5 +1,7 @@
 //! The commands for realservers, nodes and VIPs that both servers offer: the control socket to all its clients, and the TCP server to
 //! those with a token.
+//!
+//! Each request or form carries the token. A browser would also send a cookie or the password on behalf of other sites.
 
 use std::sync::Arc;
 

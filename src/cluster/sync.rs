@@ -22,6 +22,9 @@
 //!
 //! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `Report`. The cluster
 //! thread passes changes of ownership and handovers through `Vips`.
+//!
+//! Only the kernel knows all connections, so lvsd uses the messages of its daemons. TCP streams carry these messages, because the kernel's
+//! multicast is not authenticated, and loses messages silently.
 
 mod audit;
 mod connections;

@@ -2,6 +2,8 @@
 //!
 //! The client sends no data, so that it suits every protocol. It tests a connection by a keep-alive, which the kernel of the realserver
 //! acknowledges (RFC 9293, 3.8.4).
+//!
+//! The client has a TCP of its own. The director's IPVS would take the packets of a socket before they reach its firewall or the owner.
 
 #![cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only the drill measures losses"))]
 

@@ -2,6 +2,8 @@
 //!
 //! aya parses and links the objects, and provides the maps. Its `EbpfLoader` is not used, because it always parses the kernel's BTF:
 //! more than 4 MB that these programs do not need.
+//!
+//! The objects are committed, so that `cargo build` needs no clang. `scripts/bpf --check` compares them with their source.
 
 #![expect(
     unsafe_code,

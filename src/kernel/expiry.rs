@@ -3,6 +3,8 @@
 //! IPVS has no command for this. But if a destination is deleted while `expire_nodest_conn` is 1, the kernel ends the connections and
 //! persistence templates of all deleted destinations, one tick later (`ip_vs_expire_nodest_conn_flush`, since Linux 5.9).
 //! This *flush* walks the whole table, and does not read the sysctl again.
+//!
+//! The sysctl is 1 only for a moment. A permanent 1 would also end the connections of realservers that return.
 
 pub(super) mod clients;
 

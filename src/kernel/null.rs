@@ -1,4 +1,6 @@
 //! The kernel of a witness.
+//!
+//! With an empty kernel, the director needs no special cases for a witness.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

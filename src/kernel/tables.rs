@@ -1,4 +1,7 @@
 //! The kernel's tables that drop packets when they are full: conntrack and the neighbour tables.
+//!
+//! While the conntrack table is full, timeouts of checks are ignored. Checks cannot bypass conntrack instead, since stateful firewalls drop
+//! untracked answers.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,7 @@
 //! How services with the scheduler `mh` assign clients to realservers.
+//!
+//! The kernel's lookup table depends on the order of the realservers, and must be the same on all directors. A plan therefore adds
+//! realservers again where that restores their order.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,9 @@
 //! For an advertised VIP, the reconciler adds a local route, by which the kernel accepts the VIP's packets, and an address on the interface
 //! `lvsd-vips`, which BIRD or FRR advertises. It extends the address's lifetime every 10 seconds. To withdraw the VIP, it removes the
 //! address first, and the local route after `withdraw_delay`.
+//!
+//! lvsd speaks no routing protocol itself. BIRD and FRR are proven, and the kernel removes the address when its lifetime ends, even if lvsd
+//! hangs.
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,8 @@
 //! each value with a function from `value`. `secret`, `credentials` and `program` read the values that can name another file.
 //!
 //! A conversion fails with a `Fault`. The `Section` adds it to `Problems` with its span, and returns `Reported` instead of the value.
+//!
+//! `serde` is not used, because it stops at the first error.
 
 pub(crate) mod credentials;
 pub(crate) mod name;

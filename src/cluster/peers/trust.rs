@@ -1,4 +1,6 @@
 //! The pinned public keys of all nodes, and the signatures of directors.
+//!
+//! Unlike certificates, pins need no authority, and never expire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The nftables table of this network namespace, which the program `nft` reads and writes.
+//!
+//! That program is the only stable interface to nftables.
 
 use std::collections::BTreeSet;
 use std::env;

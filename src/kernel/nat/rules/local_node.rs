@@ -2,6 +2,8 @@
 //!
 //! netfilter cannot skip a hook, and IPVS follows its synchronised connections, which can be outdated. So the packets have another
 //! destination address while they traverse the IPVS hook: a rule before the hook inverts some bits, and a rule after it restores them.
+//!
+//! Other weights on standby directors would be no substitute, since a killed owner cannot change its weights.
 
 use std::collections::BTreeSet;
 
