@@ -16,6 +16,7 @@
 mod alerts;
 mod candidate;
 mod cluster;
+mod command;
 mod connections;
 mod discovery;
 mod doctor;
@@ -63,16 +64,17 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL,
 
 pub use candidate::{ActiveFile, Admit, Candidate, Running};
 pub use cluster::cib::CibSession;
+pub use command::{MoveTarget, Overridden, Prediction};
 pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use failed_checks::FailedCheck;
 pub use first_checks::FirstChecks;
 pub use loading::{Activated, LoadKind, RolloutProblem, RolloutStatus};
-pub use overrides::{Overridden, OverrideCommand};
+pub use overrides::OverrideCommand;
 pub use page::PageSettings;
 pub use plan::{Applied, Current, Preview, ReloadPlan, Removal, plan};
-pub use prediction::{OperatorCommand, Prediction};
-pub use request::{ConfigRequest, MoveTarget, Request};
+pub use prediction::OperatorCommand;
+pub use request::{ConfigRequest, Request};
 pub use usage::RealserverQuery;
 
 use candidate::Loaded;

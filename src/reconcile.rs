@@ -39,6 +39,7 @@ pub mod routed_vips;
 mod sources;
 pub mod state;
 mod vip_routes;
+mod vip_routing;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

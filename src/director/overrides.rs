@@ -10,6 +10,7 @@ use healthcheck::Reason;
 
 use super::cluster::ClusterMember;
 use super::cluster::overrides::{Accepted, Confirmation, SharedCommand, Unshared};
+use super::command::Overridden;
 use super::error::Reply;
 use super::{Director, RequestError};
 use crate::config::{Config, VirtualService};
@@ -35,16 +36,6 @@ pub struct OverrideCommand {
     pub is_local: bool,
     /// How many other realservers must serve in each service of the realserver.
     pub keep: Option<usize>,
-}
-
-/// The result of an [`OverrideCommand`].
-#[derive(Debug)]
-pub struct Overridden {
-    /// `false` if the override is [pending](RequestError::Pending): it is in force, but not on all directors.
-    pub done: bool,
-    pub message: String,
-    /// A sentence for each service that the command has left without a realserver.
-    pub warnings: Vec<String>,
 }
 
 impl Director {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use jiff::Timestamp;
 
 use super::overrides::shared_overrides;
-use super::{Director, MoveTarget, OverrideCommand, RequestError};
+use super::{Director, MoveTarget, OverrideCommand, Prediction, RequestError};
 use crate::config::VirtualService;
 use crate::realservers::capacity::Capacity;
 
@@ -15,15 +15,6 @@ pub enum OperatorCommand {
     Override(OverrideCommand),
     Standby { node: Option<String>, standby: bool },
     Move { vip: String, target: MoveTarget },
-}
-
-/// What a command would do, in sentences for the operator.
-#[derive(Debug, Default)]
-pub struct Prediction {
-    pub effects: Vec<String>,
-    pub warnings: Vec<String>,
-    /// The node that a move would choose.
-    pub destination: Option<String>,
 }
 
 impl Director {

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::candidate::Admit;
 use super::cluster::ClusterMember;
+use super::command::MoveTarget;
 use super::error::Reply;
 use super::first_checks::FirstChecks;
 use super::loading::{Activated, Job, LoadKind, RolloutStatus};
@@ -133,16 +134,6 @@ pub enum Request {
     },
     /// Like `Release`, for a former member. A director that is also a realserver gives up only its VIPs.
     Retire,
-}
-
-/// Where an operator moves a VIP.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MoveTarget {
-    Node(String),
-    /// Moves the VIP to the best node other than its current owner.
-    Elsewhere,
-    /// Undoes an earlier move, so that the cluster chooses the VIP's node.
-    Anywhere,
 }
 
 impl Director {

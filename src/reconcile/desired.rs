@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use super::path_checks;
 use super::paths::Paths;
 use super::state::{HashWeights, PathSlots};
-use super::vip_routes::{self, VipRouting};
+use super::vip_routing::{self, VipRouting};
 use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{InterfaceAddress, Routes};
@@ -138,7 +138,7 @@ pub fn desired(
                 addresses.insert(InterfaceAddress { interface: vip.interface.clone(), net });
             }
         }
-        desired.vip_routing = vip_routes::of_config(config);
+        desired.vip_routing = vip_routing::of_config(config);
     }
     desired.unprobed = config.unprobed_addresses();
     desired.addresses.extend(paths.local_node.addresses.iter().cloned());

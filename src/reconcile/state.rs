@@ -7,6 +7,7 @@
 //! thread, so saving never blocks the director. A reload awaits `Store::flushed` before it changes the kernel; meanwhile the director
 //! handles other events.
 
+mod error;
 mod file;
 mod lock;
 mod store;
@@ -27,9 +28,10 @@ use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
 use crate::realservers::overrides::bindings::Binding;
 use crate::realservers::overrides::{self, Overrides};
 
+pub use error::StoreError;
 pub(crate) use lock::is_disk_failure;
 pub(crate) use store::boot_id;
-pub use store::{Found, MAX_HEALTH_AGE, Store, StoreError, peek, read_discovered, read_health};
+pub use store::{Found, MAX_HEALTH_AGE, Store, peek, read_discovered, read_health};
 
 /// The weights by which the scheduler `mh` counts quiesced realservers in its lookup table, 0 for those without a share. The kernel does
 /// not report them.

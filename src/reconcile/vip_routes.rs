@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use super::state::State;
+use super::vip_routing::VipRouting;
 use super::{Plan, Reconciler};
-use crate::config::{Config, Name};
+use crate::config::Name;
 use crate::kernel::{Addition, InterfaceAddress, RoutingEntry};
 use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
@@ -21,14 +22,6 @@ use crate::support::object::Object;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The kernel walks all routes for a poll. With a large table, polls take at most 1/20 of the time.
 const PAUSE_FACTOR: u32 = 20;
-
-/// The entries of one VIP.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct VipRouting {
-    name: Name,
-    addresses: Vec<InterfaceAddress>,
-    entries: Vec<RoutingEntry>,
-}
 
 /// An entry that lvsd cannot add or remove.
 #[derive(Clone, Debug)]
@@ -46,22 +39,6 @@ pub(super) struct VipRoutes {
     installed: BTreeSet<RoutingEntry>,
     problems: Vec<RouteProblem>,
     pub(super) next_poll: Option<Instant>,
-}
-
-/// The VIPs that have routes or rules.
-pub(super) fn of_config(config: &Config) -> Vec<VipRouting> {
-    let mut all = Vec::new();
-    for vip in config.vips.iter().filter(|vip| !vip.routes.is_empty() || !vip.rules.is_empty()) {
-        let address = |&net| InterfaceAddress { interface: vip.interface.clone(), net };
-        let routes = vip.routes.iter().cloned().map(RoutingEntry::Route);
-        let rules = vip.rules.iter().cloned().map(RoutingEntry::Rule);
-        all.push(VipRouting {
-            name: vip.name.clone(),
-            addresses: vip.addresses.iter().map(address).collect(),
-            entries: routes.chain(rules).collect(),
-        });
-    }
-    all
 }
 
 fn wanted(

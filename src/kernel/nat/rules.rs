@@ -279,11 +279,11 @@ impl Match {
             }
             Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
             Self::ToAbsent(family, vips) => {
-                format!("{} fib daddr type != local", standby::destinations_text(*family, vips))
+                format!("{} fib daddr type != local", services::destinations_text(*family, vips))
             }
-            Self::ToLoopback(family, vips) => standby::destinations_text(*family, vips),
+            Self::ToLoopback(family, vips) => services::destinations_text(*family, vips),
             Self::Leaving(family, servers) => {
-                format!("{} oifname != \"lo\"", standby::destinations_text(*family, servers))
+                format!("{} oifname != \"lo\"", services::destinations_text(*family, servers))
             }
             Self::Expected => "ct state related meta l4proto tcp".to_owned(),
             Self::Misrouted => format!("meta priority {}", standby::MISROUTED),
@@ -365,7 +365,7 @@ impl Action {
             Self::Notrack => "notrack".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
             Self::ToLocalNode => format!("meta priority set {}", priority()),
-            Self::TagStandbyClient => format!("meta priority set {}", standby::CLIENT),
+            Self::TagStandbyClient => format!("meta priority set {}", services::STANDBY_CLIENT),
             Self::TagMisrouted(family) => {
                 format!("meta priority set {} {}", standby::MISROUTED, Self::Invert(family).text())
             }

@@ -13,9 +13,9 @@ use nix::fcntl::Flock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::State;
 use super::file::{self, StateFile};
 use super::lock::{is_disk_failure, lock};
+use super::{State, StoreError};
 use crate::config::Discovered;
 use crate::realservers::health::SavedHealth;
 use crate::support::background::Pending;
@@ -39,20 +39,6 @@ pub struct Store {
     discovered: StateFile,
     incidents: StateFile,
     _locks: Vec<Flock<File>>,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    #[error("another lvsd is running: it holds {0}")]
-    Busy(PathBuf),
-    #[error("{attempt} {path}: {cause}", path = path.display())]
-    Io { attempt: &'static str, path: PathBuf, cause: io::Error },
-}
-
-impl StoreError {
-    pub(super) fn io(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
-        move |cause| Self::Io { attempt, path: path.to_owned(), cause }
-    }
 }
 
 /// The result of reading the state file.

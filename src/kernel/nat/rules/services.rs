@@ -12,10 +12,13 @@ use ipvs::{Family, Forward, Protocol, ServiceId};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
 
-use super::{Action, Match, Rule, ip_keyword, nfproto, set_text, standby};
+use super::{Action, Match, Rule, ip_keyword, nfproto, set_text};
 use crate::config::{Config, DirectServers, Marks, Name, PortGroup, Ports, VirtualService, port_text};
 use crate::kernel::nat::chain::Chain;
 use crate::support::format::listed;
+
+/// The priority of the first packet of a client on a standby. The number is arbitrary.
+pub(super) const STANDBY_CLIENT: &str = "4c56:5343";
 
 /// Which clients of a service a rule matches. By default, all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,10 +76,10 @@ impl Clients {
             matches.insert(0, "udp sport < 1024".to_owned());
         }
         if self.is_on_standby {
-            matches.insert(0, format!("meta priority {}", standby::CLIENT));
+            matches.insert(0, format!("meta priority {STANDBY_CLIENT}"));
         }
         if !self.servers.is_empty() {
-            matches.push(standby::destinations_text(family, &self.servers));
+            matches.push(destinations_text(family, &self.servers));
         }
         // With a fixed seed, all directors give a client the same source.
         if let Some(Share { index, count }) = self.share {
@@ -322,4 +325,9 @@ fn translate(selected: &Clients, addresses: &[IpAddr], has_udp: bool) -> Vec<(Cl
         actions.push((clients, action));
     }
     actions
+}
+
+/// The match for packets to any of these addresses.
+pub(super) fn destinations_text(family: Family, addresses: &[IpAddr]) -> String {
+    format!("{} daddr {}", ip_keyword(family), set_text(addresses.iter().map(ToString::to_string)))
 }

@@ -12,13 +12,11 @@ use std::net::IpAddr;
 
 use ipvs::{Family, ServiceId};
 
-use super::{Action, Match, Rule, ServiceSource, ip_keyword, set_text};
+use super::{Action, Match, Rule, ServiceSource};
 use crate::config::{Config, Marks, PortGroup};
 use crate::kernel::KernelState;
 use crate::kernel::nat::chain::Chain;
 
-/// The priority of the first packet of a client on a standby. The number is arbitrary.
-pub(super) const CLIENT: &str = "4c56:5343";
 /// The priority of a packet whose destination is inverted until it gets a new route.
 pub(super) const MISROUTED: &str = "4c56:5344";
 
@@ -104,9 +102,4 @@ fn of_family(addresses: &BTreeSet<IpAddr>, family: Family) -> Option<Vec<IpAddr>
     let found: Vec<_> =
         addresses.iter().copied().filter(|address| Family::from(*address) == family).collect();
     (!found.is_empty()).then_some(found)
-}
-
-/// The match for packets to any of these addresses.
-pub(super) fn destinations_text(family: Family, addresses: &[IpAddr]) -> String {
-    format!("{} daddr {}", ip_keyword(family), set_text(addresses.iter().map(ToString::to_string)))
 }
