@@ -1,6 +1,6 @@
 //! Connects the failover core, which does no I/O, to the network, the disk and the kernel.
 //!
-//! The director builds `ClusterSettings` and controls the cluster through a `Handle`: it sends `Command`s, and receives `Report`s and
+//! The director builds `ClusterSettings` and controls the cluster through a `Handle`: it sends `Command`s, and receives `ClusterReport`s and
 //! `ClusterEvent`s. These travel through queues, so that no health check, API request or log message can delay a heartbeat. A `Proposer`
 //! changes the replicated document (the CIB), and `cib` validates documents and predicts their effects.
 //!
@@ -62,7 +62,7 @@ pub use os::now;
 #[cfg(test)]
 pub(crate) use proposer::tests::proposer;
 pub use proposer::{EditError, Proposer};
-pub use report::{Announced, ClusterEvent, Command, Report};
+pub use report::{Announced, ClusterEvent, ClusterReport, Command};
 pub use settings::{ClusterSettings, SettingsError};
 pub(crate) use storage::rewrite_cib;
 pub use storage::{stored_cib, stored_node};
@@ -91,7 +91,7 @@ pub struct Handle {
     /// The cluster thread's events for the log. Closed when the thread ends.
     pub events: mpsc::Receiver<ClusterEvent>,
     /// The cluster thread's latest report. Receivers are not woken if only heartbeat timestamps and counters have changed.
-    pub report: watch::Receiver<Arc<Report>>,
+    pub report: watch::Receiver<Arc<ClusterReport>>,
     /// The names of nodes and VIPs.
     pub names: Names,
     /// Whether this node only votes, and never owns VIPs.

@@ -25,7 +25,7 @@ use super::handovers::{FinishedHandover, Handovers};
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
 use super::os::{self, Timer, Waker, now};
-use super::report::{Announced, ClusterEvent, Command, Report};
+use super::report::{Announced, ClusterEvent, ClusterReport, Command};
 use super::settings::ClusterSettings;
 use super::storage::{Identity, Recovered, Storage, Written};
 use super::sync::{DROP_RESETS, Vips};
@@ -97,8 +97,8 @@ pub(super) struct Driver {
 
     events: mpsc::Sender<ClusterEvent>,
     lost_events: u64,
-    report: watch::Sender<Arc<Report>>,
-    steady_report: Option<Report>,
+    report: watch::Sender<Arc<ClusterReport>>,
+    steady_report: Option<ClusterReport>,
     next_report: BootTime,
 }
 
@@ -113,7 +113,7 @@ impl Driver {
         rules: Rules,
         vips: Vips,
         watchdog: Watchdog,
-    ) -> anyhow::Result<(Self, watch::Receiver<Arc<Report>>)> {
+    ) -> anyhow::Result<(Self, watch::Receiver<Arc<ClusterReport>>)> {
         let waker = Waker::new()?;
         let foreign = if settings.adopt {
             settings.peers.iter().map(|(node, _)| *node).collect()
@@ -139,7 +139,7 @@ impl Driver {
         let channel = new_channel(&settings)?;
 
         let resumed: Vec<_> = leases.iter().map(|(vip, _)| (vip, Announced::default())).collect();
-        let report = Report {
+        let report = ClusterReport {
             at: now,
             view: core.view(now),
             announced: resumed.clone(),
@@ -626,7 +626,7 @@ impl Driver {
 
         let dropped = self.links.dropped();
         let rejections = self.channel.rejections().map(|(reason, count)| (reason.name(), count));
-        let report = Report {
+        let report = ClusterReport {
             at,
             view: self.core.view(at),
             announced: self.takeover_status.announced.clone(),

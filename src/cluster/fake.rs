@@ -8,13 +8,13 @@ use super::cib::sample::{TEXT, cluster_state};
 use super::os::Waker;
 use super::peers::Calls;
 use super::sync::SyncThread;
-use super::{ClusterEvent, Handle, Names, Report};
+use super::{ClusterEvent, ClusterReport, Handle, Names};
 use crate::support::events::Events;
 
 /// A cluster in which other nodes own all VIPs. Dropping the returned sender ends the cluster.
 pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
     let (sender, events) = mpsc::channel(1);
-    let report = Report { left: true, ..Report::clone(&cluster_state(TEXT, |_| {}).report) };
+    let report = ClusterReport { left: true, ..ClusterReport::clone(&cluster_state(TEXT, |_| {}).report) };
     let handle = Handle {
         commands: None,
         waker: Waker::new().unwrap(),

@@ -8,7 +8,7 @@ use failover::core::ProposalError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::os::Waker;
-use super::report::{Command, Report};
+use super::report::{ClusterReport, Command};
 
 /// How often [`Proposer::edit`] tries if other changes of the CIB are committed first.
 const ATTEMPTS: usize = 8;
@@ -31,7 +31,7 @@ pub enum EditError {
 pub struct Proposer {
     pub(super) commands: Weak<mpsc::Sender<Command>>,
     pub(super) waker: Waker,
-    pub(super) report: watch::Receiver<Arc<Report>>,
+    pub(super) report: watch::Receiver<Arc<ClusterReport>>,
 }
 
 impl Proposer {

@@ -29,7 +29,7 @@ pub enum Command {
         /// Receives the committed CIB version, or why the proposal failed.
         reply: oneshot::Sender<Result<Version, ProposalError>>,
     },
-    /// Hands the VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
+    /// Hands the VIPs over to other nodes, since the daemon shuts down. [`ClusterReport::left`] says when that is done.
     Leave(Shutdown),
     /// Announces the addresses of this node's VIPs again.
     Announce,
@@ -84,7 +84,7 @@ pub enum ClusterEvent {
 
 /// The state of the cluster as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct ClusterReport {
     /// When the cluster thread took this snapshot of its state.
     pub at: BootTime,
     /// The state of the failover core.
@@ -110,7 +110,7 @@ pub struct Report {
     pub staying: Vec<VipId>,
 }
 
-impl Report {
+impl ClusterReport {
     /// Whether hosts answer any heard director on the interface of a VIP.
     #[must_use]
     pub fn is_network_reached(&self, vip: VipId) -> bool {
@@ -172,11 +172,11 @@ mod tests {
                 view.nodes[1].silence = Some(Duration::from_millis(count));
                 view.nodes[1].links = vec![LinkView { up, received: count, lost: count }];
             });
-            let report = Report {
+            let report = ClusterReport {
                 announced: vec![(VipId::of("web"), Announced { times: count, ..Announced::default() })],
                 rejections: vec![("overrun", count)],
                 unknown_senders: count,
-                ..Report::clone(&state.report)
+                ..ClusterReport::clone(&state.report)
             };
             report.steady()
         };

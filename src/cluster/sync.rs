@@ -20,7 +20,7 @@
 //! owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)). So do any other connections that
 //! the new owner lacks (see `inventory`). The new owner derives the entries of `conntrack` and the templates of `persistence`.
 //!
-//! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `Report`. The cluster
+//! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `SyncReport`. The cluster
 //! thread passes changes of ownership and handovers through `Vips`.
 //!
 //! Only the kernel knows all connections, so lvsd uses the messages of its daemons. TCP streams carry these messages, because the kernel's
@@ -77,7 +77,7 @@ use crate::support::events::Events;
 use crate::support::threads;
 
 pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, remove};
-pub use report::{Direction, Moved, PeerProgress, Report, State};
+pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 pub use sender::COMPARE_LEVEL;
 
 use connections::OwnConnections;
@@ -190,7 +190,7 @@ pub struct SyncThread {
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
     pub mirror: MirrorHandle,
-    pub report: watch::Receiver<Arc<Report>>,
+    pub report: watch::Receiver<Arc<SyncReport>>,
     pub summaries: Summaries,
     pub calls: Calls,
     pub inputs: watch::Sender<Inputs>,

@@ -23,7 +23,7 @@ use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::{Call, PeerReport, Topic};
-use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, Report, Tense, now};
+use crate::cluster::{ClusterEvent, ClusterReport, ClusterSettings, Command, Handle, Names, Tense, now};
 use crate::config::{Config, Node};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
@@ -72,7 +72,7 @@ pub(super) struct ClusterMember {
     /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
     /// Has an unseen value if the cluster has changed since a status was last scheduled.
-    pub(super) status_changes: watch::Receiver<Arc<Report>>,
+    pub(super) status_changes: watch::Receiver<Arc<ClusterReport>>,
     pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
     usage_calls: mpsc::Receiver<Call>,
     events: Events,
@@ -444,7 +444,7 @@ impl ClusterMember {
 const CLUSTER: &str = "cluster";
 
 /// How well a director is connected to the networks of the VIPs and the realservers.
-fn reach(node: &NodeView, config: &Config, report: &Report) -> Reach {
+fn reach(node: &NodeView, config: &Config, report: &ClusterReport) -> Reach {
     // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
     if report.view.format_level < CUT_OFF_LEVEL {
         return Reach::default();

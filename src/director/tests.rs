@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::cluster::cib::sample::{TEXT, cluster_state};
-use crate::cluster::{ClusterEvent, Names, Report};
+use crate::cluster::{ClusterEvent, ClusterReport, Names};
 use crate::config::{Interface, Server, Source};
 use crate::kernel::fake::Fake;
 use crate::kernel::nat::InstalledRule;
@@ -111,7 +111,7 @@ impl Machine {
     }
 
     /// Starts the director `a` of the sample's cluster. The sender replaces the report of its cluster thread.
-    async fn join_as_a(&self, report: Report) -> (Director, watch::Sender<Arc<Report>>) {
+    async fn join_as_a(&self, report: ClusterReport) -> (Director, watch::Sender<Arc<ClusterReport>>) {
         let config = Config::parse(&self.path(), include_bytes!("tests/golden/cluster.toml")).unwrap();
         let (mut handle, _) = cluster_thread::fake::handle();
         let reports = watch::Sender::new(Arc::new(report));
@@ -230,7 +230,7 @@ async fn a_problem_keeps_its_start_when_its_text_changes() {
         cluster_state(TEXT, |view| view.nodes[1].status.faults = faults.collect()).report
     };
     let machine = Machine::new();
-    let (mut director, reports) = machine.join_as_a(Report::clone(&report(&[]))).await;
+    let (mut director, reports) = machine.join_as_a(ClusterReport::clone(&report(&[]))).await;
     let mut problem_with = async |vips| {
         reports.send_replace(report(vips));
         new_status(&mut director).await.problems.iter().find(|it| it.object == "node b".into()).cloned()
@@ -246,7 +246,8 @@ async fn a_problem_keeps_its_start_when_its_text_changes() {
 #[tokio::test]
 async fn the_end_of_a_fault_names_a_vip_that_was_removed_meanwhile() {
     let machine = Machine::new();
-    let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, |_| {}).report)).await;
+    let (mut director, _) =
+        machine.join_as_a(ClusterReport::clone(&cluster_state(TEXT, |_| {}).report)).await;
     let member = director.cluster.as_mut().unwrap();
     let event =
         |fault| ClusterEvent::Notice(failover::core::Notice::VipFault(failover::VipId::of("web"), fault));

@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::members;
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 use crate::cluster::peers::node_key;
 use crate::config::{Cluster, Config, MAX_BYTES, Purpose, read_limited};
 use crate::kernel::interface_names;
@@ -60,7 +60,7 @@ pub struct Founder {
     node: String,
     directory: PathBuf,
     rollout: Rollout,
-    report: Option<watch::Receiver<Arc<Report>>>,
+    report: Option<watch::Receiver<Arc<ClusterReport>>>,
     started: Instant,
     /// Whether the file has been replaced. Locked while a command runs.
     is_written: Mutex<bool>,
@@ -87,7 +87,7 @@ impl Founder {
         node: &str,
         directory: &Path,
         rollout: Rollout,
-        report: Option<watch::Receiver<Arc<Report>>>,
+        report: Option<watch::Receiver<Arc<ClusterReport>>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: node.to_ascii_lowercase(),

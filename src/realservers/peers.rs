@@ -33,7 +33,7 @@ use loss::HeartbeatLoss;
 use rechecks::RecheckRequests;
 use report::{MAX_FAILURES, RecheckAnswer, RequestId};
 
-pub use directors::{DirectorSet, Heartbeats, Peer};
+pub use directors::{DirectorSet, Heartbeats, PeerDirector};
 pub use report::{FailureReport, HealthReport, ServiceReport};
 
 /// How long alerts and routed VIPs follow the last report of a director after its stream has ended. A restart of the owner must not begin
@@ -171,7 +171,8 @@ impl PeerHealth {
             }
 
             let alive = directors.peers.iter().filter(|(_, peer)| peer.is_alive);
-            let answer = |peer: &Peer| peer.report.as_ref()?.answer(&service.name, endpoint, failure.request);
+            let answer =
+                |peer: &PeerDirector| peer.report.as_ref()?.answer(&service.name, endpoint, failure.request);
             let answers: Vec<_> = alive.map(|(id, peer)| (*id, answer(peer))).collect();
             failure.update_answers(now, &answers, delays, |since| {
                 self.rechecks.result(now, key, record, since, Health::Down)
@@ -179,9 +180,10 @@ impl PeerHealth {
 
             let is_reported = update.failures.len() < MAX_FAILURES;
             // A director does not answer for a realserver that it lacks, and equal files do not imply equal drains.
-            let owes_answer =
-                |peer: &Peer| is_reported && peer.has_same_config && matches!(key, Key::Realserver(..));
-            let is_asked = |peer: &Peer| {
+            let owes_answer = |peer: &PeerDirector| {
+                is_reported && peer.has_same_config && matches!(key, Key::Realserver(..))
+            };
+            let is_asked = |peer: &PeerDirector| {
                 let Some(peer_report) = &peer.report else { return false };
                 !owes_answer(peer) || peer_report.answer(&service.name, endpoint, failure.request).is_some()
             };
@@ -210,7 +212,7 @@ impl PeerHealth {
     }
 
     /// Whether other directors live, but none can be asked. With heavy loss, a director can look dead, and its report can be outdated.
-    fn is_isolated(&self, directors: &DirectorSet, is_asked: impl Fn(&Peer) -> bool) -> bool {
+    fn is_isolated(&self, directors: &DirectorSet, is_asked: impl Fn(&PeerDirector) -> bool) -> bool {
         let mut has_living_peer = false;
         for (id, peer) in &directors.peers {
             let is_lossy = self.losses.get(id).is_some_and(HeartbeatLoss::is_heavy);

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::message::{Message, decode, encode};
 use super::text::Text;
 use crate::cluster::peers::{Calls, Trust};
-use crate::cluster::{Handle, Proposer, Report, sync};
+use crate::cluster::{ClusterReport, Handle, Proposer, sync};
 use crate::support::format::printable;
 
 /// How long a command waits for heartbeats that show its effect.
@@ -27,8 +27,8 @@ const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Peers {
     pub(super) calls: Calls,
     pub(crate) proposer: Proposer,
-    pub(crate) report: watch::Receiver<Arc<Report>>,
-    pub(super) sync: watch::Receiver<Arc<sync::Report>>,
+    pub(crate) report: watch::Receiver<Arc<ClusterReport>>,
+    pub(super) sync: watch::Receiver<Arc<sync::SyncReport>>,
     pub(crate) is_witness: bool,
 }
 
@@ -158,7 +158,7 @@ impl Peers {
     pub(super) fn change(&self) -> impl Future<Output = ()> + use<> {
         let mut reports = self.report.clone();
         let mut trust = self.calls.trust();
-        let watched_facts = |Report { view, .. }: &Report| {
+        let watched_facts = |ClusterReport { view, .. }: &ClusterReport| {
             let heard: Vec<_> =
                 view.nodes.iter().map(|node| (node.state.is_heard(), node.status.leaving)).collect();
             (view.latest_document().digest(), view.quorate, misses_documents(view), heard)

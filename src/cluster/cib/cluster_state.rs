@@ -8,11 +8,11 @@ use failover::placement::{Constraints, NodeFacts, Readiness, file_digest, majori
 use failover::{NodeId, NodeState, PlacementReason};
 
 use super::connectivity_checks::ConnectivityChecks;
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 
 #[derive(Clone, Debug)]
 pub struct ClusterState {
-    pub report: Arc<Report>,
+    pub report: Arc<ClusterReport>,
     pub checks: ConnectivityChecks,
     /// A node whose failure is simulated when predicting VIP placement.
     pub without: Option<NodeId>,

@@ -10,7 +10,7 @@ use failover::{BootTime, Connectivity, MemberId, NodeId, NodeState, Role, Term, 
 
 use super::ClusterState;
 use super::connectivity_checks::ConnectivityChecks;
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 
 /// A sample cluster document for tests: the VIP `web` prefers node `a`, and the VIP `mail` is on node `b`.
 pub(crate) const TEXT: &str = include_str!("sample.toml");
@@ -68,7 +68,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         vips: vec![vip("web", 0), vip("mail", 1)],
     };
     change(&mut view);
-    let report = Report {
+    let report = ClusterReport {
         at: BootTime::from_origin(Duration::from_secs(1)),
         view,
         announced: Vec::new(),

@@ -9,7 +9,7 @@ use crate::cluster::cib::sample::{TEXT, cluster_state};
 /// A proposer to a cluster in which `propose` decides about each document. The cluster runs as long as the returned
 /// sender exists.
 pub(crate) fn proposer(
-    report: watch::Receiver<Arc<Report>>,
+    report: watch::Receiver<Arc<ClusterReport>>,
     propose: impl Fn(Version, &Document) -> Result<Version, ProposalError> + Send + 'static,
 ) -> (Proposer, Arc<mpsc::Sender<Command>>) {
     let (commands, mut queue) = mpsc::channel(1);

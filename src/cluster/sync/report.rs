@@ -22,7 +22,7 @@ const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_mil
 const OUTDATED: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default)]
-pub struct Report {
+pub struct SyncReport {
     /// Why connections are not synchronised at all.
     pub error: Option<String>,
     /// Whether the kernel's IPVS sync daemons may be running.
@@ -33,7 +33,7 @@ pub struct Report {
     pub moved: BTreeMap<VipId, Moved>,
 }
 
-impl Report {
+impl SyncReport {
     /// When a VIP last moved or a stream last changed its state.
     #[must_use]
     pub fn last_change(&self) -> Option<Instant> {
@@ -258,7 +258,7 @@ impl Direction {
 /// Updates the published progress of connection synchronisation, and records events.
 #[derive(Clone)]
 pub(super) struct Reporter {
-    report: watch::Sender<Arc<Report>>,
+    report: watch::Sender<Arc<SyncReport>>,
     events: Events,
 }
 
@@ -267,11 +267,11 @@ impl Reporter {
         Self { report: watch::Sender::default(), events }
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Report>> {
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<SyncReport>> {
         self.report.subscribe()
     }
 
-    fn modify(&self, change: impl FnOnce(&mut Report)) {
+    fn modify(&self, change: impl FnOnce(&mut SyncReport)) {
         self.report.send_modify(|report| change(Arc::make_mut(report)));
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::{Cause, ClusterMember, Names};
 use crate::cluster::cib::diff::diff;
 use crate::cluster::cib::{ClusterState, ReadError, ReplaceError, Replacement};
-use crate::cluster::{Proposer, Report, now};
+use crate::cluster::{ClusterReport, Proposer, now};
 use crate::config::{Cluster, Config, Diagnostic};
 use crate::support::events::{Events, Kind};
 
@@ -27,7 +27,7 @@ pub struct CibSession {
     /// Warnings about inconsistent cluster timers in the configuration.
     pub timing: Vec<Diagnostic>,
     pub(crate) proposer: Proposer,
-    pub(crate) report: watch::Receiver<Arc<Report>>,
+    pub(crate) report: watch::Receiver<Arc<ClusterReport>>,
     pub(crate) events: Events,
 }
 
@@ -51,7 +51,7 @@ impl ClusterMember {
 
     /// The latest cluster report, with the DC's flap damping state in place of the local state. The DC decides which nodes are distrusted,
     /// and this node may have restarted since their failures.
-    pub(in crate::director) fn report(&self) -> Arc<Report> {
+    pub(in crate::director) fn report(&self) -> Arc<ClusterReport> {
         let mut report = Arc::clone(&self.handle.report.borrow());
         if let Some(dc) = report.view.leader
             && Some(dc) != self.me

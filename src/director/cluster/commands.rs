@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
-use crate::cluster::{Proposer, Report, Tense, sync};
+use crate::cluster::{ClusterReport, Proposer, Tense, sync};
 use crate::config::text::operand;
 use crate::director::Prediction;
 use crate::support::object::Object;
@@ -52,8 +52,8 @@ pub(in crate::director) struct PendingCommand {
     effect: ExpectedEffect,
     names: Names,
     me: Option<NodeId>,
-    report: watch::Receiver<Arc<Report>>,
-    sync: watch::Receiver<Arc<sync::Report>>,
+    report: watch::Receiver<Arc<ClusterReport>>,
+    sync: watch::Receiver<Arc<sync::SyncReport>>,
     checks: ConnectivityChecks,
     /// How long the operator's command waits to take effect in the cluster.
     timeout: Duration,
@@ -336,7 +336,7 @@ impl PendingCommand {
     }
 
     /// Waits for a cluster report that shows the expected effect. Returns `None` if none arrives in time.
-    async fn await_effect(&self) -> Option<Arc<Report>> {
+    async fn await_effect(&self) -> Option<Arc<ClusterReport>> {
         let mut reports = self.report.clone();
         let reached = reports.wait_for(|report| self.effect.is_reached(&report.view, self.me));
         match timeout(self.timeout, reached).await {

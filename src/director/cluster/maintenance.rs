@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Names, RequestError};
-use crate::cluster::{Proposer, Report};
+use crate::cluster::{ClusterReport, Proposer};
 use crate::config::text::operand;
 use crate::support::object::Object;
 
@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::director) struct Maintenance {
     pub(super) vip: String,
     pub(super) proposer: Proposer,
-    pub(super) report: watch::Receiver<Arc<Report>>,
+    pub(super) report: watch::Receiver<Arc<ClusterReport>>,
     pub(super) names: Names,
     pub(super) deadtime: Duration,
 }
@@ -103,7 +103,7 @@ impl Maintenance {
 
     /// Waits for the first heartbeats of all nodes, for `deadtime` at most. A daemon that has just started knows no owner yet.
     async fn wait_for_cluster(&mut self) {
-        let is_known = |report: &Arc<Report>| {
+        let is_known = |report: &Arc<ClusterReport>| {
             report.view.quorate && report.view.nodes().all(|(_, node)| node.state != NodeState::Unknown)
         };
         let _ = timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_known)).await;
@@ -139,7 +139,7 @@ impl Maintenance {
         let version = self.proposer.edit(change).await?;
 
         // The designated coordinator can know that the CIB edit is committed before this node does.
-        let is_known = |report: &Arc<Report>| report.view.document.version() >= version;
+        let is_known = |report: &Arc<ClusterReport>| report.view.document.version() >= version;
         if !matches!(timeout(TIMEOUT, self.report.wait_for(is_known)).await, Ok(Ok(_))) {
             return Err(self.pending("this node"));
         }
@@ -186,7 +186,7 @@ impl Maintenance {
     /// Whether a node is heard now or soon. Its daemon may just have started.
     async fn hears(&mut self, node: NodeId) -> bool {
         let is_heard =
-            |report: &Arc<Report>| report.view.node(node).is_some_and(|node| node.state.is_heard());
+            |report: &Arc<ClusterReport>| report.view.node(node).is_some_and(|node| node.state.is_heard());
         matches!(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_heard)).await, Ok(Ok(_)))
     }
 

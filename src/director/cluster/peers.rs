@@ -7,13 +7,13 @@ use failover::core::{NodeView, View};
 use failover::{NodeId, NotReady, Role, Score, VipId};
 
 use super::ClusterMember;
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
 use crate::config::{Config, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
-use crate::realservers::peers::{DirectorSet, Heartbeats, Peer, PeerHealth};
+use crate::realservers::peers::{DirectorSet, Heartbeats, PeerDirector, PeerHealth};
 use crate::reconcile::Reconciler;
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
@@ -37,7 +37,7 @@ impl ClusterMember {
                 if is_alive { peer_reports.get(&id).and_then(|report| report.health.clone()) } else { None };
             let heartbeats =
                 node.links.iter().map(|link| Heartbeats { received: link.received, lost: link.lost });
-            Peer {
+            PeerDirector {
                 is_alive,
                 report: health,
                 has_same_config: node.config_digest() == own_digest,
@@ -109,7 +109,7 @@ impl ClusterMember {
     }
 }
 
-fn owner(report: &Report, me: NodeId, vip: &Vip) -> Option<NodeId> {
+fn owner(report: &ClusterReport, me: NodeId, vip: &Vip) -> Option<NodeId> {
     let id = VipId::of(vip.name.as_str());
     if report.announced.iter().any(|(announced, _)| *announced == id) {
         return Some(me);

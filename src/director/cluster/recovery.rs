@@ -11,7 +11,7 @@ use failover::{BootTime, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::cluster::{Handle, Report, now, sync};
+use crate::cluster::{ClusterReport, Handle, now, sync};
 use crate::realservers::checks::Checks;
 
 type Synced = Option<BTreeMap<NodeId, BootTime>>;
@@ -24,7 +24,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    fn new(report: &Report, sync: &sync::Report) -> Self {
+    fn new(report: &ClusterReport, sync: &sync::SyncReport) -> Self {
         let advanced = sync.peers.iter().filter_map(|(id, peer)| Some((*id, peer.receiving.advanced()?)));
         Self { synced: synced(report, sync), advanced: advanced.collect() }
     }
@@ -85,8 +85,8 @@ impl RecoveryTracker {
 
 /// Waits until the copies of connections change, or the time at which this director rejoined the cluster.
 pub(super) async fn change(
-    mut report: watch::Receiver<Arc<Report>>,
-    mut sync: watch::Receiver<Arc<sync::Report>>,
+    mut report: watch::Receiver<Arc<ClusterReport>>,
+    mut sync: watch::Receiver<Arc<sync::SyncReport>>,
     last_copies: Copies,
     last_returned: Option<BootTime>,
 ) {
@@ -104,7 +104,7 @@ pub(super) async fn change(
 }
 
 /// The directors whose connections are fully synchronised to this node, each with the time since which heartbeats pass both ways.
-fn synced(report: &Report, sync: &sync::Report) -> Synced {
+fn synced(report: &ClusterReport, sync: &sync::SyncReport) -> Synced {
     if sync.peers.is_empty() {
         return None;
     }

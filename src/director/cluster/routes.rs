@@ -6,7 +6,7 @@ use failover::cib::Digest;
 use failover::core::LeaseState;
 use failover::{NodeId, NodeState, NotReady, VipId};
 
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 
 /// What this director knows from its cluster about VIPs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(in crate::director) struct ClusterRoutes {
 }
 
 impl ClusterRoutes {
-    pub(in crate::director) fn new(report: &Report, me: Option<NodeId>) -> Self {
+    pub(in crate::director) fn new(report: &ClusterReport, me: Option<NodeId>) -> Self {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
         let document = report.view.latest_document();
         let heard_nodes = || report.view.nodes.iter().filter(|node| node.state.is_heard());
@@ -79,7 +79,7 @@ impl ClusterRoutes {
     }
 }
 
-fn has_silent_link(report: &Report, me: Option<NodeId>) -> bool {
+fn has_silent_link(report: &ClusterReport, me: Option<NodeId>) -> bool {
     let peers = || report.view.nodes().filter(|(id, _)| Some(*id) != me).map(|(_, peer)| peer);
     let count = peers().map(|peer| peer.links.len()).max().unwrap_or_default();
     (0..count).any(|index| peers().filter_map(|peer| peer.links.get(index)).all(|link| !link.up))

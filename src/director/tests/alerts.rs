@@ -24,7 +24,7 @@ async fn silence_lasts_until_the_cluster_is_heard() {
         view.nodes[1].links = vec![LinkView { up: false, received: 0, lost: 0 }];
     });
     let machine = Machine::new();
-    let (director, reports) = machine.join_as_a(Report::clone(&silent.report)).await;
+    let (director, reports) = machine.join_as_a(ClusterReport::clone(&silent.report)).await;
     let expected = [
         (Kind::QuorumLost, Object::from("cluster")),
         (Kind::NodeDead, Object::Node("b".into())),

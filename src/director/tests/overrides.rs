@@ -107,7 +107,8 @@ async fn a_command_says_why_it_applies_only_to_this_director() {
     ];
     for (change, why) in table {
         let machine = Machine::new();
-        let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, change).report)).await;
+        let (mut director, _) =
+            machine.join_as_a(ClusterReport::clone(&cluster_state(TEXT, change).report)).await;
         let (service, realserver) =
             director.config.realservers().map(|(it, rs)| (it.name.clone(), rs.name.clone())).next().unwrap();
         let command = director.set(service.as_str(), realserver.as_str(), Action::Drain);

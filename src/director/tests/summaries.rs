@@ -4,12 +4,12 @@ use super::*;
 
 /// Runs a director whose peer has another file, and waits for a status that `shows` the change.
 async fn until_shown(
-    change: impl AsyncFnOnce(&Machine, &mut Director, &watch::Sender<Arc<Report>>),
+    change: impl AsyncFnOnce(&Machine, &mut Director, &watch::Sender<Arc<ClusterReport>>),
     shows: fn(&Status) -> bool,
 ) {
     let machine = Machine::new();
     let report = cluster_state(TEXT, |view| view.nodes[1].status.config_digest = 8).report;
-    let (mut director, reports) = machine.join_as_a(Report::clone(&report)).await;
+    let (mut director, reports) = machine.join_as_a(ClusterReport::clone(&report)).await;
     let (_cluster, events) = mpsc::channel(1);
     let (_api, requests) = mpsc::channel(1);
     director.cluster.as_mut().unwrap().handle.events = events;

@@ -14,7 +14,7 @@ use failover::{MemberId, RoutedVip};
 use tokio::time::timeout;
 
 use super::Members;
-use crate::cluster::Report;
+use crate::cluster::ClusterReport;
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::former::{self, Reason};
 use crate::config;
@@ -78,11 +78,11 @@ pub async fn remove(
 impl Members<'_> {
     /// Refuses a harmful removal. Waits a moment for successors that are getting ready for the vote or the VIPs.
     async fn check_removal(&self, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
-        let check_successors = |report: &Arc<Report>| {
+        let check_successors = |report: &Arc<ClusterReport>| {
             check_spare(&report.view, leaver, force)?;
             check_vips(report, leaver)
         };
-        let is_decided = |report: &Arc<Report>| {
+        let is_decided = |report: &Arc<ClusterReport>| {
             check_remaining_nodes(&report.view, leaver).is_err() || check_successors(report).is_ok()
         };
         let mut reports = self.peers.report.clone();
@@ -158,7 +158,7 @@ fn check_other_removals(view: &View, leaver: &config::Node) -> anyhow::Result<()
 }
 
 /// Refuses while no other director can serve a VIP of the node. Unlike a standby, a removal cannot be undone.
-fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()> {
+fn check_vips(report: &Arc<ClusterReport>, leaver: &config::Node) -> anyhow::Result<()> {
     let state =
         ClusterState { report: Arc::clone(report), checks: ConnectivityChecks::default(), without: None };
     // A successor that needs a vote gets it during the removal.

@@ -12,7 +12,7 @@ use crate::config::{Config, VirtualService};
 #[derive(Clone, Debug)]
 pub struct DirectorSet {
     pub me: NodeId,
-    pub peers: BTreeMap<NodeId, Peer>,
+    pub peers: BTreeMap<NodeId, PeerDirector>,
     /// The owner of each VIP, in the order of the configuration.
     pub owners: Vec<Option<NodeId>>,
     /// For each VIP, whether an operator has moved it to its owner or reserved it there.
@@ -25,7 +25,7 @@ pub struct DirectorSet {
 
 /// Another director.
 #[derive(Clone, Debug)]
-pub struct Peer {
+pub struct PeerDirector {
     /// Whether the director is heard, and does not hang.
     pub is_alive: bool,
     /// `None` unless the director is alive, and its stream is connected.

@@ -101,7 +101,7 @@ impl Pair {
                 self.heartbeats.received += 1;
                 self.heartbeats.lost += self.loss;
             }
-            let peer = Peer {
+            let peer = PeerDirector {
                 is_alive: self.are_alive,
                 report,
                 has_same_config: true,

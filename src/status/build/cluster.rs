@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
 use crate::cluster::history::{History, Subject};
-use crate::cluster::{self as thread, Names, Report, Tense, sync};
+use crate::cluster::{self as thread, ClusterReport, Names, Tense, sync};
 use crate::config;
 use crate::status::cluster::{
     Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, PlannedMove, Sync, SyncDirection, SyncState,
@@ -24,8 +24,8 @@ use crate::status::{Awaited, Vip, VipMonitor};
 pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) names: &'a Names,
     pub(crate) me: NodeId,
-    pub(crate) report: Arc<Report>,
-    pub(crate) sync: Arc<sync::Report>,
+    pub(crate) report: Arc<ClusterReport>,
+    pub(crate) sync: Arc<sync::SyncReport>,
     /// The status summaries received from the other directors.
     pub(crate) summaries: BTreeMap<NodeId, Arc<Summary>>,
     pub(crate) history: &'a History,

@@ -22,6 +22,6 @@ pub(crate) fn reached_limits(
             checks.in_flight
         );
         Code::ChecksLimited.finding("host", what, edit(config))
-});
+    });
     path_findings.chain(check_finding)
 }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ExpectedEffect, PendingCommand};
 use crate::cluster::cib::PredictedPlacement;
-use crate::cluster::{Report, sync};
+use crate::cluster::{ClusterReport, sync};
 
 const MIN_COUNTING_TIME: Duration = Duration::from_secs(3);
 /// Keeps a whole command within the 30 s that `lvsd vip drill` waits for it.
@@ -44,7 +44,7 @@ impl PendingCommand {
     pub(super) async fn await_next_owners(&mut self) -> Vec<String> {
         let mut transfers = self.transfers();
         let is_ready =
-            |report: &Arc<Report>| !transfers.iter().any(|transfer| transfer.is_early(&report.view));
+            |report: &Arc<ClusterReport>| !transfers.iter().any(|transfer| transfer.is_early(&report.view));
         let _ = timeout(self.timeout, self.report.wait_for(is_ready)).await;
         transfers.retain(|transfer| transfer.is_early(&self.report.borrow().view));
 
@@ -105,7 +105,7 @@ impl PendingCommand {
     /// Waits for a report within `period` of what happened to the connections of a moved VIP. `total` is their number before the move.
     /// `None` if this node knows of no connections, as on a witness or without connection synchronisation.
     pub(super) async fn survivors(&self, vip: VipId, total: u64, period: Range<Instant>) -> Option<String> {
-        let find = |report: &sync::Report| {
+        let find = |report: &sync::SyncReport| {
             report.moved.get(&vip).filter(|moved| moved.at >= period.start.into_std()).map(sync::Moved::text)
         };
         let mut sync = self.sync.clone();
@@ -153,7 +153,7 @@ impl PendingCommand {
     }
 
     /// The stream from the owner to the next owner, if this node is one of them.
-    fn stream<'a>(&self, sync: &'a sync::Report, transfer: Transfer) -> Option<&'a sync::Direction> {
+    fn stream<'a>(&self, sync: &'a sync::SyncReport, transfer: Transfer) -> Option<&'a sync::Direction> {
         if self.me == Some(transfer.from) {
             sync.peers.get(&transfer.to).map(|peer| &peer.sending)
         } else if self.me == Some(transfer.to) {

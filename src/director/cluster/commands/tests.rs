@@ -25,7 +25,7 @@ addresses = ["203.0.113.5/24"]
 interface = "eth0"
 "#;
 
-type ClusterChannels = (watch::Sender<Arc<Report>>, Arc<tokio::sync::mpsc::Sender<Command>>);
+type ClusterChannels = (watch::Sender<Arc<ClusterReport>>, Arc<tokio::sync::mpsc::Sender<Command>>);
 
 fn id(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
@@ -94,7 +94,7 @@ fn move_web(to: Option<usize>) -> ExpectedEffect {
 
 /// A command that does not change the document. The cluster runs until the channels are dropped.
 fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterChannels, PendingCommand) {
-    let report = Report {
+    let report = ClusterReport {
         at: BootTime::default(),
         view,
         announced: Vec::new(),
@@ -237,7 +237,7 @@ async fn a_move_of_a_million_connections_reports_the_unfinished_copy_and_the_lat
     copying.nodes[1].status.not_ready = Some(NotReady::Checks);
     let ((cluster, _commands), mut command) = command(move_web(Some(1)), copying, TIMEOUT);
     let peers = [(id(1), sync::PeerProgress::copying(id(1), 400_000, 1_000_000))].into();
-    let streams = watch::Sender::new(Arc::new(sync::Report { peers, ..sync::Report::default() }));
+    let streams = watch::Sender::new(Arc::new(sync::SyncReport { peers, ..sync::SyncReport::default() }));
     command.sync = streams.subscribe();
     let waiting = tokio::spawn(command.run());
     tokio::time::sleep(Duration::from_secs(6)).await;

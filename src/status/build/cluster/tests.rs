@@ -108,11 +108,11 @@ fn vip_view(name: &str, owner: Option<NodeId>, lease: core::LeaseState) -> VipVi
 }
 
 /// A report of `a`, which owns `web`. `b` owns `mail`.
-fn report() -> Report {
+fn report() -> ClusterReport {
     let held = core::LeaseState::Held { since: MOMENT, until: MOMENT + Duration::from_millis(800) };
     let me = NodeView { links: Vec::new(), ..node("a", NodeState::Online, Some(0)) };
     let witness = NodeView { role: Role::Witness, ..node("c", NodeState::Unknown, None) };
-    Report {
+    ClusterReport {
         at: MOMENT,
         view: View {
             quorate: true,
@@ -146,7 +146,7 @@ fn report() -> Report {
 }
 
 /// The status 50 ms after a report.
-fn cluster_status(report: &Report, history: &History) -> (Cluster, Vec<Vip>) {
+fn cluster_status(report: &ClusterReport, history: &History) -> (Cluster, Vec<Vip>) {
     let config = Config::parse(Path::new("f"), FILE.as_bytes()).unwrap();
     let names = Names::of(&config);
     let moment = report.at + Duration::from_millis(50);
@@ -311,7 +311,7 @@ fn a_vip_tells_what_it_waits_for() {
     };
     report.view.document = Document::read(Term(7), vip("").as_bytes()).unwrap();
     report.view.vips[0] = vip_view("web", Some(id(1)), core::LeaseState::None);
-    let awaits = |report: &Report| {
+    let awaits = |report: &ClusterReport| {
         let (_, vips) = cluster_status(report, &History::new(now()));
         vips[0].awaits.clone().map(|awaited| (awaited.node, awaited.why))
     };

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use failover::{NotReady, RoutedVip as Report};
+use failover::{NotReady, RoutedVip as RoutedReport};
 
 use super::*;
 use crate::cluster::cib::sample::{TEXT, cluster_state, id};
@@ -21,8 +21,8 @@ addresses = ["203.0.113.5/32"]
 routed = true
 "#;
 
-fn report(advertised: bool, serving: u8, selection: u32) -> Report {
-    Report { vip: VipId::of("anycast"), advertised, serving, selection }
+fn report(advertised: bool, serving: u8, selection: u32) -> RoutedReport {
+    RoutedReport { vip: VipId::of("anycast"), advertised, serving, selection }
 }
 
 fn route(state: RouteState, serving: Option<u8>) -> Route {
