@@ -50,6 +50,7 @@ use crate::support::threads;
 /// Whether a diagnosed problem may cost clients their connections while a VIP moves.
 #[must_use]
 pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
+    // A code that only a later release knows may be harmful.
     let Some(code) = finding.code() else { return true };
     let service_named = |name: &str| status.services.iter().find(|service| service.name == name);
     let may_use_vip = |service: &Service| service.vip.as_ref().is_none_or(|name| name == vip);

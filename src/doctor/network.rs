@@ -20,7 +20,8 @@ impl DoctorRun {
     pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
         let endpoints = self.services().flat_map(VirtualService::endpoints);
         let mut served: BTreeSet<IpAddr> = endpoints.map(Endpoint::address).collect();
-        if self.examined.len() == self.config.services.len() {
+        let examines_all_services = self.examined.len() == self.config.services.len();
+        if examines_all_services {
             served.extend(self.config.vip_addresses());
         }
         let served = &served - &self.config.unprobed_addresses();

@@ -181,6 +181,7 @@ impl DoctorRun {
         probes
     }
 
+    /// Prepares a probe without sending it. `None` if the monitor does not pass a VIP, or the way to the realserver is unknown.
     fn probe<'a>(
         &'a self,
         service: &'a VirtualService,
@@ -272,6 +273,7 @@ impl DoctorRun {
         Code::AnswersDropped.finding(Object::Interface(interface.to_string()), what, edit(&self.config))
     }
 
+    /// `None` if the path has no fault, and for `Dropped` and `Unknown`, which `report_paths` reports itself.
     fn finding(
         &self,
         path: &Path<'_>,

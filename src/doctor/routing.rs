@@ -101,6 +101,7 @@ impl DoctorRun {
         let mut addresses = Vec::new();
         for service in services {
             addresses.extend(service.endpoints().map(ipvs::Endpoint::address));
+            // Without IPVS services, lvsd only checks the realservers.
             if !service.ids.is_empty() {
                 addresses.extend(service.servers().map(|(server, _)| server.address()));
             }

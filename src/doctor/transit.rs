@@ -265,6 +265,7 @@ fn prepend(findings: &mut Vec<Finding>, first: Vec<Finding>) {
 }
 
 /// Why a probe that has passed does not cover the whole way of a client's packets.
+/// `None` if it covers the whole way.
 fn why_incomplete(target: &Target<'_>) -> Option<&'static str> {
     if target.ingress.mode != Mode::Entry {
         return None;

@@ -67,6 +67,7 @@ pub(crate) fn build(
 
     // The problems and the findings are derived from the rest of the status.
     let (problems, starts) = problems::find(snapshot, &status, starts);
+    // The most severe problem comes first.
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
     let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);
     findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, snapshot.checks));

@@ -98,6 +98,7 @@ impl<'a> Deliveries<'a> {
         let routed = status.routed_vips.iter().map(|vip| (vip.name.as_str(), advertiser(status, vip)));
         let mut vips: FxHashMap<_, _> = owned.collect();
         // A standalone director keeps its addresses on an interface that is down.
+        // The problems are sorted by severity, so the critical ones come first.
         for problem in status.problems.iter().take_while(|problem| problem.severity == Health::Critical) {
             if status.cluster.is_none()
                 && let Object::Vip(name) = &problem.object
@@ -119,7 +120,8 @@ impl<'a> Deliveries<'a> {
     #[must_use]
     pub fn of(&self, service: &Service) -> Delivery {
         let is_deleted = service.state == ServiceState::Up && service.configured().next().is_none();
-        if service.protocol.is_empty() || is_deleted {
+        let is_only_checked = service.protocol.is_empty();
+        if is_only_checked || is_deleted {
             return Delivery::NotOffered;
         }
 
@@ -234,7 +236,8 @@ fn others_may_serve(cluster: &Cluster, local_node: &str) -> bool {
         .iter()
         .filter(|node| node.voter && node.name != local_node && node.state != NodeState::Left);
     let may_have_majority = voters.count() + cluster.missing_voters.len() >= cluster.votes_needed;
-    may_have_majority || cluster.voters == Some(0) || cluster.policy != "stop" || cluster.tie_break.is_some()
+    let awaits_document = cluster.voters == Some(0);
+    may_have_majority || awaits_document || cluster.policy != "stop" || cluster.tie_break.is_some()
 }
 
 fn advertiser<'a>(status: &'a Status, vip: &RoutedVip) -> Location<'a> {

@@ -185,6 +185,7 @@ impl Totals {
         }
     }
 
+    /// Classifies the packets that the service has received since its counters were `start`.
     fn since(&self, start: &Self) -> Packets {
         let growth = |counter: fn(&Self) -> u64| counter(self).saturating_sub(counter(start));
         let connections = growth(|totals| totals.connections);
@@ -198,7 +199,8 @@ impl Totals {
         // A scanner answers a SYN-ACK with a reset, after which a connection with NAT stays half-open.
         let resets = growth(|totals| totals.packets_out).min(connections);
         let repetitions = packets.saturating_sub(connections + resets);
-        if connections >= MIN_CONNECTIONS && 2 * repetitions >= connections {
+        let has_many_repetitions = 2 * repetitions >= connections;
+        if connections >= MIN_CONNECTIONS && has_many_repetitions {
             Packets::LikeRepeatedSyns
         } else {
             Packets::TooFew

@@ -72,6 +72,7 @@ impl Headline {
         }
         sentences.extend(realservers(status));
 
+        // `Delivery` sorts from best to worst.
         let worst = services.keys().last().or_else(|| vips.keys().last());
         let mut sentences = sentences.into_iter();
         Self {

@@ -211,7 +211,7 @@ impl History {
         sample
     }
 
-    /// Adds the previous sample to the chart history again, at the current time.
+    /// Stores a sample in all tables at the time `now`. It must be the latest sample of `record`, since the columns can change.
     pub fn repeat(&mut self, sample: &Sample, now: Timestamp) {
         let now = now.as_second();
         // The first table gets the sample itself. Each further table gets the mean of the table before it.

@@ -177,6 +177,7 @@ fn announced_size(header: &[u8]) -> Option<u16> {
         options = match *options {
             [MSS, 4, high, low, ..] => return Some(u16::from_be_bytes([high, low])),
             [NO_OPERATION, ..] => options.get(1..)?,
+            // Any other option has its kind, then its total length. Kind 0 ends the list.
             [3..=255, length @ 2..=40, ..] => options.get(usize::from(length)..)?,
             _ => return None,
         };

@@ -58,6 +58,7 @@ struct Blocker {
 }
 
 impl Explainer<'_> {
+    /// `None` if the connection has passed.
     pub(super) fn explain(&self, Attempt { first, outcome }: &Attempt) -> Option<Explanation> {
         Some(match outcome {
             Outcome::Passed => return None,

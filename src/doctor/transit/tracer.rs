@@ -144,6 +144,7 @@ impl Tracer {
     }
 
     /// The outcome of a connection, if its first packet decides it.
+    /// `None` if the packet has left for a realserver as expected, so that the handshake can continue.
     fn judge_first(&self, target: &Target<'_>, first: &PacketTrace) -> Option<Outcome> {
         if first.headers_at(Checkpoint::Routing).is_some_and(|headers| headers.destination != target.server) {
             return Some(Outcome::Diverted);

@@ -220,7 +220,8 @@ impl ClusterSnapshot<'_> {
     fn awaits(&self, vip: &config::Vip) -> Option<Awaited> {
         let placement = self.placements.iter().find(|placement| placement.vip == vip.name.as_str())?;
         let owner = placement.now?;
-        if placement.then != Some(owner) {
+        let prefers_other_node = placement.then != Some(owner);
+        if prefers_other_node {
             if vip.preempt_delay.is_zero() {
                 return None;
             }

@@ -32,7 +32,8 @@ impl Snapshot<'_> {
             );
             service.since = self.timestamp(since);
             service.state = service.state.max(ServiceState::Degraded);
-            if refusing.len() == ids.len() {
+            let refuses_everywhere = refusing.len() == ids.len();
+            if refuses_everywhere {
                 service.state = ServiceState::Down;
                 service.serving = 0;
             }

@@ -105,7 +105,8 @@ impl ProblemList<'_> {
     fn networks(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
         for address in vip.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
             let contains = |other: &&InterfaceAddress| {
-                other.net.prefix_len() < other.net.max_prefix_len() && other.net.contains(&address)
+                let is_subnet = other.net.prefix_len() < other.net.max_prefix_len();
+                is_subnet && other.net.contains(&address)
             };
             if let Some(InterfaceAddress { interface, net }) = context.addresses.iter().find(contains) {
                 let protocol = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };

@@ -26,6 +26,7 @@ impl ProblemList<'_> {
 }
 
 /// Describes why the cluster cannot lose a voter, and returns the command that helps.
+/// `None` if there is nothing to report, or if the nodes have no ids.
 fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
     let members = cluster.nodes.iter().filter(|node| !node.retiring).count();
     let has_tie_break = cluster.tie_break.is_some();
