@@ -154,6 +154,7 @@ pub(super) async fn run(
     Ok(OverrideReply { done: true, message, warnings: Vec::new() })
 }
 
+/// Checks that the role of the token permits `command`. `token` is `None` on the control socket, where every command is permitted.
 fn authorize(token: Option<&Token>, command: &OperatorCommand) -> Result<(), Failure> {
     let Some(Token { name, role, .. }) = token else { return Ok(()) };
     let limit = match (role, command) {
@@ -163,8 +164,10 @@ fn authorize(token: Option<&Token>, command: &OperatorCommand) -> Result<(), Fai
             TokenRole::Maintain(services),
             OperatorCommand::Override(OverrideCommand { service, is_local: false, .. }),
         ) => {
+            let covers_all_services = services.is_empty();
             // An override without a service also applies to services that get the realserver later.
-            if services.is_empty() || service.as_ref().is_some_and(|service| services.contains(service)) {
+            let is_listed = service.as_ref().is_some_and(|service| services.contains(service));
+            if covers_all_services || is_listed {
                 return Ok(());
             }
             "is only for some services; name one of them in `service`, or use another token"

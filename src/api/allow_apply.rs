@@ -71,6 +71,7 @@ struct Outcome {
     fingerprint: Option<String>,
 }
 
+/// Pins or unpins the node keys, or only returns their fingerprint for `print`. `calls` is `None` on a standalone director.
 async fn change_pins(
     calls: Option<&Calls>,
     founder: &Founder,

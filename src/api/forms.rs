@@ -110,6 +110,7 @@ pub(super) fn router(api: StatusApi, director: mpsc::Sender<Request>, tokens: Ar
 }
 
 impl Forms {
+    /// Predicts the effects of the submitted action, and stores a ticket with which the operator can confirm it.
     async fn predict(
         &self,
         subject: &Subject,
@@ -177,11 +178,8 @@ impl Forms {
             let explanation = status.explain(&subject, Timestamp::now());
             let form =
                 FormPage { status: &status, subject: &subject, explanation, fields: &fields, step: &step };
-            let code = if matches!(step, Step::Choose(None)) && !form.exists() {
-                StatusCode::NOT_FOUND
-            } else {
-                code
-            };
+            let is_unsubmitted = matches!(step, Step::Choose(None));
+            let code = if is_unsubmitted && !form.exists() { StatusCode::NOT_FOUND } else { code };
             let title = printable(&format!("Actions for {subject}"));
             let html = form.render().and_then(|main| page::plain(&status, &title, &printable(&main)));
             // With `no-referrer`, browsers would submit the form with `Origin: null`.

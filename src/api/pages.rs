@@ -37,7 +37,7 @@ use crate::support::threads;
 /// The minimum time between two updates of a status page that is open in a browser.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum pause before a page is rendered again, as a multiple of its last rendering time.
-const MIN_PAUSE: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 /// The maximum number of distinct status pages open in browsers. It exceeds the stream limits of the control socket and the TCP server
 /// together.
 const MAX_PAGES: usize = 512;
@@ -232,7 +232,7 @@ impl OpenPages {
                 page.send_replace(Arc::new(frame));
             }
 
-            let pause = INTERVAL.max(start.elapsed() * MIN_PAUSE);
+            let pause = INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = page.closed() => {}

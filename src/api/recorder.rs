@@ -104,6 +104,7 @@ impl StatusApi {
     }
 
     /// Samples the status for the charts. An idle director builds no status, so the previous sample is repeated.
+    /// Returns `None` if the recording task has panicked or was cancelled.
     async fn record_step(&self, last: Option<Step>, events: Vec<Event>) -> Option<Step> {
         let history = self.history.clone();
         let recorded = if let Some(last) = last

@@ -273,6 +273,7 @@ fn summary(cib: &Cib) -> String {
     format!("version {}, {}", cib.version, parts.join(", "))
 }
 
+/// Prints the differences between two files, or from the active document to one file. Exits with 1 if they differ or one is invalid.
 fn compare(socket: &Path, files: &[PathBuf], source: Source, json: bool) -> anyhow::Result<ExitCode> {
     let (old, new) = match files {
         [new_file] => {

@@ -34,6 +34,7 @@ struct CheckResult {
 type HealthByKey = BTreeMap<Key, CheckResult>;
 
 /// Checks all realservers, and prints where the kernel's table differs from the file and from the results. Changes nothing.
+/// The exit status is 2 if there are differences.
 pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
     let config = super::load(&Purpose::Any, path)?;
     let health = client::block_on(check_realservers(&config))?;
@@ -141,6 +142,7 @@ fn service_differences(
     differences
 }
 
+/// `check` is `None` if the realserver has no check, and `in_kernel` is `None` if it has no IPVS entry.
 fn realserver_differences(
     service: &VirtualService,
     realserver: &Realserver,

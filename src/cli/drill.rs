@@ -242,6 +242,7 @@ async fn predict_loss(
 }
 
 /// Moves the VIP, and measures the losses.
+/// If `node` is `None`, the daemon chooses another director.
 async fn move_vip(
     daemon: &Daemon,
     drill: &mut Drill,

@@ -61,6 +61,7 @@ fn parse_host(text: &str) -> Result<(String, IpAddr), String> {
 }
 
 /// Prints the converted `lvsd.toml`, and lists on standard error what could not be converted.
+/// The exit status is 2 if that list is not empty.
 pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
     let Options { format, files, compare, json, node, witness, ping, host } = options;
     if let Some(file) = compare {

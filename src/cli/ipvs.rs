@@ -68,6 +68,7 @@ pub(super) fn run(program: &str, arguments: &[OsString]) -> ExitCode {
 
 type Output<'a> = BufWriter<StdoutLock<'a>>;
 
+/// Parses and runs a command of ipvsadm, and returns its exit status.
 fn perform(program: &str, arguments: &[&str], output: &mut Output<'_>) -> Result<u8, CommandError> {
     let names = SystemNames::default();
     let command = ipvsadm::parse(program, arguments, &names)?;
@@ -126,6 +127,7 @@ impl<'a, 'b> Session<'a, 'b> {
     }
 
     /// Runs the commands of `ipvsadm --restore` in order, continuing after a command that the kernel refuses.
+    /// Each command comes with its line number. Returns the exit status: `REFUSED` if any command has failed, or else 0.
     fn restore(&mut self, commands: Vec<(usize, Command)>) -> Result<u8, CommandError> {
         let mut status = 0;
         let mut batch = Batch::default();

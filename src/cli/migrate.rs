@@ -158,6 +158,7 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
     add_for(&mut kernel, &copies, HANDOVER_SECONDS);
     stop_lvsd()?;
     systemctl(&["enable", "--now", unit])?;
+    // Adding the copies again resets their lifetime: they now only have to last until the started program has added its addresses.
     add_for(&mut kernel, &copies, TAKEOVER_SECONDS);
     println!("{unit} has replaced lvsd");
     Ok(())

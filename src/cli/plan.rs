@@ -155,6 +155,7 @@ pub(super) async fn without_daemon(config: Config, role: Role, try_checks: bool)
     let plan = director::plan(&config, current, observed, director::Removal::Drain)?;
     let mut preview = plan.preview(&nat_changes(&plan.kernel.rules)?);
     if try_checks {
+        // Without a daemon, every check is new, so the trial compares the file with an empty configuration.
         preview.tried = Some(Trial::new(&config, &Config::default()).run(&directory).await);
     }
     Ok(preview)

@@ -67,6 +67,7 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
         log::print_error(&format!("{error:#}\n\n{}", first_steps(config)));
         return Ok(ExitCode::from(NO_CONFIG));
     }
+    // While leases remain, the next start must not be delayed, since it has to release the VIPs whose leases expire.
     if !was_ready && !has_leases {
         backoff.record_failure();
     }

@@ -113,7 +113,8 @@ impl<T: Send + 'static> LatestWriter<T> {
             let mut next = values.recv().ok();
             while let Some(first) = next {
                 let value = values.try_iter().last().unwrap_or(first);
-                next = if write(&value) {
+                let is_stored = write(&value);
+                next = if is_stored {
                     values.recv().ok()
                 } else {
                     match values.recv_timeout(RETRY) {

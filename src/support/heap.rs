@@ -70,7 +70,8 @@ fn code_mapping() -> Option<(NonNull<()>, usize)> {
         };
         let (start, end) = addresses.split_once('-')?;
         let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
-        if inode == "0" || !range.contains(&function.addr()) {
+        let is_anonymous = inode == "0";
+        if is_anonymous || !range.contains(&function.addr()) {
             return None;
         }
         let pointer = NonNull::new(function.with_addr(range.start))?;

@@ -99,6 +99,7 @@ fn watch(shared: &Weak<Shared>) {
             // Notifying systemd fails only if there is no service manager.
             let _ = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]);
         }
+        // A strong reference during the sleep would keep the state of a dropped watchdog alive.
         drop(shared);
         thread::sleep(INTERVAL);
     }

@@ -170,6 +170,7 @@ pub(super) fn fitness(
             .with_context(|| format!("the cluster needs port {port} of {link}"))?;
     }
     files::test(&machine.file, config.text.expose().len())?;
+    // The keys arrive only with the join, so their file is tested with a single byte.
     files::test(&cluster.keys, 1)?;
     if machine.role == Role::Witness {
         return Ok(());

@@ -56,6 +56,7 @@ impl Record {
         };
 
         let boot = fs::read_to_string(BOOT_ID).with_context(|| format!("read {BOOT_ID}"))?.trim().to_owned();
+        // The settings do not survive a reboot, so a record from an earlier boot has nothing to undo.
         let content = if content.boot == boot { content } else { Content { boot, ..Content::default() } };
         Ok(Self { path, content, _lock: lock })
     }
@@ -98,6 +99,7 @@ impl Record {
     }
 
     /// Undoes the realserver settings that no service needs any more, and applies those that `service` requires.
+    /// If `needs` is `None`, the service is removed from the record.
     fn set_needs(&mut self, service: &str, needs: Option<Needs>) -> anyhow::Result<()> {
         match &needs {
             Some(needs) => self.content.services.insert(service.to_owned(), needs.clone()),
@@ -121,6 +123,7 @@ impl Record {
         Ok(())
     }
 
+    /// Applies a setting that is not yet in effect. Saves the former value first, so that `--undo` also works after an interruption.
     fn meet(&mut self, need: Need) -> anyhow::Result<()> {
         if matches!(need, Need::LooseFilter { .. }) {
             // Not every machine has udev.

@@ -61,6 +61,7 @@ impl Need {
                 Some(format!("{gateway} cannot be both the gateway of a machine and its VIP; use one forwarding method for it"))
             }
             // The kernel ignores the checksum flag when it selects a GRE device, and the device drops packets whose flag does not match.
+            // A GRE device has `options` if and only if it expects checksums; see `tunnel`.
             (Self::Device { kind, options, .. }, Self::Device { kind: other_kind, options: other_options, .. })
                 if kind == other_kind && kind.ends_with("gre") && options.is_some() != other_options.is_some() =>
             {
