@@ -428,7 +428,8 @@ impl Chunks {
         }
     }
 
-    fn chunk(&mut self) -> Result<String, fmt::Error> {
+    /// Renders the next chunk and advances past it. The chunk is empty after the last metric.
+    fn next_chunk(&mut self) -> Result<String, fmt::Error> {
         let status = Arc::clone(&self.status);
         let mut text = Text { status: &status, text: String::new() };
         if let Some(events) = self.events.take() {
@@ -487,7 +488,7 @@ impl Iterator for Chunks {
     type Item = Result<String, fmt::Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        match self.chunk() {
+        match self.next_chunk() {
             Ok(chunk) if chunk.is_empty() => None,
             result => Some(result),
         }

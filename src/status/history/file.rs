@@ -68,6 +68,7 @@ impl History {
             return None;
         }
 
+        // A history without columns has the width 0, for which `chunks` would panic.
         let mut stored_rows = stored_values.chunks(stored_width.max(1));
         let mut last = Arc::default();
         let mut read_next_row = |start| {

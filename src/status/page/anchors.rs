@@ -71,6 +71,7 @@ impl<'a> Omitted<'a> {
         let mut anchors = service_anchors(cx, filter);
         let events = cx.events.iter().filter(|event| events::matches(event, filter));
         anchors.extend(events.take(MAX_EVENTS).map(|event| Anchor::Event(event.id)));
+        // The anchors of this director's problems have no node name.
         anchors.extend(problem_anchors("", local_problems(cx, filter)));
         if filter.is_empty() {
             anchors.extend(vip_anchors(cx));
@@ -95,6 +96,7 @@ fn service_anchors<'a>(cx: &Context<'a>, filter: &Filter) -> Vec<Anchor<'a>> {
         Some((service, realservers))
     });
     let mut services = worst(services, MAX_SERVICES, |(service, _)| service.state.level()).list;
+    // The services in the worst state get the first share of the limit on realservers.
     services.sort_by_key(|(service, _)| Reverse(service.state));
 
     let mut anchors = Vec::new();

@@ -54,6 +54,7 @@ fn count(
         }
     }
 
+    // The keys sort by level, so the worst state is the last. The note names it first.
     let worst_level = notable.keys().next_back().map_or(Level::Good, |(level, _)| *level);
     let notes: Vec<_> = notable.iter().rev().map(|((_, state), count)| format!("{count} {state}")).collect();
     Tile {
