@@ -177,7 +177,8 @@ fn serves(vips: &[Vip]) -> impl Fn(&Service) -> bool {
     move |service| {
         if service.protocol == "fwm" {
             // A firewall-mark service can match packets for any VIP.
-            return vips.is_empty() || elsewhere.len() < vips.len();
+            let owns_any_vip = elsewhere.len() < vips.len();
+            return vips.is_empty() || owns_any_vip;
         }
         // With several VIPs, each owner also has copies of the others' connections. Only the first VIP's owner counts them.
         service.vip.as_deref().is_none_or(|vip| !elsewhere.contains(vip))

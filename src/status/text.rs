@@ -350,6 +350,7 @@ fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], 
 
 fn service_row(service: &Service, delivery: Delivery, now: Timestamp) -> Vec<Cell> {
     let (level, state, reason) = delivery.shown(service);
+    // `service.since` is the start of the service's own state, not of an outage that overrules it.
     let (since, verb) = if delivery.overrules(service) {
         (String::new(), "ready")
     } else {
@@ -479,6 +480,7 @@ impl StyledWriter {
             self.text.push_str(&cell.text);
             return;
         };
+        // The ANSI codes for green, cyan, yellow and bold red.
         let colour = match level {
             Level::Good => "32",
             Level::Note => "36",

@@ -65,7 +65,8 @@ impl Chart {
         is_relevant: impl Fn(&Annotation) -> bool,
     ) -> Self {
         let (mut layers, total) = largest(window, metric, parts);
-        if layers.len() < parts.len() {
+        let has_omitted_parts = layers.len() < parts.len();
+        if has_omitted_parts {
             let mut rest = total.clone();
             for (_, values) in &layers {
                 let negated = values.iter().map(|step| step.map(|value| -value));
