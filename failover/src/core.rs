@@ -172,7 +172,8 @@ impl Core {
 
     pub fn handle(&mut self, now: BootTime, event: Event) {
         self.env.now = self.env.now.max(now);
-        if self.timeout.is_some_and(|due| due + self.env.settings.deadtime / 2 <= self.env.now) {
+        let was_paused = self.timeout.is_some_and(|due| due + self.env.settings.deadtime / 2 <= self.env.now);
+        if was_paused {
             self.membership.resumed(self.env.now);
         }
         // End expired VIP leases and expired leadership first, so that they cannot influence how the event is handled.
@@ -488,7 +489,8 @@ impl Core {
 
     fn update_election(&mut self) {
         let context = self.election_context();
-        if self.election.tick(&self.env, &context, &mut self.out) {
+        let was_elected = self.election.tick(&self.env, &context, &mut self.out);
+        if was_elected {
             let local_status = self.node_status();
             let reports = self.membership.reports(&self.env, &local_status, None, &[]);
             self.coordinator = Coordinator::new(&self.env, &reports, self.replica.has_uncommitted());
@@ -622,6 +624,7 @@ impl Core {
             self.leases.granted(&self.env, me, self.heartbeats.count(), &vips, until);
         }
         self.leases.update(&self.env, &wanted, quorum, &mut self.out);
+        // `update` may have dropped requests, so `requests` is out of date.
         self.grantor.retain_requested(me, &self.leases.requests());
     }
 

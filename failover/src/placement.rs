@@ -136,6 +136,7 @@ impl<'a> Allocation<'a> {
         self.constraints.terms(self.index, node, &self.input)
     }
 
+    /// Sets `node` and `unconnected`. `node` stays `None` if no node is eligible, or if an unowned VIP waits for nodes that start.
     fn choose(&mut self, starting: bool) {
         let eligible = || self.candidates.iter().filter(|candidate| candidate.is_eligible());
         let Some(best) = eligible().max() else { return };

@@ -247,7 +247,8 @@ impl<K: Ord + Clone> Checker<K> {
                 checks.push(id);
                 let Some(check) = self.checks.get_mut(&id) else { continue };
                 check.targets.push((key.clone(), target.group.clone()));
-                if id >= first_new {
+                let is_new_check = id >= first_new;
+                if is_new_check {
                     check.inherit(&target);
                 }
             }
@@ -483,6 +484,7 @@ impl<K: Ord + Clone> Checker<K> {
         let from = match purpose {
             Purpose::Health => {
                 target.findings.recheck = target.findings.recheck.max(Some(result));
+                // The health is the same, but a `HealthChange` has to deliver the new findings.
                 Some(target.health)
             }
             Purpose::ServicePort => {
@@ -497,6 +499,7 @@ impl<K: Ord + Clone> Checker<K> {
 
     /// Takes the final result of a check and schedules the next execution.
     pub fn finish(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
+        // `id` belongs to a cross-check, a recheck or a scheduled check. Each step ignores the ids of the other kinds.
         if let Some(answer) = self.cross_checks.finish(now, id, &outcome) {
             for &suspect in &answer.suspects {
                 let Some(check) = self.checks.get_mut(&suspect) else { continue };

@@ -381,6 +381,7 @@ impl<'a, K: Ord> Selection<'a, K> {
         let min_serving = policy.min_serving.count(&eligible);
 
         // The last priority that an address family needs to reach `min_serving`.
+        // `u16::MAX` admits all backups if the family has too few usable realservers.
         let last_priority = |is_ipv6: bool| {
             let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
             // At the first start no realserver has a result, so unchecked realservers count as usable. Otherwise the backups would serve
@@ -435,6 +436,7 @@ impl<'a, K: Ord> Selection<'a, K> {
 
         // An unchecked realserver is more likely to work than a failing one, but does not replace one that is already kept in service for
         // `min_serving`.
+        // `was_held` is `None` for a realserver that did not serve, and `Some(false)` for one that served regularly.
         let was_held = |key: &K| previous.get(key).map(|member| member.held);
         let held_before = failing.iter().filter(|(key, _)| was_held(key) == Some(true)).count();
         let proven = regular.iter().filter(|(_, member)| member.is_proven(policy, now)).count();

@@ -162,6 +162,7 @@ impl Connection {
     /// Reads one IPVS service and its destinations.
     pub fn list_service(&mut self, id: ServiceId) -> Result<Option<ServiceListing>, Error> {
         let requests = [Request::Service(id), Request::Destinations(id)];
+        // `answer` is `None` until the kernel replies, and `Some(None)` if the service does not exist.
         let mut answer = None;
         let mut failed = None;
         self.send_all(&requests, |request, _, outcome| match (request, outcome) {

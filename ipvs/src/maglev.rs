@@ -106,6 +106,7 @@ impl Maglev {
     }
 }
 
+/// Returns the index into `destinations` for each slot, or no slots if there are no destinations.
 fn lookup_table(family: Family, destinations: &[Candidate]) -> Vec<usize> {
     let weights = || destinations.iter().map(|destination| destination.weight);
     let Some(divisor) = weights().reduce(greatest_common_divisor) else { return Vec::new() };
@@ -118,6 +119,7 @@ fn lookup_table(family: Family, destinations: &[Candidate]) -> Vec<usize> {
         .map(|destination| {
             let key = key(family, destination.endpoint.address(), destination.endpoint.port());
             let first = hash(FIRST_KEY, key) % SLOTS;
+            // `SLOTS` is prime, so any step from 1 to `SLOTS - 1` visits every slot once.
             let step = hash(SECOND_KEY, key) % (SLOTS - 1) + 1;
             let preferences = (0..SLOTS).scan(first, move |slot, _| {
                 let preferred = *slot;

@@ -82,7 +82,8 @@ impl PendingRequests {
         for message in wire::messages(datagram) {
             let Message { number, port, content } = message.map_err(|_| AnswersLost)?;
             let offset = number.wrapping_sub(self.first);
-            if port != self.port || offset >= self.count {
+            let is_for_batch = port == self.port && offset < self.count;
+            if !is_for_batch {
                 continue;
             }
             let index = usize::try_from(offset).map_err(|_| AnswersLost)?;
@@ -95,7 +96,8 @@ impl PendingRequests {
                     if errno != 0 {
                         each(Reply { index, outcome: Err(errno) });
                     }
-                    if offset + 1 == self.count {
+                    let is_last_request = offset + 1 == self.count;
+                    if is_last_request {
                         return Ok(ControlFlow::Break(()));
                     }
                 }

@@ -166,6 +166,7 @@ impl Coordinator {
         let Nodes { reports, majority, fenced, .. } = *nodes;
         self.reach.update(env, reports);
         for report in reports {
+            // A fenced node gets no lease, so it counts like a node in a minority.
             let has_majority = report.connected().is_none_or(|status| {
                 env.voters.among(status.peers_heard) >= majority && !fenced.contains(report.node)
             });
@@ -290,13 +291,14 @@ impl Coordinator {
                     continue;
                 }
                 let known = self.failures.get(&(vip.id, *node)).filter(|(known, _)| *known == count);
-                let last = known.map_or(env.now, |(_, last)| *last);
-                let remembered = if last + vip.declared.failure_timeout <= env.now { 0 } else { count };
+                let changed_at = known.map_or(env.now, |(_, at)| *at);
+                let has_expired = changed_at + vip.declared.failure_timeout <= env.now;
+                let remembered = if has_expired { 0 } else { count };
                 if remembered != committed {
                     let name = env.settings.name(*node).to_owned();
                     uncommitted.push(((vip.declared.name.clone(), name), remembered));
                 }
-                failures.insert((vip.id, *node), (count, last));
+                failures.insert((vip.id, *node), (count, changed_at));
             }
         }
         self.failures = failures;

@@ -157,6 +157,7 @@ impl Election {
             timeout: now,
             leaderless_since: Some(now),
             has_quorum: false,
+            // The xorshift generator never leaves the state 0.
             random: random | 1,
         }
     }
@@ -349,6 +350,7 @@ impl Election {
         }
     }
 
+    /// Grants a peer's request for a pre-vote or vote, or records the peer's pre-vote or vote. Returns the reply to send now, if any.
     fn answer(
         &mut self,
         env: &Env,
@@ -379,6 +381,7 @@ impl Election {
                     self.hard_state.vote = Some(from);
                     self.store(out);
                 }
+                // A vote that is not on disk yet is sent later, when `stored` returns it.
                 (self.durable_vote(env) == Some(from)).then_some(ElectionMessage::Vote(term, from))
             }
             ElectionMessage::PreVote(term, node) if term == self.term().next() && node == me => {
@@ -480,6 +483,7 @@ impl Election {
         }
     }
 
+    /// Ends the candidacy once it has a majority or has timed out. Returns whether this node has become the cluster leader (DC).
     fn count_votes(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         let me = env.settings.me;
         let has_own_vote = self.durable_vote(env) == Some(me);

@@ -179,6 +179,7 @@ impl Membership {
             peer.requested = Some(env.now);
         }
         if sequence <= peer.sequence && env.guards(Guard::Order) {
+            // A duplicate that revives a peer or link is no mere `Copy`, after which `Core` may skip the update of the membership.
             return if sequence == peer.sequence && was_heard { Arrival::Copy } else { Arrival::Overtaken };
         }
         peer.sequence = sequence;

@@ -172,6 +172,7 @@ impl Replica {
         if is_replicated && announced.id > self.latest().id() {
             let accepted = &self.accepted;
             if announced.digest == accepted.digest() && announced.id.version == accepted.version() {
+                // Only the term in the id is newer: a new DC replicates the same text again (`reaccept`), so no download is needed.
                 self.store(env, accepted.with_term(announced.id.term), out);
             } else if self.rejected != Some(announced.id) {
                 self.fetch(env, from, announced.digest, Purpose::Replicate(announced.id), out);
@@ -189,6 +190,7 @@ impl Replica {
         out.push(Output::Committed(self.committed.clone()));
         let id = self.committed.id();
         let digest = self.committed.digest();
+        // A new DC commits the same version again under its own term, which is no change to report.
         if old_document.version() != id.version {
             out.notify(Notice::Committed(id, digest));
         }
@@ -312,6 +314,7 @@ impl Replica {
 
     /// As the cluster leader (DC), starts to replicate a proposed CIB document, or returns the outcome if that is already decided. `None`
     /// means that the proposal is now being replicated, or has to wait for another document.
+    /// `proposer` is `None` for the DC's own proposal.
     fn accept_proposal(
         &mut self,
         env: &Env,

@@ -122,6 +122,7 @@ impl Core {
                 }
                 return;
             }
+            // `may_revise_voters` has shown that a majority has accepted the fence.
             Preparation::Fencing => now,
             Preparation::Fenced(since) => since,
         };
