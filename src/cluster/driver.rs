@@ -489,6 +489,7 @@ impl Driver {
     fn reconfigure(&mut self, settings: ClusterSettings) {
         self.channel.set_members(&settings.core.members().collect::<Vec<_>>(), &settings.keys);
         self.links.set_peers(now(), &settings.peers);
+        // A slot that has passed to another member is no longer foreign.
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
         let config = settings.takeover_config(&self.foreign);
         self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
@@ -566,7 +567,8 @@ impl Driver {
                 Reply::Status(status) => {
                     let announced = status.announced.iter().map(|(vip, _)| vip);
                     let announced_before = self.takeover_status.announced.iter().map(|(vip, _)| vip);
-                    if !announced.eq(announced_before) {
+                    let have_acquired_vips_changed = !announced.eq(announced_before);
+                    if have_acquired_vips_changed {
                         self.request_report();
                     }
                     self.takeover_status = status;
@@ -705,6 +707,7 @@ fn start_takeover(
             adopt_vips(filter, &settings.vips, end, "another program")
                 .context("take over vips of another program")?;
         }
+        // The leases of a node that has just run `lvsd cluster init` begin without an expiry.
         if settings.was_standalone {
             adopt_vips(filter, &settings.vips, BootTime::MAX, "the daemon without a cluster")
                 .context("keep the vips")?;

@@ -135,6 +135,7 @@ impl ClusterReport {
             }
         }
         for vip in &mut self.view.vips {
+            // A lease until `BootTime::MAX` never expires, so renewals do not change its end.
             if let LeaseState::Held { until, .. } = &mut vip.lease
                 && *until < BootTime::MAX
             {

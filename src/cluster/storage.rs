@@ -150,16 +150,17 @@ impl Storage {
     /// Returns the result of the next completed write of a state file, without blocking.
     pub(super) fn poll(&mut self) -> Option<Written> {
         if let Ok(result) = self.hard_state.written.try_recv() {
-            return Some(self.check("vote", HARD_STATE, result, Written::HardState));
+            return Some(self.record("vote", HARD_STATE, result, Written::HardState));
         }
         if let Ok(result) = self.accepted.written.try_recv() {
-            return Some(self.check("cib", ACCEPTED, result, |document| Written::Accepted(document.id())));
+            return Some(self.record("cib", ACCEPTED, result, |document| Written::Accepted(document.id())));
         }
         let result = self.committed.written.try_recv().ok()?;
-        Some(self.check("cib", COMMITTED, result, |_| Written::Committed))
+        Some(self.record("cib", COMMITTED, result, |_| Written::Committed))
     }
 
-    fn check<T>(
+    /// Remembers or clears the write error of `file`. `object` names the content of the file in the report of a failure.
+    fn record<T>(
         &mut self,
         object: &'static str,
         file: &'static str,

@@ -340,6 +340,7 @@ impl Scores<'_> {
             return None;
         }
         let place = format!("vip {}", self.cib.declaration.vips.get(vip)?.name);
+        // An unknown number of ping hosts counts as one, which gives the `pingd` score its least weight.
         let hosts = self.ping_hosts.unwrap_or(1);
         if hosts == 0 {
             let what = "its rules use ping hosts, but there are none";

@@ -62,7 +62,7 @@ impl Inquiry {
         }
     }
 
-    /// Asks these directors on all links at once.
+    /// Asks these directors on all links at once. Returns `None` if no director confirms that this node was removed.
     async fn ask_all(&self, directors: &[String]) -> Option<Removal> {
         let settings = &*self.calls.settings().ok()?;
         let me = self.proposer.report.borrow().view.node(settings.me)?.clone();
@@ -85,6 +85,7 @@ impl Inquiry {
         None
     }
 
+    /// Returns this node's entry as a former member. `None` if the director is unreachable or sends no valid notice.
     async fn ask(
         &self,
         me: MemberId,

@@ -346,6 +346,7 @@ fn append_detailed_flow(bytes: &mut Vec<u8>, flow: &ServiceFlow) {
         }
         None => {}
     }
+    // The padding also encodes `NO_FTP`, and the lack of an expectation.
     bytes.resize(end, 0);
 }
 

@@ -188,17 +188,18 @@ impl Summaries {
         let mut sends_reports = false;
         loop {
             let (kind, json) = reader.receive_parts(SILENCE_TIMEOUT).await?;
+            let is_summary = kind == Text::Plain;
             // The peer report embedded in a status summary can be outdated. Use it only for earlier releases, which send no separate
             // reports.
-            sends_reports |= kind == Text::Report;
-            if kind == Text::Report || !sends_reports {
+            sends_reports |= !is_summary;
+            if !is_summary || !sends_reports {
                 let report: PeerReport = serde_json::from_slice(&json).map_err(|_| PeerError::Malformed)?;
                 self.peer_reports.send_if_modified(|reports| {
                     let previous = reports.insert(peer, report.clone()).unwrap_or_default();
                     previous != report
                 });
             }
-            if kind == Text::Plain {
+            if is_summary {
                 self.received.send_modify(|summaries| {
                     summaries.insert(peer, (json.into(), Timestamp::now()));
                 });

@@ -102,6 +102,7 @@ impl HardStateFile {
     }
 }
 
+/// Reads one copy of the hard state. `None` if the slot is unreadable, damaged, or of another node or cluster.
 fn read(file: &File, slot: u64, identity: &Identity) -> Option<HardState> {
     let mut bytes = vec![0; SLOT];
     let length = file.read_at(&mut bytes, slot * SLOT as u64).ok()?;

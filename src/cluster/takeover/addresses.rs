@@ -247,6 +247,7 @@ impl<I: Interfaces> VipAddresses<I> {
             }
         }
         self.watch_addresses(now());
+        // A time in the past makes the check due at once.
         self.next_check = Some(BootTime::default());
     }
 
@@ -401,7 +402,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Does what is due: retries failed operations, undoes changes that other programs made, and sends announcements.
     pub(in crate::cluster) fn update(&mut self, now: BootTime) -> Result<LinkChange, Error> {
-        let links_changed = self.check(now);
+        let links_changed = self.process_changes(now);
         if links_changed.is_err() {
             self.check_by(now + RETRY);
         }
@@ -412,7 +413,8 @@ impl<I: Interfaces> VipAddresses<I> {
         links_changed
     }
 
-    fn check(&mut self, now: BootTime) -> Result<LinkChange, Error> {
+    /// Repairs addresses and lease filters if the interfaces have changed, or if a scheduled check is due.
+    fn process_changes(&mut self, now: BootTime) -> Result<LinkChange, Error> {
         let is_due = self.next_check.is_some_and(|at| at <= now);
         if is_due {
             self.next_check = None;
@@ -452,7 +454,7 @@ impl<I: Interfaces> VipAddresses<I> {
     fn repair(&mut self, now: BootTime) -> Result<(), Error> {
         let kernel = self.interfaces.read()?;
         self.local_node.follow(&kernel);
-        self.serve();
+        self.update_served_addresses();
         self.repair_order(&kernel, now);
         let present = kernel.addresses;
         self.own_addresses.clone_from(&present);
@@ -662,6 +664,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let addresses: BTreeSet<_> = leaving.map(|(address, _)| address.clone()).collect();
         for address in addresses {
             match self.interfaces.remove(&address) {
+                // The packets of a recently released address must still be dropped, so its lease stays for now.
                 Ok(()) if self.removed.contains_key(&address.net.addr()) => {}
                 Ok(()) => self.interfaces.remove_lease(address.net.addr()),
                 Err(error) => tracing::error!(error = error_text(&error), "an address of a vip stays"),
@@ -674,6 +677,7 @@ impl<I: Interfaces> VipAddresses<I> {
             thread::sleep(end.since(now()));
             self.remove_leases(end);
         }
+        // The empty set detaches the filters that were only prepared for a takeover.
         self.interfaces.prepare_lease_filter(&BTreeSet::new());
         staying
     }

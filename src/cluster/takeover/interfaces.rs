@@ -65,7 +65,7 @@ pub(in crate::cluster) trait Interfaces: AsFd {
 
     /// Makes [`enforce_lease`](Self::enforce_lease) include the further interfaces that answer ARP for the addresses of each VIP. Returns
     /// the indices of these interfaces.
-    fn find_answering(
+    fn update_answering(
         &mut self,
         _vips: &[&[InterfaceAddress]],
         _links: &BTreeMap<Interface, Link>,
@@ -90,7 +90,8 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Stops enforcing the lease on an address. The address must already be gone from all interfaces.
     fn remove_lease(&mut self, address: IpAddr);
 
-    /// Whether another program has removed a filter that enforces leases. [`enforce_lease`](Self::enforce_lease) restores it.
+    /// Forgets the lease filters that another program has removed, so that [`enforce_lease`](Self::enforce_lease) restores them. Returns
+    /// whether there were any.
     fn lost_lease_filters(&mut self) -> bool;
 
     /// Removes the eBPF lease filter that an earlier process left on an interface, unless an address needs it.
@@ -187,7 +188,7 @@ impl Interfaces for Linux {
         self.lease_filter.as_ref().map_or_else(|| Ok(BTreeMap::new()), LeaseFilter::addresses)
     }
 
-    fn find_answering(
+    fn update_answering(
         &mut self,
         vips: &[&[InterfaceAddress]],
         links: &BTreeMap<Interface, Link>,

@@ -155,6 +155,7 @@ impl UnheardDirectors {
     /// Continues the rounds that are due, and returns the verdicts for waiting takeovers.
     pub(super) fn update(&mut self, now: BootTime) -> Vec<(VipId, Verdict)> {
         let mut verdicts = Vec::new();
+        // All rounds wait for the queued probes, since an address that was not probed would look free.
         if !self.unsent.is_empty() {
             return verdicts;
         }

@@ -42,9 +42,10 @@ impl Calls {
             return Err(CallError::TooLong(limit));
         }
 
-        let (has_pins, reader, writer) =
+        let (answer, reader, writer) =
             open(&settings, callee, Message::EncryptedCall, REQUEST_TIMEOUT).await?;
-        if has_pins != [1] {
+        let has_pins = answer == [u8::from(true)];
+        if !has_pins {
             return Err(CallError::OffThere);
         }
         let verifier = tls::Verifier::of(&trust, node);

@@ -114,16 +114,17 @@ impl<I: Interfaces> VipAddresses<I> {
         }
 
         let vips: Vec<_> = self.vips.values().map(|vip| vip.addresses.as_slice()).collect();
-        let mut interfaces = self.interfaces.find_answering(&vips, &self.links);
+        let mut to_prepare = self.interfaces.update_answering(&vips, &self.links);
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);
         }
 
-        // A filter that is attached before this step would drop the packets of the local node.
-        self.serve();
+        // `prepare_lease_filter` can attach the filter, which must know by then which VIP addresses this machine serves as a realserver.
+        // Otherwise the filter would drop their packets.
+        self.update_served_addresses();
         let vip_interfaces = self.vip_interfaces().filter_map(|(_, name)| self.links.get(name));
-        interfaces.extend(vip_interfaces.filter(|link| link.mac.is_some()).map(|link| link.index));
-        self.interfaces.prepare_lease_filter(&interfaces);
+        to_prepare.extend(vip_interfaces.filter(|link| link.mac.is_some()).map(|link| link.index));
+        self.interfaces.prepare_lease_filter(&to_prepare);
     }
 
     /// The addresses of acquired VIPs that are on this node, with their leases.

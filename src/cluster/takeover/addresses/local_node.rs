@@ -61,7 +61,7 @@ impl<I: Interfaces> VipAddresses<I> {
     }
 
     /// Tells the lease filter which VIP addresses this machine serves as a realserver, and on which interfaces.
-    pub(super) fn serve(&mut self) {
+    pub(super) fn update_served_addresses(&mut self) {
         let ethernet_index =
             |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
         let configured = self.vips.values().flat_map(|vip| &vip.addresses);

@@ -53,6 +53,7 @@ impl Segment {
         self.routers.union(&self.others).copied().filter(|host| self.source(*host).is_some())
     }
 
+    /// The source address of requests to `host`. `None` for an IPv6 host if the interface has no link-local address.
     fn source(&self, host: IpAddr) -> Option<IpAddr> {
         if host.is_ipv6() {
             let mut sources = self.sources.iter().map(IpNet::addr);
