@@ -262,7 +262,8 @@ pub(crate) fn network_address(value: &DeValue<'_>) -> Result<IpNet, Fault> {
         .map_err(|_| Fault::new(format!("{} is not an address with a prefix", quoted(text)), HELP))?;
     let address = client_address(unicast(net.addr())?)?;
     // /31 and /127 (RFC 3021, RFC 6164) have no network and broadcast addresses.
-    if net.max_prefix_len() - net.prefix_len() >= 2 {
+    let host_bits = net.max_prefix_len() - net.prefix_len();
+    if host_bits >= 2 {
         if address == net.network() {
             return Err(Fault::new(
                 format!("{address} is the network {} itself, not a machine in it", net.trunc()),

@@ -362,6 +362,7 @@ fn check_details(section: &Section<'_>, method: &str) -> Result<(), Reported> {
     outcome
 }
 
+/// Reads the `services` key. Returns `None` if the key is absent, which means that the alert is for all services.
 fn service_names(
     section: &Section<'_>,
     services: Option<&[VirtualService]>,
@@ -369,6 +370,7 @@ fn service_names(
     const HELP: &str = "write services = [\"http\"], or take it out: then the alert is for all services";
     let names = section.each("services", HELP, |value| {
         let name = value::name(value)?;
+        // `services` is `None` if the `[[service]]` tables have errors, so the name cannot be checked.
         let Some(services) = services else {
             return Ok(name);
         };

@@ -203,6 +203,7 @@ pub(crate) struct MonitorSpec {
 }
 
 /// Reads `monitor` of a service or a realserver.
+/// Returns `None` if the key is absent, and an empty list for `monitor = "none"`.
 pub(crate) fn monitors(
     section: &Section<'_>,
     context: &MonitorContext,

@@ -101,6 +101,7 @@ fn globals(director: &Director, draft: &mut Draft) -> Keys {
         let mut host = Keys::default();
         ipvs_keys::timeouts(&mut host, timeouts);
         added.extend(&host);
+        // The timeouts of an earlier director take precedence.
         host.extend(&draft.host);
         draft.host = host;
     }

@@ -60,6 +60,7 @@ pub(super) fn read<'a>(
                     services.push(Service { alerts: reader.alert().into_iter().collect(), ..service })
                 }
                 Ok(service) => {
+                    // All services share the global mail settings, so only the first service adds the alert.
                     if services.is_empty() {
                         draft.alerts.extend(reader.alert());
                     }

@@ -84,6 +84,7 @@ impl Reporter<'_> {
         }
     }
 
+    /// Explains why a directive was not imported, and counts it if it is unknown. Returns `None` if a later line merely repeats it.
     fn about_unread(&mut self, directive: &Directive, parent: &str, block: &Block) -> Option<Remark> {
         let name = directive.name();
         if let Some(later) = block.replacement(directive) {

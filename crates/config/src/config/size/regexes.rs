@@ -23,6 +23,7 @@ pub(super) fn check(root: &Section<'_>) -> Result<(), Reported> {
         ["service", "pool", "cluster"].into_iter().filter_map(|key| root.get(key)).collect();
     while let Some(value) = values.pop() {
         match value.get_ref() {
+            // Push in reverse, so that `pop` visits an array's elements in file order.
             DeValue::Array(array) => values.extend(array.iter().rev()),
             DeValue::Table(table) => {
                 values.extend(["realservers", "monitor"].into_iter().filter_map(|key| table.get(key)));

@@ -240,7 +240,8 @@ impl Grammar {
             (Scale::Hour, "pm", 1..=11) => number + 12,
             _ => return None,
         };
-        if self.scale == Scale::Year && (100..1970).contains(&number) {
+        let is_year_before_epoch = self.scale == Scale::Year && (100..1970).contains(&number);
+        if is_year_before_epoch {
             return None;
         }
         self.range.contains(&number).then_some(number)

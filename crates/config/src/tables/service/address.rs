@@ -58,7 +58,8 @@ impl AddressReader {
         };
 
         let ports = Ports { ranges: ranges?, protocols: protocols? };
-        if ports.first() == 0 && ports.protocols.len() > 1 && !addresses.is_empty() {
+        let takes_all_ports = ports.first() == 0;
+        if takes_all_ports && ports.protocols.len() > 1 && !addresses.is_empty() {
             let what = "a service for several protocols must name its ports";
             return Err(section.problems.add(
                 section.key_or_table_span("protocol"),

@@ -81,6 +81,7 @@ fn on_failure(
 }
 
 fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result<Expiry, Reported> {
+    // The outer `None` means that the key is absent, and the inner `None` means "never".
     let time = |key| {
         section.optional(key, |value| match value.as_str() {
             Some("never") => Ok(None),

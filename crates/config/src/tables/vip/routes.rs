@@ -136,6 +136,7 @@ fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> 
     let to = to?;
     let via = via?;
     let source = source?;
+    // `to.value` is `None` for "default", which takes its address family from the gateway.
     let network = match (to.value, &via) {
         (Some(network), _) => network,
         (None, Some(via)) => all_addresses(via.value.is_ipv4()),

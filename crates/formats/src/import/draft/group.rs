@@ -185,6 +185,7 @@ impl Group {
             // Make the scores distinct, from the lowest upwards. Among equals, the earlier director gets the higher score.
             let allowed = scores.iter_mut().filter(|(_, score)| *score != Score::NEG_INFINITY.get());
             let mut lowest = i32::MIN;
+            // The sort is stable, so reversing a descending sort visits tied directors last to first, unlike an ascending sort.
             for (_, score) in allowed.sorted_by_key(|(_, score)| Reverse(*score)).rev() {
                 *score = lowest.max(*score);
                 lowest = *score + 1;
@@ -335,6 +336,7 @@ impl Part for Group {
             );
         }
 
+        // `extend` overwrites, so this direction keeps the hooks and routes of the earlier file in a conflict.
         other.hooks.extend(&self.hooks);
         self.hooks = other.hooks;
         other.routing.extend(&self.routing);

@@ -20,6 +20,7 @@ pub(super) fn shared(services: &[Service]) -> BTreeMap<&str, Pool<'_>> {
     members.into_iter().filter_map(|(name, members)| Some((name, pool(&members)?))).collect()
 }
 
+/// Returns the pool that the services in `members` can share, or `None` if their realservers differ.
 fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
     let first = *members.first()?;
     let has_own_port = |service: &&Service| {

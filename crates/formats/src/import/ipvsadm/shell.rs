@@ -178,6 +178,7 @@ impl<'a> Shell<'a> {
             .any(|inner| script::changes_table(inner) || self.functions.contains_key(program(inner)))
     }
 
+    /// Interprets a simple shell command. An error is the reason why the command is left out.
     fn command(&mut self, directive: &Directive, text: &'a str) -> Result<ControlFlow<End>, String> {
         let hides_change = self.hides_change(text);
         if let Some((name, value)) = script::assignment(text) {
@@ -224,8 +225,8 @@ impl<'a> Shell<'a> {
     }
 
     fn call(&mut self, name: &str, arguments: &[&str]) -> Result<ControlFlow<End>, String> {
-        let is_new = self.calls.len() < MAX_CALLS && self.calls.iter().all(|call| call.name != name);
-        let function = if is_new { self.functions.get_key_value(name) } else { None };
+        let may_call = self.calls.len() < MAX_CALLS && self.calls.iter().all(|call| call.name != name);
+        let function = if may_call { self.functions.get_key_value(name) } else { None };
         let (&name, &function) = function.ok_or_else(|| format!("the function calls itself; {RUN_IT}"))?;
 
         let mut outer = Vec::new();

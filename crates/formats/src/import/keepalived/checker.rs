@@ -109,6 +109,7 @@ impl<'a> Checkers<'a> {
         let is_http = checker.name().ends_with("_GET");
         let http_fall = if is_http { checker.block.find("nb_get_retry").and_then(read_fall) } else { None };
         let own_fall = checker.block.find("retry").and_then(read_fall).or(http_fall);
+        // Look up the inherited `retry` even if the checker overrides it, so that its line is marked as read.
         let inherited_fall = self.setting(checker, "retry", read_fall);
         let fall = own_fall.or(inherited_fall).unwrap_or(retry + 1);
 

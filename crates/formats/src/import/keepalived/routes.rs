@@ -71,6 +71,7 @@ fn add_route(routes: &mut Vec<Keys>, route: Keys, line: &Directive) {
     routes.push(route);
 }
 
+/// Converts the arguments of `ip route`. Returns `None` if lvsd's keys cannot express the route.
 fn route(words: &[&str], group: &Group) -> Option<Keys> {
     let mut to = None;
     let mut via = None;

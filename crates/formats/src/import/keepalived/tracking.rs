@@ -106,6 +106,7 @@ pub(super) fn excuse_own_interfaces(blocks: &[&Directive], group: &Group) {
 }
 
 /// Reads the weight from a `line` of a list, or else from the `definition`, and returns it with its source. `None` if it is reversed.
+/// A missing or invalid weight is returned as 0, which makes the monitor required.
 fn weight<'a>(line: &'a Directive, definition: &'a Directive) -> Option<(&'a Directive, i16)> {
     let default_weight = definition.block.find("weight");
     if let Some(default_weight) = default_weight {

@@ -37,13 +37,14 @@ pub(super) fn read(
         ));
     }
 
+    // Collect in reverse, so that the first of several instances with the same name stays in the map.
     let mut ungrouped: HashMap<&str, &Directive> =
         instances.iter().rev().map(|instance| (instance.word(1), *instance)).collect();
     // Each set fails over as a unit: a sync group followed by its instances, or a single instance.
     let mut sets: Vec<Vec<&Directive>> = Vec::new();
     for sync_group in director.tree.all("vrrp_sync_group") {
         let mut set = vec![sync_group];
-        set.extend(members(sync_group, &mut ungrouped));
+        set.extend(take_members(sync_group, &mut ungrouped));
         sets.push(set);
     }
     for instance in &instances {
@@ -84,7 +85,7 @@ fn note_missing_directors(instance: &Directive, draft: &Draft) {
 }
 
 /// Removes the instances of a sync group from `single`, and returns them. Old files list the instances without a `group` block.
-fn members<'a>(group: &'a Directive, single: &mut HashMap<&str, &'a Directive>) -> Vec<&'a Directive> {
+fn take_members<'a>(group: &'a Directive, single: &mut HashMap<&str, &'a Directive>) -> Vec<&'a Directive> {
     let list = group.block.find("group");
     let mut members = Vec::new();
     for line in list.unwrap_or(group).block.iter() {

@@ -89,6 +89,7 @@ impl<'a> Reader<'a> {
             }
             _ => return Some(self.external(kind, target, pace)),
         };
+        // A request with a full URL has already set both the address and the port.
         if monitor.has("address") {
             return Some(pace.apply(monitor));
         }

@@ -22,6 +22,7 @@ pub(super) struct Real<'a> {
 impl<'a> Real<'a> {
     pub(super) fn parse(line: &'a Directive) -> Result<Self, String> {
         let value = text(line);
+        // The default is a lone closing quote, so that a line without quotes passes the next split.
         let (before, quoted) = value.split_once('"').unwrap_or((value, "\""));
         let (quoted, after) = quoted.rsplit_once('"').ok_or("a quotation mark is missing")?;
         let check = quoted.split_once('"').and_then(|(request, rest)| {

@@ -66,6 +66,7 @@ impl Reader {
             .iter()
             .map(|part| Settings::of(*part).require("id", self::name))
             .collect::<Result<Vec<_>, _>>()?;
+        // `None` marks a known resource that is not a VIP. The entries are replaced below if the resource has an address.
         self.vips.extend(ids.iter().map(|id| (id.clone(), None)));
 
         let mut addresses = Vec::new();
@@ -145,6 +146,7 @@ pub(crate) fn prefix_length(mask: &str) -> Option<u8> {
 }
 
 fn address(settings: &mut Settings<'_>) -> Result<Address, Fault> {
+    // Consume the attributes that name the agent, so that `finish` does not report them.
     for name in ["class", "provider", "type"] {
         settings.take(name, Some)?;
     }
