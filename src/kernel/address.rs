@@ -174,6 +174,7 @@ impl Addresses {
         let matching = entries.iter().filter(|(entry, _)| entry.interface == index && matches(entry.net));
         let mut removed: Vec<(IpNet, Vec<u8>)> =
             matching.map(|(entry, body)| (entry.net, body.clone())).collect();
+        // Without a listing, the given prefix length is the only one to try.
         if listed.is_err() {
             removed.push((address, rtnetlink::address_body(index, address, FOREVER)));
         }

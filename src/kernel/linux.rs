@@ -158,6 +158,7 @@ impl Linux {
     }
 
     fn write_sysctl(&mut self, sysctl: &Sysctl, value: &Value) -> Result<(), KernelError> {
+        // The other timeouts are 0, which the kernel leaves unchanged.
         let mut timeouts = Timeouts::default();
         let Some(seconds) = sysctl.field_of(&mut timeouts) else {
             return self.sysctls.write(sysctl, value).map(drop).map_err(KernelError::new);
@@ -166,6 +167,7 @@ impl Linux {
         self.table.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
     }
 
+    /// Adds refusals to `failures`. An error means that the state of the IPVS table is unknown.
     fn make_change(&mut self, change: &KernelChange, failures: &mut Vec<Failure>) -> Result<(), KernelError> {
         let result = match change {
             KernelChange::Table(ops) => return self.change_table(ops, failures),

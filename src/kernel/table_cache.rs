@@ -175,6 +175,7 @@ impl TableCache {
     ) -> Result<(), KernelError> {
         let pause = (poll.text_time * TEXT_PAUSE_FACTOR).min(MAX_TEXT_PAUSE).max(poll.text_time);
         self.next_poll = Instant::now() + pause;
+        // `None` if `list` has run during the poll, and so has superseded the poll's dump.
         let newer_services = self.read_during_poll.take();
         self.is_valid &= poll.result.is_ok();
         let dump = poll.result?;

@@ -111,6 +111,7 @@ pub(crate) fn remove_routing_entries(
     state: &KernelState,
     is_selected: impl Fn(&RoutingEntry) -> bool,
 ) -> io::Result<()> {
+    // The reverse order removes the rules first, so that no rule selects an incomplete table.
     list(state)?.iter().rev().filter(|entry| is_selected(entry)).try_for_each(|entry| remove(entry, state))
 }
 

@@ -122,6 +122,7 @@ async fn confirm(
 async fn until_counts_agree(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<()> {
     loop {
         if context.surplus(vips) == Tally::default() {
+            // The cached counters can be outdated, so a new reading must agree too.
             let lacking = context.counters.read().await?.lacks(&context.own_connections(vips));
             if lacking.all == 0 && context.surplus(vips) == Tally::default() {
                 return Ok(());
@@ -137,6 +138,7 @@ async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyho
     let read_sizes: Vec<usize> = connection_table::passes().collect();
     let mut follows_clean_pass = false;
     for read_size in read_sizes.into_iter().cycle().take(MAX_PASSES) {
+        // `Feed::doubt` marks this receiver as changed if the mirror misses records during the pass.
         let losses = context.feed.subscribe();
         let pass = listing::pass(context, vips, read_size, Purpose::Confirm).await?;
         if pass.needs_another || losses.has_changed()? {

@@ -99,15 +99,15 @@ async fn add_latest(
         })
     };
 
+    // Each packet restarts the timer of its IPVS connection, so a longer remaining lifetime means a later packet.
     // If not all connections fit, a first pass finds the remaining lifetime that a connection needs to get an entry.
     let mut shortest = 0;
     if context.feed.mirror().tally(|group| vip_filter.contains(group)).all > *room {
-        let mut lifetimes = BTreeMap::new();
+        let mut lifetimes: BTreeMap<u32, u64> = BTreeMap::new();
         let mut count = |entry: Entry<'_>| {
             let fields = entry.fields();
-            let connections = lifetimes.entry(fields.timeout).or_default();
             if tracked.flow(&fields).is_some() {
-                *connections += 1;
+                *lifetimes.entry(fields.timeout).or_default() += 1;
             }
         };
         let mut cursor = new_cursor();

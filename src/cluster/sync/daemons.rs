@@ -125,6 +125,7 @@ impl Daemons {
                     return Err(Error::Foreign(role, present.interface.clone()));
                 }
                 let has_length = |length| present.max_length == Some(length);
+                // A daemon that has outlived its interface is still bound to the old one, and needs a restart.
                 if had_interface && present.sync_id == SYNC_ID && wanted.max_length.is_none_or(has_length) {
                     continue;
                 }

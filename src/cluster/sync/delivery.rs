@@ -76,6 +76,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
         if own_servers.withhold(context, &inputs, &target) {
             continue;
         }
+        // Only an active record replaces a kernel entry that has another realserver. The second record then sets the true flags.
         if is_rescheduled && (fields.is_open() || fields.is_half_open()) {
             messages.push(&fields.into_active());
         }

@@ -135,6 +135,7 @@ fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: Boo
     }
 
     context.broadcast(own_records, Update::Records);
+    // This follows the broadcast, because the end of a flush promises that the records are in the queues of all peers.
     if let Some(port) = flushed_port {
         context.flushed.send_replace(port);
     }

@@ -45,6 +45,7 @@ pub(super) async fn run_all(context: Arc<Context>, live: LiveSettings) -> anyhow
 async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::Result<()> {
     let mut first_link = 0;
     let is_new = !context.settings.peers.iter().any(|configured| configured.is_same(&peer));
+    // `Some` only for a peer that has joined a running synchronisation, until the first connection to it succeeds.
     let mut joined_at = is_new.then(Instant::now);
     loop {
         let mut inventory = Inventory::default();

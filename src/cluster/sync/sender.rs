@@ -276,6 +276,7 @@ impl Sender<'_> {
 
     fn on_synced(&mut self, synced: u64, now: Instant) {
         let Some(Reported { total, mirrored, untranslated }) = self.totals.pop_front() else { return };
+        // The peer omits `Active` if that count equals `Synced`, or if the format level lacks the message.
         let synced_active = self.synced_active.take().unwrap_or(synced);
         let synced_local = std::mem::take(&mut self.synced_local);
         let translated =
@@ -398,6 +399,7 @@ impl Sender<'_> {
         let total = self.context.total(&vips).all;
         let untranslated = self.context.untranslated(&vips);
         let mirrored = self.context.count(&vips).saturating_sub(untranslated);
+        // The peer counts when it gets `Owned`, so it first needs all updates that these counts include.
         self.send_updates().await?;
         self.totals.push_back(Reported {
             total,

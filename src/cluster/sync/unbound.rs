@@ -28,6 +28,7 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
             if !context.owned().is_empty() {
                 context.flush().await?;
             }
+            // `BootTime::MAX` selects all copies, however recent their last record is.
             delivery::restore(&context, &returned, BootTime::MAX).await?;
         }
         inputs.changed().await?;

@@ -139,7 +139,7 @@ impl Attachments {
         }
         self.attached.insert(interface, Attachment::Tc(hooks));
         self.outdated.remove(&interface);
-        self.find_bypass(interface, hooks);
+        self.update_bypass(interface, hooks);
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Attachments {
         for (interface, attachment) in std::mem::take(&mut self.attached) {
             let condition = match &attachment {
                 Attachment::Tc(hooks) => {
-                    self.find_bypass(interface, hooks);
+                    self.update_bypass(interface, hooks);
                     self.condition_of_tc(interface, hooks)
                 }
                 Attachment::Tcx(links) => self.condition_of_tcx(interface, links),
@@ -212,6 +212,7 @@ impl Attachments {
             let programs = tcx::programs(interface, link.hook).unwrap_or_default();
             match programs.iter().position(|id| *id == link.program) {
                 None => return Condition::Removed,
+                // Another program runs before lvsd's program.
                 Some(1..) => return Condition::Outdated,
                 Some(0) => {}
             }
@@ -219,7 +220,7 @@ impl Attachments {
         if self.wants_tcx(interface) { Condition::Intact } else { Condition::Outdated }
     }
 
-    fn find_bypass(&mut self, interface: u32, hooks: &[Hook]) {
+    fn update_bypass(&mut self, interface: u32, hooks: &[Hook]) {
         let bypass = hooks.iter().find_map(|&hook| {
             if !tcx::has_foreign_program(interface, hook) {
                 return self.tc.predecessor(interface, hook);

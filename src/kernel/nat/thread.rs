@@ -146,6 +146,7 @@ impl<'a, T: Table> Worker<'a, T> {
 
     /// Installs NAT rules or deletes stale conntrack entries, if either is due. Returns whether the thread should exit.
     fn update(&mut self) -> bool {
+        // The read clears the wake-up, so that the next `wait` can block.
         let _ = self.shared.wake.read();
         match self.table.take_change() {
             Ok(TableChange::None) => {}
@@ -205,6 +206,7 @@ impl<'a, T: Table> Worker<'a, T> {
                 }
             }
         }
+        // A stopping thread runs once more if it still has to search for stale conntrack entries.
         is_stopping && !self.check_flows
     }
 

@@ -67,7 +67,7 @@ impl Sender<'_> {
             handovers.extend(batch);
 
             let context = self.context;
-            let needs_dump = self.transfer != Transfer::Continuous;
+            let needs_dump = matches!(self.transfer, Transfer::Dump | Transfer::Both);
             let dumped =
                 async { if needs_dump { dump::list(context, &batch_vips).await } else { Vec::new() } };
             let (flushed, mut flows) = tokio::join!(context.flush(), dumped);
@@ -75,10 +75,12 @@ impl Sender<'_> {
             closed.extend(flows.extract_if(.., |flow| flow.is_closed));
             self.send_dump(&flows, &batch_vips).await?;
             self.moves.transferred.add(&flows);
+            // Without closed flows, nothing slow follows, so the loop ends and leaves further handovers to the next call.
             next = if closed.is_empty() { None } else { requests.try_recv().ok() };
         }
 
-        if self.transfer != Transfer::Dump {
+        if matches!(self.transfer, Transfer::Continuous | Transfer::Both) {
+            // Each flush only queues updates. Those so far are sent before the flush of FTP, which can wait for a listing of conntrack.
             owner::flush(self.context, syn_log);
             self.send_updates().await?;
             ftp::flush(self.context).await;
@@ -98,6 +100,7 @@ impl Sender<'_> {
 
         self.moves.unsent.extend(&vips);
         self.moves.handed_over.extend(&vips);
+        // A running inventory begins again after the search, and then includes these VIPs.
         self.moves.inventory = None;
         self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
         let former_owner = FormerOwner { vips, is_flushed, syn_log };

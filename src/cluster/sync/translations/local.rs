@@ -126,6 +126,7 @@ pub(super) async fn end_connections(
         if key.is_tcp() {
             let refused = Fields { flags: LOCAL_AND_INACTIVE, state: CLOSE, timeout: CLOSE_TIMEOUT, ..key };
             context.feed.mirror().insert(&refused, now, now);
+            // Only an active record replaces the inherited entry. The second record then makes the new entry inactive.
             messages.push(&refused.into_active());
             messages.push(&refused);
             clients.extend(Established::of(&key));

@@ -45,6 +45,7 @@ pub(in crate::cluster::sync) fn on_record(
     let due = if fields.is_udp() { not_before } else { not_before + MIN_AGE };
     let mut queue = translations.queue();
     let is_earliest = queue.next_due().is_none_or(|next| due < next);
+    // `Present` and `Missing` mean that this connection was handled before, so its record is only an update.
     let will_be_copied = if matches!(translation, Translation::Present | Translation::Missing) {
         queue.push_update(flow_key(fields), due)
     } else {

@@ -155,6 +155,7 @@ pub(in crate::cluster::sync) async fn receive(
     let room = room();
     install(context, &copies, Existing::Replace, room);
     install(context, &late, Existing::Keep, usize::MAX);
+    // A room of 0 creates no entry, so a used flow counts as present only if the kernel already has its translation.
     install(context, &used, Existing::Keep, 0);
     closed.truncate(room.saturating_sub(copies.len()));
     // Without its reservation, a port delays at most one handshake.
@@ -219,14 +220,15 @@ pub(in crate::cluster::sync) async fn verify(context: Arc<Context>) -> anyhow::R
         if pause >= last_duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
             let start = Instant::now();
             local::remove_ended(&context).await;
-            present = count_present(&context).await;
+            present = verify_copies(&context).await;
             last_end = Instant::now();
             last_duration = last_end - start;
         }
     }
 }
 
-async fn count_present(context: &Context) -> u32 {
+/// Marks the TCP copies that conntrack has lost as `Missing`. Returns the number of copies that it still has.
+async fn verify_copies(context: &Context) -> u32 {
     let served = served(context);
     let mut cursor = context.feed.mirror().cursor(|group| {
         group.is_connection && group.protocol == Some(Protocol::Tcp) && !served.contains_key(&group.address)
