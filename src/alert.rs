@@ -138,7 +138,8 @@ impl Alerts {
             return;
         }
 
-        if self.next_check.is_none() {
+        let was_disabled = self.next_check.is_none();
+        if was_disabled {
             self.next_check = Some(Instant::now() + CHECK_INTERVAL);
             self.event_filter.skip(&self.events);
         }
@@ -250,7 +251,7 @@ impl Alerts {
         }
     }
 
-    /// Returns the notifications that this director has to send.
+    /// Advances the state of alerts and incidents, saves the incidents, and returns the notifications that this director has to send.
     fn due(
         &mut self,
         now: &Moment,
@@ -298,7 +299,7 @@ impl Alerts {
         downtimes
     }
 
-    /// Returns the due notifications about the health of services.
+    /// Returns the due notifications about the health of services, and counts them as sent.
     fn outage_deliveries(&mut self, now: &Moment, samples: &[ServiceSample]) -> Vec<Delivery> {
         let is_start = !self.is_started;
         self.is_started = true;
@@ -336,7 +337,7 @@ impl Alerts {
         deliveries
     }
 
-    /// Returns the notifications about new events.
+    /// Consumes the events since the last call, and returns the notifications about them.
     fn event_deliveries(&mut self, now: &Moment) -> Vec<Delivery> {
         let events = self.event_filter.select(&self.events, now.instant);
         let mut deliveries = Vec::new();

@@ -50,13 +50,14 @@ impl EventFilter {
         let mut new_events = Vec::new();
         for event in events.since(self.last_id) {
             self.last_id = event.id;
-            let is_news = self.is_selected(&event, now);
+            let is_news = self.note_event(&event, now);
             new_events.push(NewEvent { event, is_news });
         }
         new_events
     }
 
-    fn is_selected(&mut self, Event { kind, object, what, .. }: &Event, now: Instant) -> bool {
+    /// Records the start or the end of a problem, and the time of a repetitive event. Returns whether the event deserves a notification.
+    fn note_event(&mut self, Event { kind, object, what, .. }: &Event, now: Instant) -> bool {
         if let Some(problem) = ended_problem(*kind) {
             // The next start of this problem is no repetition.
             self.selected

@@ -131,7 +131,7 @@ impl OpenIncidents {
                     self.close(entry, now.instant);
                     continue;
                 }
-                Problem::Continues => due.extend(entry.repetition(now.instant)),
+                Problem::Continues => due.extend(entry.take_repetition(now.instant)),
                 Problem::Unknown => {}
             }
             self.open.insert((recipient, incident), entry);
@@ -172,6 +172,7 @@ impl OpenIncidents {
         if !is_end(&delivery.message) {
             self.has_unsaved_changes |= former.is_none();
             let is_reported = former.is_some_and(|entry| entry.is_reported);
+            // `None` selects the present origin. An incident under a former name must still be resolved.
             self.closing.remove(&(key.clone(), None));
             self.open.insert(
                 key,
@@ -261,7 +262,7 @@ impl Entry {
         Some(Delivery { alert, message })
     }
 
-    fn repetition(&mut self, now: Instant) -> Option<Delivery> {
+    fn take_repetition(&mut self, now: Instant) -> Option<Delivery> {
         if !self.delivery.alert.action.needs_repetition() || now < self.updated_at + REPETITION_INTERVAL {
             return None;
         }

@@ -63,6 +63,7 @@ impl AlertState {
         if self.outage != Some(outage.number) {
             self.outage = Some(outage.number);
             self.sent = 0;
+            // Without a comparison, the pause after the last message continues into the next outage.
             if alert.compare != Compare::Nothing {
                 self.last_sent = None;
             }
@@ -103,7 +104,8 @@ impl AlertState {
             };
             let elapsed = now.instant.saturating_duration_since(*sent_at);
             let left = alert.every.map(|every| every.saturating_sub(elapsed));
-            if is_same && left != Some(Duration::ZERO) {
+            let is_repetition_due = left == Some(Duration::ZERO);
+            if is_same && !is_repetition_due {
                 return Some(Suppressed::Sent(left));
             }
         }

@@ -165,7 +165,8 @@ fn has_valid_names(message: &Message) -> bool {
         (1..=MAX_NAME).contains(&text.len()) && text.chars().all(is_valid)
     };
     let is_event = matches!(occasion, Occasion::Event(_));
-    if *services == 1 {
+    let names_one_service = *services == 1;
+    if names_one_service {
         let names = realservers.iter().chain(failing.iter().map(|realserver| &realserver.name));
         return !is_event && names.chain([service, group]).all(|name| is_name(name, ""));
     }

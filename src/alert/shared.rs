@@ -267,6 +267,7 @@ impl SharedMessages {
         if sender.id == directors.me || sends_duplicate {
             Step::Send
         } else if now.saturating_duration_since(sender.chosen_at) > 2 * directors.deadtime + CHECK_INTERVAL {
+            // If the sender had died before sending, this director would have noticed that by now.
             Step::Forget
         } else {
             Step::Wait(Some(sender))
@@ -340,6 +341,7 @@ impl SharedMessages {
                 && self.reported.contains(&Incident::of(message));
             Waiting { delivery, sender: None, follows_own_report }
         };
+        // Several alerts can end the same incident, so it leaves `reported` only after all messages were compared with it.
         let new: Vec<_> = new.map(admit).collect();
         for ended in
             new.iter().filter(|waiting| waiting.follows_own_report && !waiting.delivery.message.is_repetition)

@@ -41,6 +41,7 @@ impl Capacity {
         for realserver in service.realservers_of(id) {
             let member = health.realserver(&service.name, &realserver.name);
             let weight = match member.map(|member| member.entry) {
+                // A service without a decision uses all its realservers as configured.
                 None => realserver.destination.weight.get(),
                 Some(TableEntry::Serving { weight }) => weight,
                 Some(_) => 0,

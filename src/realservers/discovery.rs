@@ -75,6 +75,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
         });
         (source.clone(), lookup)
     };
+    // Collecting starts all lookups before the wait for the first one.
     let pending: Vec<_> = sources.into_iter().map(start).collect();
     let unanswered = || Err(Error::Failed(format!("no answer in {timeout:?}")));
     pending.into_iter().map(|(source, lookup)| (source, lookup.wait().unwrap_or_else(unanswered))).collect()
@@ -185,7 +186,8 @@ fn follow(
                 return;
             }
         }
-        if ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
+        let is_stopped = ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout);
+        if is_stopped {
             return;
         }
     }

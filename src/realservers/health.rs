@@ -481,7 +481,7 @@ impl HealthTracker {
         let mut members = Vec::with_capacity(service.realservers.len());
         let mut failing_open = Vec::new();
         for realserver in &service.realservers {
-            let record = self.record_of(service, realserver, now);
+            let record = self.refresh_record(service, realserver, now);
             if record.is_some_and(|record| record.fails_open) {
                 failing_open.push(&realserver.name);
             }
@@ -534,7 +534,7 @@ impl HealthTracker {
     }
 
     /// A realserver's health record, which is reset to unknown if the realserver is new or has a new address. `None` without checks.
-    fn record_of(
+    fn refresh_record(
         &mut self,
         service: &VirtualService,
         realserver: &Realserver,

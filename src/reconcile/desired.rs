@@ -407,7 +407,8 @@ fn ipvs_sysctls(config: &Config) -> BTreeMap<Sysctl, Value> {
     let Timeouts { tcp, tcp_fin, udp } = config.host.timeouts;
     let timeouts = [(Sysctl::TcpTimeout, tcp), (Sysctl::TcpFinTimeout, tcp_fin), (Sysctl::UdpTimeout, udp)];
     for (sysctl, seconds) in timeouts {
-        if seconds > 0 {
+        let is_configured = seconds > 0;
+        if is_configured {
             sysctls.insert(sysctl, seconds.into());
         }
     }

@@ -194,6 +194,7 @@ impl Reconciler {
 
     /// Ends the drains of deleted realservers that are dead. A realserver that only refuses new connections may be finishing its open
     /// ones, and drains until it has none.
+    /// The flag of each destination in `dead` says whether it only refuses new connections.
     pub fn end_drains(&mut self, dead: impl Iterator<Item = ((ServiceId, Endpoint), bool)>) {
         let now = BootTime::now();
         let drain_end = |id, endpoint| self.state.services.get(&id)?.draining.get(&endpoint).copied();

@@ -72,6 +72,8 @@ pub(super) fn wanted<'a>(
     configured_checks.chain(advisory_checks.flatten())
 }
 
+/// A check for each address of the service that the realserver serves. A firewall mark has no address or port, and a service at port 0
+/// has no port. They get a check only if the monitor names what they lack.
 fn through_each_vip<'a>(
     service: &'a VirtualService,
     realserver: &'a Realserver,
@@ -370,7 +372,8 @@ pub fn path_monitors(
             continue;
         }
 
-        let port = if check.destination().port() == 0 { Some(check.vip.port()) } else { None };
+        let keeps_vip_port = check.destination().port() == 0;
+        let port = if keeps_vip_port { Some(check.vip.port()) } else { None };
         let PathCheck { service, realserver, monitor, vip } = check;
         let path = Some(Box::new(Path { vip, realserver: realserver.endpoint.into(), slot }));
         let origin = Origin { address: source, path, ..monitor.origin };

@@ -272,6 +272,7 @@ impl RoutedVips {
         self.update(now, |name| {
             let inputs = inputs(name);
             let can_leave = all || inputs.elsewhere.is_some_and(|serving| serving > 0);
+            // `standby` withdraws the route. Otherwise, the missing count keeps the route as it is.
             RouteInputs { serving: None, standby: can_leave || inputs.standby, ..inputs }
         })
     }

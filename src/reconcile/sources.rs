@@ -51,8 +51,9 @@ pub fn plan_rules(
         if source.translated_until.is_some_and(|deadline| deadline <= now) {
             source.translated_until = None;
         }
-        let is_changing = source.translated_until.is_some() && desired.services.contains_key(&source.id);
-        if is_changing || is_draining(&source.id) {
+        let drains_translated =
+            source.translated_until.is_some() && desired.services.contains_key(&source.id);
+        if drains_translated || is_draining(&source.id) {
             draining.push(source);
         }
     }

@@ -114,7 +114,7 @@ impl Reconciler {
         }
         let start = Instant::now();
         let texts: BTreeSet<_> = wanted.keys().map(ToString::to_string).collect();
-        // The state file gets the new entries before the kernel does.
+        // Own the new entries before the kernel gets them. The state file's copy on tmpfs has them at once, the disk only later.
         self.own_routes(&*self.state.vip_routes | &texts);
 
         let mut failures = Vec::new();
@@ -154,6 +154,7 @@ impl Reconciler {
         failures: &mut Vec<(Object, String)>,
     ) {
         let is_outdated = |entry: &RoutingEntry| !wanted.contains_key(entry) && self.state.owns_route(entry);
+        // The reverse order removes rules before the routes of the tables that they select.
         let outdated: Vec<_> = present.iter().rev().filter(|entry| is_outdated(entry)).cloned().collect();
 
         // The kernel lists an IPv6 route to which another program has added a next hop as a multipath route. So a route that is no longer

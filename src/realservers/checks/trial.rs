@@ -110,7 +110,8 @@ impl Trial {
         let mut tried: Vec<Tried> = Vec::new();
         for (key, probes) in &self.targets {
             let verdicts = probes.iter().map(|probe| judge(probe, outcomes.get(&probe.id())));
-            let Some((verdict, detail)) = verdicts.max() else { continue };
+            let worst = verdicts.max();
+            let Some((verdict, detail)) = worst else { continue };
             let mut result = TrialResult { realserver: None, verdict, detail };
             let mut realservers = None;
             let object;
@@ -217,6 +218,7 @@ impl fmt::Display for Tried {
             };
             let mut causes = Vec::new();
             for (detail, names) in names_by_cause {
+                // A ping host or a monitor of this director has no realservers, and so no names to list.
                 let applies_to_all = names.len() == self.realservers.unwrap_or(0);
                 if applies_to_all {
                     causes.push(detail.to_owned());

@@ -62,6 +62,7 @@ async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> Result<Answer, Error>
         if matches!(answer.header().rcode(), Rcode::NOERROR | Rcode::NXDOMAIN) {
             return Ok(answer);
         }
+        // If no later name server does better, the caller reports this answer's error code.
         result = Ok(answer);
     }
     result

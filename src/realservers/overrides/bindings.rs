@@ -69,6 +69,7 @@ pub fn bind(overrides: &Overrides, config: &Config, before: &[Binding]) -> Vec<B
         index.services(binding).first().is_some_and(|service| service.is_discovered)
             && !index.endpoints.contains_key(&(&binding.service, &binding.realserver))
     };
+    // The cluster's document stores a carried override without its former names.
     let is_needed = |binding: &&Binding| {
         needed.contains(&binding.command)
             || needed.contains(&Override { former_names: Vec::new(), ..binding.command.clone() })

@@ -77,6 +77,7 @@ impl Failure {
     }
 
     /// Takes the answers of all directors that are alive. `recheck` returns whether a check of this director has passed since a given time.
+    /// An answer is `None` if that director has not acknowledged the request. `recheck` returns `None` while it has no result.
     pub(super) fn update_answers(
         &mut self,
         now: Instant,

@@ -26,6 +26,7 @@ struct RecheckRequest {
 
 impl RecheckRequests {
     /// Whether a recheck that began at or after `since` has passed. Requests one if there is none, or if its result is not `expected`.
+    /// Returns `None` while no such recheck has a result.
     pub(super) fn result(
         &mut self,
         now: Instant,

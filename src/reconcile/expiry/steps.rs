@@ -148,6 +148,7 @@ impl Reconciler {
         self.continue_expiry(now)
     }
 
+    /// Follows up on the flush, the search and the resets that have ended. Returns whether the start of a flush has read the kernel.
     fn continue_expiry(&mut self, now: Instant) -> bool {
         if let Some(flush) = self.expiry.flush.take_if(|flush| flush.end <= now) {
             let observed = Arc::clone(&self.observed);
