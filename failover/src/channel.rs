@@ -240,9 +240,9 @@ impl Channel {
             }
             Body::Message(_) => {
                 self.rejections.count(Rejection::Stale);
-                peer.may_respond(link, session, now)
+                peer.claim_response(link, session, now)
             }
-            Body::Hello(Hello::Request) => peer.may_respond(link, session, now),
+            Body::Hello(Hello::Request) => peer.claim_response(link, session, now),
             Body::Hello(Hello::Response { echo, token }) if echo == self.session => {
                 peer.accept_token(session, token, sequence, is_other_boot, now);
                 false
@@ -269,7 +269,7 @@ impl Channel {
             }
         }
         let is_duplicate = self.boots.refuse(now, origin);
-        if !is_duplicate || !peer.may_respond(link, session, now) {
+        if !is_duplicate || !peer.claim_response(link, session, now) {
             return Err(Rejection::OtherBoot);
         }
 

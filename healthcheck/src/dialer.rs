@@ -86,6 +86,7 @@ fn dial(
         });
     };
 
+    // A check through the VIP needs a source port of its slot. Some of these ports may be in use.
     let mut result = Err(io::ErrorKind::AddrInUse.into());
     let [random_byte, ..] = random().to_le_bytes();
     for port in slot.ports(u16::from(random_byte)) {

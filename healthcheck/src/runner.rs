@@ -337,6 +337,7 @@ where
                         yield_now().await;
                     }
                 }
+                // A check that begins to wait leaves `in_flight`, which makes room for another check.
                 Ok(()) = waiting.changed(), if is_at_limit => {}
             }
         }

@@ -143,6 +143,7 @@ impl<'a> Record<'a> {
             && flags & ONE_PACKET == 0
     }
 
+    /// Both `None` and `Some(false)` mean that the options are invalid.
     fn has_valid_options(self) -> Option<bool> {
         let mut rest = self.0.get(FIXED + 3 * self.address_size()..)?;
         let mut seen = [false; OPTIONS.len()];
@@ -349,6 +350,7 @@ impl ConnectionEntry<'_> {
         if self.source.port() == 0 {
             // With client port 0, an entry that is not a template matches every client port or none. The listing does not tell which.
             let state = number(&TEMPLATE_STATES)?;
+            // The listing shows the template of a service with a firewall mark as protocol `IP`.
             if self.kind == "IP" {
                 return Some((ANY_PROTOCOL, TEMPLATE, state));
             }

@@ -83,6 +83,7 @@ impl Node {
     }
 }
 
+/// The boot of a message's sender. `None` if the sender runs a release without boot ids.
 fn boot(origin: Origin) -> Option<BootId> {
     (format_level(origin.sequence) >= LEVEL).then(|| BootId::of_session(origin.session))
 }

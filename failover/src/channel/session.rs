@@ -162,7 +162,7 @@ impl PeerSessions {
     }
 
     /// Rate-limits hello responses: returns whether `session` may get a response on `link` now, and if so records the time.
-    pub(super) fn may_respond(&mut self, link: LinkId, session: u64, now: BootTime) -> bool {
+    pub(super) fn claim_response(&mut self, link: LinkId, session: u64, now: BootTime) -> bool {
         let slots = self.link(link).into_iter().flat_map(|link| &mut link.responses);
         let its_own_or_oldest = slots.min_by_key(|slot| (slot.session != session, slot.at));
         let Some(slot) = its_own_or_oldest else { return false };

@@ -83,6 +83,7 @@ impl GracePeriods {
     }
 }
 
+/// The restart or reload of a VIP's present or former owner for which the DC may have to wait, if any.
 fn awaited(
     vip: &Vip,
     reports: &[NodeReport<'_>],

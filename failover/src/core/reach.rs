@@ -105,7 +105,8 @@ impl Reach {
             }
             let count = node.earlier.len();
             node.earlier.retain(|_, until| *until + dampen(env) > env.now);
-            if is_changed || node.earlier.len() < count {
+            let has_expired_samples = node.earlier.len() < count;
+            if is_changed || has_expired_samples {
                 let merged = |choice: &Choice| {
                     node.earlier.keys().fold(node.latest.clone(), |all, sample| all.merge(sample, choice))
                 };

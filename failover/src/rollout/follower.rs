@@ -360,6 +360,7 @@ impl Follower {
 
         // A file that most directors have reloaded becomes a version.
         if let Some(checksum) = self.reloaded {
+            // `others` does not include this director, which has reloaded the file too.
             let reloads = 1 + with_same_revision().filter(|other| other.reloaded == Some(checksum)).count();
             if reloads > directors / 2 {
                 return Some(Revision::change(base, checksum, author));

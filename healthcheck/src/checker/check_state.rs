@@ -211,6 +211,7 @@ impl<K> CheckState<K> {
         passed
     }
 
+    /// Whether an agent is silent, but has missed fewer than `fall` answers in a row.
     fn may_answer_again(&self) -> bool {
         (1..self.monitor.pace.fall.get()).contains(&self.silences)
     }
@@ -239,6 +240,7 @@ impl<K> CheckState<K> {
 pub(super) fn last_check<'a, K: 'a>(
     checks: impl DoubleEndedIterator<Item = &'a CheckState<K>>,
 ) -> Option<LastCheck> {
+    // `max_by_key` returns the last of equal elements, so the reversal lets the first check win.
     let results = checks.rev().filter_map(|check| Some((check, check.last_check()?)));
     let best = results.max_by_key(|(check, result)| {
         let is_down = check.health() == Health::Down;

@@ -192,6 +192,7 @@ impl Body {
         const LINE_END: &[u8] = b"\r\n";
         Ok(match *self {
             Self::Sized(0) => BodyPart::End,
+            // The data of the chunk is complete, and only its CRLF remains.
             Self::InChunk(0) if bytes.starts_with(LINE_END) => {
                 *self = Self::Chunks;
                 BodyPart::Data { data: &[], length: LINE_END.len() }
