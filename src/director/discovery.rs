@@ -113,6 +113,7 @@ impl Lookups {
     }
 
     /// Notes why the latest lookup of a DNS name or realserver file is not used, with the realservers if a reload accepts them.
+    /// `None` ends an earlier rejection.
     pub(super) fn set_rejection(&mut self, source: Source, rejection: Option<(String, Option<Vec<Server>>)>) {
         let Some((why, servers)) = rejection else {
             self.rejected.remove(&source);

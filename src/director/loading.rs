@@ -165,8 +165,10 @@ impl ConfigLoader {
         loop {
             match self.running.join_next().await {
                 Some(Ok(step)) => return step,
+                // The task of the running job has panicked.
                 Some(Err(_)) => self.start_next_job(active),
                 None => {
+                    // No job is running.
                     let lookup = self.lookups.next().await;
                     self.on_lookup(active, lookup);
                 }

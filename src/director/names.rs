@@ -29,6 +29,7 @@ pub(super) fn stored_name(
     match matches[..] {
         [] => Ok((service, word)),
         [(service, name)] => Ok((Some(service.to_owned()), name.to_owned())),
+        // One override without a service suffices if its name selects exactly these realservers.
         [(_, name), ..] if service.is_none() && selected(None, name) == matches => {
             Ok((None, name.to_owned()))
         }

@@ -240,6 +240,7 @@ impl Director {
                 Ok(member.run_command(member.set_standby(node, standby)?, token))
             });
         }
+        // The event of `set_standby` does not name the token of a command from the status page.
         if token.is_some()
             && let Ok(what) = self.standby_effect(standby)
         {

@@ -131,6 +131,7 @@ impl Director {
         self.watchdog.end(Component::Cluster);
     }
 
+    /// Records an event for each change, and updates the kernel. Without a `reason`, each event names the inputs of its decision.
     fn apply_routes(&mut self, changes: &[Change], reason: Option<&str>) {
         for Change { vip, advertised, inputs } in changes {
             let kind = if *advertised { Kind::VipAdvertised } else { Kind::VipWithdrawn };

@@ -102,6 +102,7 @@ impl StatusPublisher {
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
+        // Snapshot 0 is the empty status before the first build. The age is negative if the clock was set back.
         let is_fresh = last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE;
 
         let published_digest = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
@@ -132,7 +133,7 @@ struct Readings {
 impl Director {
     /// Schedules a new status for the other directors if the problems may have changed.
     pub(super) fn schedule_status(&mut self) {
-        let Some(member) = self.cluster.as_mut().filter(|it| !it.handle.witness) else { return };
+        let Some(member) = self.cluster.as_mut().filter(|member| !member.handle.witness) else { return };
         let causes =
             Causes { last_event: self.events.last_id(), rollout_changed_at: self.loader.rollout_changed_at };
         let has_cluster_changed = member.status_changes.borrow_and_update().has_changed();

@@ -158,6 +158,7 @@ impl Director {
     }
 }
 
+/// Adds the latest result of one monitor to `usage`, which keeps the age of the oldest passed check.
 fn add_check(usage: &mut DestinationUsage, last_check: Option<&LastCheck>) {
     match last_check {
         None => usage.not_ready = Some("it has not been checked yet".to_owned()),

@@ -82,7 +82,7 @@ impl Admission {
         }
     }
 
-    /// Answers one request. A step that has begun continues if the connection ends.
+    /// Answers one request. A step that has begun continues if the connection ends. `None` if no complete answer was sent.
     async fn converse(self: Arc<Self>, stream: TcpStream, from: IpAddr) -> Option<()> {
         let (_, trust) = self.cluster().ok()?;
         let (mut stream, key) = timeout(TIMEOUT, JoinStream::accept(stream, &trust)).await.ok()??;

@@ -61,6 +61,7 @@ impl<'a> Members<'a> {
             Some(checksum) if context.heard_directors().is_empty() => {
                 Some(revision.unwrap_or_else(|| Revision { checksum, ..Revision::default() }))
             }
+            // The other directors have not agreed on the reloaded file.
             Some(_) => None,
         };
         let revision = revision.with_context(|| {

@@ -248,6 +248,7 @@ impl<'a> Proposal<'a> {
         Ok(())
     }
 
+    /// Also succeeds if it is uncertain whether the cluster has committed the revision.
     async fn commit(&self) -> anyhow::Result<Revision> {
         let context = self.context;
         let revision = self.revision();

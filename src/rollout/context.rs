@@ -215,6 +215,7 @@ impl RolloutContext {
             });
             edit.await?;
             if !is_first.into_inner() {
+                // Learn the revision that was first.
                 self.read_document();
                 return Ok(Commit::Conflict);
             }
@@ -240,6 +241,7 @@ impl RolloutContext {
     }
 
     /// Tells other nodes this node's revision, and returns their progress. A director's later revision is committed, and is learned.
+    /// The result has the order of `others`, with `None` for a failed call.
     pub(super) async fn exchange(&self, others: &[OtherNode]) -> Vec<Option<Progress>> {
         let message = &Message::Exchange(self.state.revision().map(Box::new));
         let answers = others.iter().map(|other| async move {

@@ -139,11 +139,8 @@ impl History {
                 own.shared = false;
             }
             // A reload that has become a version needs only one entry.
-            if self
-                .versions
-                .first()
-                .is_some_and(|version| version.number.is_none() && version.checksum == new.checksum)
-            {
+            let is_same_file = |entry: &Version| entry.number.is_none() && entry.checksum == new.checksum;
+            if self.versions.first().is_some_and(is_same_file) {
                 self.versions.remove(0);
             }
         }
@@ -167,6 +164,7 @@ impl History {
                 Some(own) => own.number = None,
                 None => {}
             }
+            // The newest version is the first, so the entry belongs after the last one with a higher number.
             let newer = self.versions.iter().rposition(|version| version.number > new.number);
             self.versions.insert(newer.map_or(0, |index| index + 1), new);
         }

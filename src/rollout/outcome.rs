@@ -157,6 +157,7 @@ async fn ask_for_stages(context: &RolloutContext, plans: &[NodePlan]) -> Vec<Nod
     let current = context.state.revision().unwrap_or_default();
     let stage_of = |answer: Option<Progress>| match answer {
         Some(progress) if progress.revision.as_ref() == Some(&current) => progress.stage,
+        // The node has not answered, or has another revision.
         _ => Stage::Switching,
     };
     let own_stage = stage_of(Some(context.state.progress()));

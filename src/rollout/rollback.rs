@@ -88,6 +88,7 @@ impl Rollout {
         Ok(Adapted { text, note: "\nthe tie_break of the join stays as the present voters need it" })
     }
 
+    /// The file of the version `name`. Without a name, the file from before the last change.
     async fn earlier_file(&self, name: Option<&str>) -> anyhow::Result<Checksum> {
         const REMEDY: &str = "name a version that `lvsd history` lists";
         if let Some(name) = name {

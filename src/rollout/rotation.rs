@@ -33,6 +33,7 @@ pub(crate) async fn rotate(context: &RolloutContext) -> anyhow::Result<String> {
     );
 
     let names = names_of(context);
+    // Without a step, each node only tells the numbers of its keys, and tests that it can write their file.
     let used_numbers = on_each(context, &names, None).await.context("nothing was changed")?;
     let rotation = Rotation::new(&used_numbers, random()?);
     let rotation = rotation
@@ -76,6 +77,7 @@ where
     Ok(())
 }
 
+/// Waits until this node has copied the connections of its peers with the new keys. `None` means that nothing is left to wait for.
 pub(super) async fn await_copies(context: &RolloutContext) -> anyhow::Result<Option<Unfinished>> {
     let Some(peers) = &context.peers else { return Ok(None) };
     let Some(keys) = peers.calls.keys() else { return Ok(None) };
@@ -104,7 +106,7 @@ fn names_of(context: &RolloutContext) -> BTreeSet<String> {
     context.others().into_iter().map(|other| other.name).chain([context.name.clone()]).collect()
 }
 
-/// Lets one node after the other take a step. Returns the numbers of all keys.
+/// Lets one node after the other take a step. Returns the numbers of all keys. Without a step, no node changes its keys.
 async fn on_each(
     context: &RolloutContext,
     names: &BTreeSet<String>,
@@ -115,6 +117,7 @@ async fn on_each(
         ensure!(names_of(context) == *names, "the members have changed meanwhile");
         let numbers = match context.others().iter().find(|other| other.name == *name) {
             Some(peer) => context.call(peer, &Message::Rotate(step), &[]).await.map(|(numbers, _)| numbers),
+            // The remaining name is this node's own.
             None => take_step(context, step).await,
         };
         used.extend(numbers.with_context(|| name.clone())?);

@@ -117,6 +117,7 @@ impl Maintenance {
     }
 
     /// Replaces the CIB entries that reserve a VIP and its group for one node, unless another command has changed them.
+    /// In `before` and `after`, `None` stands for no reservation.
     async fn replace(
         &mut self,
         before: Option<Reservation>,

@@ -266,7 +266,8 @@ impl ClusterMember {
         let view = &report.view;
         let first_live_director = directors(view).find(|(_, node)| node.state.is_heard());
         let Some((first_id, first_node)) = first_live_director else { return };
-        if Some(first_id) != self.me || !view.quorate {
+        let is_responsible = Some(first_id) == self.me;
+        if !is_responsible || !view.quorate {
             return;
         }
 
@@ -364,6 +365,7 @@ fn has_stored(node: &NodeView, version: Version) -> bool {
     node.document.is_some_and(|document| document.committed && document.id.version >= version)
 }
 
+/// The first peer from which no heartbeat has arrived since this daemon started.
 fn unheard(view: &View, me: Option<NodeId>) -> Option<&NodeView> {
     view.nodes().find(|(id, node)| Some(*id) != me && node.silence.is_none()).map(|(_, node)| node)
 }

@@ -104,6 +104,7 @@ pub(super) async fn change(
 }
 
 /// The directors whose connections are fully synchronised to this node, each with the time since which heartbeats pass both ways.
+/// `None` if this node synchronises connections with no peer.
 fn synced(report: &ClusterReport, sync: &sync::SyncReport) -> Synced {
     if sync.peers.is_empty() {
         return None;

@@ -94,6 +94,7 @@ impl Realservers {
         cause: Cause,
     ) -> Vec<ServiceChange> {
         let mut positions: Vec<_> = services.iter().filter_map(|name| self.positions.get(name)).collect();
+        // Restore the order of the configuration, since the set is sorted by name.
         positions.sort_unstable();
         let services: Vec<_> =
             positions.into_iter().filter_map(|position| config.services.get(*position)).collect();
@@ -209,7 +210,8 @@ fn former_health_clause(change: &HealthChange<Key>, since: Option<Instant>) -> S
         Health::Up => "up",
         Health::Down => "down",
     };
-    if change.from == change.to {
+    let has_replica_failed = change.from == change.to;
+    if has_replica_failed {
         return "; it had another role".to_owned();
     }
     format!("; it was {former_health} for {}", span(since.elapsed().as_secs()))

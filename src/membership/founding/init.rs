@@ -169,6 +169,7 @@ fn source_warnings(before: &Config, after: &Config) -> Vec<String> {
             listed(addresses)
         ))
     };
+    // The set removes the repeated warnings of a service with several IPVS services.
     old.iter().zip(&new).filter_map(warning).collect::<BTreeSet<_>>().into_iter().collect()
 }
 

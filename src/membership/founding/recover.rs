@@ -92,6 +92,7 @@ fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) 
     let may_decide = |other: &&NodeView| {
         // A tie-break and `ignore` give quorum without a majority.
         let shares_quorum = view.quorate && (other.is_voter || view.leader == Some(other.member.slot()));
+        // A count of 0 means that this node lacks the list of voters, which the document of the other node may have.
         let knows_voters =
             view.voters == 0 && other.document.is_some_and(|document| document.id != DocumentId::default());
         has_majority || shares_quorum || knows_voters

@@ -106,6 +106,7 @@ impl Members<'_> {
             }
         })
         .await?;
+        // The edit has changed nothing if another removal was first.
         check_other_removals(&self.peers.report.borrow().view, leaver)?;
 
         let mut report = self.peers.report.clone();
@@ -240,8 +241,9 @@ fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<(
         .map(|node| node.name.as_str())
         .collect();
     let voters = others().filter(|node| node.is_voter).count();
+    let hears_majority = 2 * absent.len() < voters;
     ensure!(
-        absent.is_empty() || 2 * absent.len() < voters,
+        absent.is_empty() || hears_majority,
         "without {name}, no majority of the voters would be heard; start or remove {} first",
         absent.join(", ")
     );

@@ -53,6 +53,7 @@ impl Task {
             if let Ok(Some(checksum)) = read.await {
                 self.on_disk = checksum;
             }
+            // An operator can have reloaded during the wait for the disk.
             self.receive_reloads();
         }
         self.context.state.next_step(now, &self.context.name, self.on_disk)
