@@ -46,7 +46,7 @@ impl Director {
             Step::Saved(loaded, Ok(())) => Ok(*loaded),
             Step::Saved(_, Err(error)) => Err(RequestError::Store(error)),
         };
-        self.finish_job(job, loaded).await;
+        Box::pin(self.finish_job(job, loaded)).await;
         self.reconciler.discard_plan();
         self.loader.start_next_job(&self.config);
     }
