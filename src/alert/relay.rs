@@ -96,7 +96,7 @@ impl Request {
         let is_exact = |recipient: &Recipient| {
             self.identity.as_ref().is_some_and(|sent| pseudonyms.matches(recipient.identity(), sent))
         };
-        // Match mail recipients by address alone, since each director can have a mail server of its own.
+        // The id of a mail recipient is its address. That id suffices, since each director can have a mail server of its own.
         let id_suffices = |recipient: &Recipient| {
             self.identity.is_none() || matches!(recipient.alert.action, Action::Mail(_))
         };

@@ -222,8 +222,8 @@ impl DoctorRun {
         endpoints.collect()
     }
 
-    /// Whether a rule may admit a service by direct routing or tunnel only with `ct state new`. That is assumed of rules that cannot be
-    /// read. All services count, not only the examined services.
+    /// Whether the firewall may drop untracked packets of direct routing or a tunnel, because a rule requires `ct state new`. That is
+    /// assumed of rules that cannot be read. All services count, not only the examined services.
     pub(super) fn drops_untracked(&self, rules: Option<&ForeignRules>) -> bool {
         let mut ports = BTreeSet::new();
         for service in &self.config.services {

@@ -88,6 +88,7 @@ impl Linux {
             observed_sysctls: BTreeSet::new(),
             sysctl_files: None,
             routes_changed: false,
+            // `state` has no local routes yet, so the first observation must read them.
             local_routes_changed: true,
             state: Arc::default(),
             next_routes: Instant::now(),

@@ -371,6 +371,7 @@ impl HealthTracker {
         record.refuses = change.findings.refuses;
         record.recheck = change.findings.recheck;
 
+        // A server that stays down can change between another role and a failure, and then needs the new cause.
         if let Some(has_other_role) = change.findings.has_other_role
             && (has_other_role != record.has_other_role || record.cause.is_none())
         {

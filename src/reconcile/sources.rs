@@ -84,11 +84,12 @@ impl Plan {
         if !self.changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into())) {
             return Vec::new();
         }
-        // The counters of connections can be outdated, so each existing service counts.
+        // Services that look idle are included, since their counters of connections can be outdated.
         let mut names = BTreeSet::new();
         for service in self.state.sources.iter().filter(|service| self.before.table.contains_key(&service.id))
         {
             let ports = PortGroup::of(service.id, &self.state.marks);
+            // The protocols behind the firewall mark of another program are unknown.
             let may_have_udp = ports.is_none_or(|group| group.ports.protocols.contains(&Protocol::Udp));
             if may_have_udp
                 && matches!(service.source, Source::Translated(_))

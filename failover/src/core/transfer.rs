@@ -97,6 +97,7 @@ impl Download {
         if is_first {
             self.text = vec![0; length];
             self.received = vec![false; length.div_ceil(CHUNK_BYTES)];
+            // Chunk 0 was requested when the download began.
             self.next = 1;
         }
 

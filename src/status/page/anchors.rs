@@ -1,4 +1,5 @@
-//! The released anchors of objects for which the overview has no room. Each reveals a link to another page, also without scripts.
+//! Keeps the URL fragments of earlier releases working for objects that do not fit on the overview. Each anchor reveals a link to another
+//! page, also without scripts.
 //!
 //! The limits and the selection are those of the overview of 0.2.0.
 

@@ -369,7 +369,7 @@ impl ServiceReader<'_, '_> {
         let name = self.names.name(section, "add name = \"http\"");
         let protocols = ports::protocols(section);
         // The rules for UDP are the stricter ones, and apply to the whole service.
-        let protocol = match &protocols {
+        let strictest_protocol = match &protocols {
             Ok(protocols) if protocols.contains(&Protocol::Udp) => Ok(Protocol::Udp),
             Ok(_) => Ok(Protocol::Tcp),
             Err(reported) => Err(*reported),
@@ -377,10 +377,10 @@ impl ServiceReader<'_, '_> {
         let addresses = self.addresses.read(section, self.realserver_reader.vips, protocols);
         let first_ids =
             addresses.as_ref().map(|addresses| addresses.first_ids.clone()).map_err(|reported| *reported);
-        let is_routed = first_ids.iter().flatten().any(|id| self.is_routed(*id));
-        let definition = scheduling(section, &first_ids, protocol, is_routed);
+        let is_routed = first_ids.as_ref().is_ok_and(|ids| ids.iter().any(|id| self.is_routed(*id)));
+        let definition = scheduling(section, &first_ids, strictest_protocol, is_routed);
         let scheduler = definition.as_ref().map(|definition| &definition.scheduler);
-        let policy = policy::policy(section, protocol, scheduler, is_routed);
+        let policy = policy::policy(section, strictest_protocol, scheduler, is_routed);
         let depends = self.dependencies.read(section);
         let servers = self.servers(section, &addresses);
         let drain_timeout = section.optional("drain_timeout", value::duration);

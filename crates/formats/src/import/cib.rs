@@ -136,6 +136,7 @@ impl File<'_> {
             draft.notes.add(&group.at, format!("score of {name}"), "left out: there is no such node");
         }
         group.keys.set_unless_default("stickiness", vip.stickiness, &Score::default());
+        // The defaults are those of `[[vip]]` in `lvsd.toml`.
         group.keys.set_unless_default("migration_threshold", vip.migration_threshold, &3);
         group.keys.set_unless_default("failure_timeout", vip.failure_timeout, &Duration::from_secs(600));
         group
