@@ -50,6 +50,7 @@ mod sender;
 mod shortfall;
 mod translations;
 mod unbound;
+mod uncounted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -136,6 +137,8 @@ pub struct Inputs {
     pub kernel: Arc<KernelState>,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: Arc<Destinations>,
+    /// The IPVS destinations that this director has deleted because their checks fail.
+    pub failed: Arc<Destinations>,
     /// The [format level](failover::wire) of the cluster.
     pub format_level: u8,
     /// Whether any of the `sources` is translated. Each record needs this answer, and a search would grow with the services.
@@ -588,9 +591,7 @@ impl Context {
 
     /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.
     fn report_moved(&self, mut moved: Moved) {
-        // The counts omit the connections of removed realservers. If only this director's checks have failed, as after the loss of its
-        // VLAN, those connections continue at the next owner.
-        if moved.total == 0 && expiry::has_removed_realserver(self, moved.vip) {
+        if uncounted::has_connections(self, moved.vip) {
             moved.is_verified = false;
         }
         self.reporter.moved(&self.settings, moved.clone());

@@ -192,6 +192,11 @@ impl Reconciler {
         self.expiry.gone.keys().copied().chain(suspended(&self.expiry.failed))
     }
 
+    /// The IPVS destinations that are deleted because they failed.
+    pub fn failed_destinations(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
+        all_failures(&self.expiry.failed).map(|(destination, _)| destination)
+    }
+
     /// Ends the drains of deleted realservers that are dead. A realserver that only refuses new connections may be finishing its open
     /// ones, and drains until it has none.
     /// The flag of each destination in `dead` says whether it only refuses new connections.

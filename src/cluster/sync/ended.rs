@@ -19,7 +19,7 @@ use crate::kernel::tickle;
 use crate::support::threads;
 
 /// Covers the owner's search (15 s), its flush (30 s), the prompts for a million clients (20 s), and a failover.
-const MEMORY: Duration = Duration::from_secs(120);
+pub(super) const MEMORY: Duration = Duration::from_secs(120);
 /// The pause between two rounds of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const ROUNDS: usize = 3;

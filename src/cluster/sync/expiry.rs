@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use failover::{BootTime, VipId};
+use failover::BootTime;
 use ipvs::{Protocol, ServiceId};
 
 use super::Context;
@@ -30,14 +30,6 @@ pub(super) async fn answer(context: Arc<Context>, request: Request) {
             context.feed.doubt(|address| addresses.contains(&Some(*address)) || addresses.contains(&None));
         }
     }
-}
-
-/// Whether this director has removed a realserver from a service of the VIP. The firewall mark of another program counts for all VIPs.
-pub(super) fn has_removed_realserver(context: &Context, vip: VipId) -> bool {
-    let addresses = context.settings.addresses(&[vip].into());
-    let is_at_vip = |service| address_of(context, service).is_none_or(|address| addresses.contains(&address));
-    let removed = Arc::clone(&context.inputs.borrow().removed);
-    removed.iter().any(|(service, _)| is_at_vip(*service))
 }
 
 fn is_confirmed(context: &Context, service: ServiceId) -> bool {
@@ -84,6 +76,8 @@ async fn forget(context: &Context, destinations: &Destinations) {
     let kernel = Arc::clone(&context.inputs.borrow().kernel);
     let realservers: BTreeSet<_> = destinations.iter().map(|(_, realserver)| realserver.address()).collect();
     let ended_at = BootTime::now();
+    context.feed.uncounted.remember(ended_at, targets(context, destinations));
+
     // A realserver that returns at once has new connections before the cursor is at its end.
     let keeps = |entry: &Entry<'_>| {
         let target = entry.target();

@@ -16,6 +16,7 @@ use super::ended::Ended;
 use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
 use super::own_checks::OwnChecks;
 use super::translations::{self, may_be_translated};
+use super::uncounted::Uncounted;
 use super::{Context, Update, schedule};
 use crate::support::threads;
 
@@ -34,6 +35,7 @@ pub(super) struct Feed {
     /// The addresses of which the mirror is known to have all connections.
     confirmed: watch::Sender<BTreeSet<IpAddr>>,
     pub(super) ended: Ended,
+    pub(super) uncounted: Uncounted,
 }
 
 impl Feed {
@@ -46,6 +48,7 @@ impl Feed {
             own_checks: OwnChecks::default(),
             confirmed: watch::Sender::default(),
             ended: Ended::default(),
+            uncounted: Uncounted::default(),
         })
     }
 
@@ -148,6 +151,7 @@ pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
     loop {
         tokio::time::sleep_until(schedule::next_read()).await;
         feed.ended.expire(BootTime::now());
+        feed.uncounted.expire(BootTime::now());
         if feed.mirror().take_overflow() {
             feed.doubt(|_| true);
         }

@@ -312,7 +312,8 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
         Ok(moves) => {
             for moved in moves {
                 if let Err(SendError(unsent)) = results.send(moved) {
-                    context.report_moved(unsent);
+                    // Only the former owner knows whether its inventory had all connections.
+                    context.report_moved(Moved { is_verified: false, ..unsent });
                 }
             }
         }

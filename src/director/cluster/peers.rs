@@ -99,6 +99,7 @@ impl ClusterMember {
         sync.inputs.send_replace(Inputs {
             kernel: Arc::clone(reconciler.observed()),
             removed: Arc::new(reconciler.removed().collect()),
+            failed: Arc::new(reconciler.failed_destinations().collect()),
             format_level,
             check_sources: reconciler.check_sources(),
             marks: Arc::clone(&reconciler.state().marks),

@@ -15,6 +15,9 @@ const SERVICE: &str = "192.168.71.205:80";
 /// Longer than the detection of a silent network and `dampen` together.
 const SETTLING: Duration = Duration::from_secs(6);
 
+const HTTP: &str = "[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'nat'\nscheduler = 'rr'\n\
+                    realservers = ['192.168.71.220']\nmonitor = { type = 'tcp', interval = '1s', timeout = '1s', fall = 1 }\n";
+
 /// Returns a cluster whose directors answer at the VIP themselves, as HAProxy does.
 fn start(file: &str) -> (ThreeDirectors, Vec<Responder>) {
     let mut cluster = ThreeDirectors::with_realservers(0);
@@ -49,8 +52,6 @@ fn an_owner_that_loses_its_vlan_hands_the_vip_over() {
 /// The checks fail before the VIP moves, so the owner has removed the realserver when it counts the connections.
 #[test]
 fn an_owner_that_loses_its_vlan_claims_no_count_of_connections() {
-    const HTTP: &str = "[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'nat'\n\
-                        realservers = ['192.168.71.220']\nmonitor = { type = 'tcp', interval = '1s', timeout = '1s', fall = 1 }\n";
     let mut cluster = ThreeDirectors::with_realservers(1);
     cluster.start_with(&(with_witness() + VIPS + HTTP));
     cluster.until_settled();
@@ -69,6 +70,35 @@ fn an_owner_that_loses_its_vlan_claims_no_count_of_connections() {
     for connection in &mut connections {
         connection.request().unwrap();
     }
+}
+
+/// Moves the VIP away from an owner that reaches only the first of two realservers. Returns whether the move's count is verified.
+fn is_verified_without_a_realserver(connections: usize) -> bool {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&(with_witness() + VIPS + &HTTP.replace("220'", "220', '192.168.71.221'")));
+    cluster.until_settled();
+    cluster.directors[0].expect_exit(0, "vip move web litsha21");
+    let clients: Vec<_> = (0..connections).map(|_| cluster.client.connect(SERVICE).unwrap()).collect();
+    until("the standby has all copies", || established(&cluster, 1).len() == clients.len());
+
+    drop_packets(&cluster.nodes[0], "input", "ip saddr 192.168.71.221");
+    until("the owner has removed the realserver", || {
+        !cluster.nodes[0].run(["ipvsadm", "-Ln"]).contains("192.168.71.221")
+    });
+    cluster.directors[0].expect_exit(0, "vip move web litsha22");
+    let last_move = || cluster.status(0).vips.remove(0).last_move;
+    until("the status has the move", || last_move().is_some());
+    last_move().unwrap().verified
+}
+
+#[test]
+fn a_count_that_omits_the_connections_of_a_removed_realserver_is_not_verified() {
+    assert!(!is_verified_without_a_realserver(4));
+}
+
+#[test]
+fn a_removed_realserver_without_connections_leaves_the_count_verified() {
+    assert!(is_verified_without_a_realserver(0));
 }
 
 #[test]
