@@ -11,7 +11,6 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -20,8 +19,7 @@ use failover::rollout::{Checksum, Follower, Origin};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Mutex, watch};
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use super::config_file::ConfigFile;
 use super::history::{History, Version};
@@ -29,7 +27,7 @@ use super::text::checksum_of;
 use crate::cluster::received_file;
 use crate::config::{self, MAX_BYTES, Role, read_limited};
 use crate::status::config_history::PublicVersion;
-use crate::support::background::Pending;
+use crate::support::background::DiskQueue;
 use crate::support::files::write_privately;
 
 /// How long an operation waits for its turn, and then for the disk.
@@ -50,16 +48,17 @@ pub(super) struct Saved {
     pub(super) deadline: Option<Timestamp>,
 }
 
-/// Runs one operation on files at a time. A disk that hangs therefore blocks only one thread.
+/// The running daemon's access to the [`Storage`].
 pub(super) struct Disk {
-    storage: Arc<Mutex<Storage>>,
+    storage: DiskQueue<Storage>,
     public_history: watch::Receiver<Vec<PublicVersion>>,
 }
 
 impl Disk {
     pub(super) fn new(state_directory: &Path, config_path: PathBuf, is_witness: bool) -> Self {
         let storage = Storage { config_path, is_witness, ..Storage::in_state_directory(state_directory) };
-        Self { public_history: storage.public.subscribe(), storage: Arc::new(Mutex::new(storage)) }
+        let public_history = storage.public.subscribe();
+        Self { public_history, storage: DiskQueue::new("versions", TIMEOUT, storage) }
     }
 
     pub(super) fn public_history(&self) -> watch::Receiver<Vec<PublicVersion>> {
@@ -70,9 +69,7 @@ impl Disk {
         &self,
         work: impl FnOnce(&Storage) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        const HUNG: &str = "the disk does not answer";
-        let storage = timeout(TIMEOUT, Arc::clone(&self.storage).lock_owned()).await.ok().context(HUNG)?;
-        Pending::start("versions", TIMEOUT, move || work(&storage)).result().await.context(HUNG)?
+        self.storage.run(work).await
     }
 }
 
@@ -275,8 +272,8 @@ mod tests {
         assert!(storage.directory.join(HISTORY).exists());
     }
 
-    #[test]
-    fn the_public_history_names_keys_without_values_and_survives_a_restart() {
+    #[tokio::test]
+    async fn the_public_history_names_keys_without_values_and_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let [disk, restarted] = [(); 2].map(|()| Disk::new(directory.path(), PathBuf::new(), false));
         for (origin, text) in [
@@ -286,9 +283,9 @@ mod tests {
             (Origin::Reload, "status.user = 'c'"),
         ] {
             let version = Version::new(checksum_of(text.as_bytes()), Author { origin, ..Author::default() });
-            disk.storage.try_lock().unwrap().record(version, text.as_bytes(), None).unwrap();
+            disk.run(move |storage| storage.record(version, text.as_bytes(), None)).await.unwrap();
         }
-        restarted.storage.try_lock().unwrap().history().unwrap();
+        restarted.run(Storage::history).await.unwrap();
         for disk in [disk, restarted] {
             let keys: Vec<_> =
                 disk.public_history().borrow().iter().map(|entry| entry.keys.concat()).collect();

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
-use tokio::sync::oneshot;
+use anyhow::Context as _;
+use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::support::threads;
 
@@ -93,6 +94,31 @@ impl<T: Send + 'static> Pending<T> {
             Progress::Running(_) => None,
             Progress::Finished(at) => Some(at),
         }
+    }
+}
+
+/// Runs one operation on some files at a time, each in a thread of its own. A disk that hangs therefore blocks only one thread.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskQueue<F> {
+    files: Arc<AsyncMutex<F>>,
+    thread_name: &'static str,
+    /// How long an operation waits for its turn, and then for the disk.
+    limit: Duration,
+}
+
+impl<F: Send + 'static> DiskQueue<F> {
+    pub(crate) fn new(thread_name: &'static str, limit: Duration, files: F) -> Self {
+        Self { files: Arc::new(AsyncMutex::new(files)), thread_name, limit }
+    }
+
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&F) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        const HUNG: &str = "the disk does not answer";
+        let turn = tokio::time::timeout(self.limit, Arc::clone(&self.files).lock_owned());
+        let files = turn.await.ok().context(HUNG)?;
+        Pending::start(self.thread_name, self.limit, move || work(&files)).result().await.context(HUNG)?
     }
 }
 

@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
 use ring::rand::SystemRandom;
 use ring::signature::Ed25519KeyPair;
-use tokio::sync::{Mutex, watch};
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use super::Settings;
 use super::trust::{NodeKey, Pin, Pins, PublicKey, Trust};
 use crate::config::Cluster;
-use crate::support::background::Pending;
+use crate::support::background::DiskQueue;
 use crate::support::files::{write_atomically, write_privately};
 
 pub(super) const KEY_FILE: &str = "node.key";
@@ -26,8 +25,8 @@ pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clones share their state. The default value has no directory and no pins.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyStore {
-    /// The state directory. It is locked during each access, so that a hung disk holds only one thread.
-    directory: Option<Arc<Mutex<PathBuf>>>,
+    /// The state directory.
+    directory: Option<DiskQueue<PathBuf>>,
     sources: watch::Sender<Sources>,
     pub(super) trust: watch::Sender<Option<Arc<Trust>>>,
 }
@@ -53,7 +52,8 @@ impl KeyStore {
             tracing::warn!("`lvsd apply` is turned off: {error:#}; run `lvsd allow-apply` on all nodes");
             None
         });
-        let store = Self { directory: Some(Arc::new(Mutex::new(directory.to_owned()))), ..Self::default() };
+        let directory = DiskQueue::new("node-keys", DISK_TIMEOUT, directory.to_owned());
+        let store = Self { directory: Some(directory), ..Self::default() };
         store.update(|sources| *sources = Sources { stored, settings: Some(Arc::new(settings.clone())) });
         store
     }
@@ -109,13 +109,8 @@ impl KeyStore {
         &self,
         work: impl FnOnce(&Path) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let hangs = || anyhow!("the disk with the state directory does not respond");
-        let directory = self.directory.clone().context("this node is not in a cluster")?;
-        let directory = timeout(DISK_TIMEOUT, directory.lock_owned()).await.map_err(|_| hangs())?;
-        Pending::start("node-keys", DISK_TIMEOUT, move || work(&directory))
-            .result()
-            .await
-            .ok_or_else(hangs)?
+        let directory = self.directory.as_ref().context("this node is not in a cluster")?;
+        directory.run(|path| work(path)).await
     }
 }
 
