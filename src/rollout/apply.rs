@@ -1,6 +1,7 @@
 //! `lvsd apply` up to the commit: each node tries the file, and then stores it. An error until then has changed nothing.
 
 mod checks;
+mod outage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,7 +145,7 @@ impl<'a> Proposal<'a> {
         // An invalid file cannot be reduced. The trial runs nevertheless, since its error names the place.
         let witness_text = self.for_witness(&self.text).await;
         self.try_everywhere(witness_text.as_deref().unwrap_or_default()).await?;
-        self.check_interfaces().await?;
+        self.check_owners().await?;
 
         if self.is_unchanged().await {
             let mut message = "nothing to change".to_owned();

@@ -7,16 +7,12 @@ use anyhow::{bail, ensure};
 use failover::rollout::Obstacle;
 
 use super::{NODES_REMEDY, Proposal, conflict};
-use crate::config::{Config, Purpose, Vip, VirtualService};
-use crate::rollout::message::NodePlan;
+use crate::config::{Config, Purpose, VirtualService};
 use crate::rollout::peers::Peers;
 use crate::rollout::text::{Text, nodes_of};
-use crate::support::format::listed;
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
-/// The most services or VIPs that a refusal names.
-const MAX_LISTED: usize = 5;
 /// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP, and the `new_keys` of a VIP.
 const NEW_SETTINGS_LEVEL: u8 = 5;
 
@@ -47,26 +43,6 @@ impl Proposal<'_> {
         }
     }
 
-    /// Why the result of a node's trial prevents the change.
-    pub(super) fn objection_to(&self, plan: &NodePlan) -> Option<String> {
-        let own_name = &self.context.name;
-        if !plan.emptied.is_empty() && !self.options.force {
-            let services = listed(&plan.emptied, MAX_LISTED);
-            return Some(format!(
-                "service {services} would have no realserver; correct the file, or use --force"
-            ));
-        }
-        if plan.edited && self.change.changes_members {
-            return Some(format!(
-                "its file was edited by hand, or is outdated; give it the active file of {own_name} and run `lvsd reload` there, or run `lvsd apply --overwrite FILE` first"
-            ));
-        }
-        if plan.edited && plan.node != *own_name && !self.options.overwrite {
-            return Some("its file was edited by hand; --overwrite replaces that file, and keeps it in the history there".to_owned());
-        }
-        plan.error.clone()
-    }
-
     /// Refuses other nodes, links or node keys than the current version has. The trial reports nodes that are invalid.
     pub(super) async fn check_nodes(&self) -> anyhow::Result<()> {
         if self.options.members.is_some() || self.context.peers.is_none() {
@@ -78,34 +54,6 @@ impl Proposal<'_> {
             current.is_none_or(|current| current == new),
             "the file has other [cluster] nodes than the cluster. {NODES_REMEDY}; apply a file with the `nodes` of {}",
             self.context.path.display()
-        );
-        Ok(())
-    }
-
-    /// Refuses a VIP that no director could own. One director with the interface suffices.
-    pub(super) async fn check_interfaces(&self) -> anyhow::Result<()> {
-        let Some((own, others)) = self.report.nodes.split_first() else { return Ok(()) };
-        let mut ownerless = own.without_interface.clone();
-        for (peer, plan) in self.peers.iter().zip(others) {
-            if peer.is_director {
-                ownerless.retain(|vip| plan.without_interface.contains(vip));
-            }
-        }
-        if ownerless.is_empty() || self.options.force {
-            return Ok(());
-        }
-
-        // An interface that has failed must not block other changes.
-        let before = self.describe(self.context.text(self.former).await?).await?.vips;
-        let after = self.describe(Arc::clone(&self.text)).await?.vips;
-        let is_unchanged = |vip: &Vip| {
-            before.iter().any(|known| known.name == vip.name && known.selects_same_interface(vip))
-        };
-        ownerless.retain(|name| after.iter().any(|vip| vip.name.as_str() == name && !is_unchanged(vip)));
-        ensure!(
-            ownerless.is_empty(),
-            "vip {} would have no owner: no running director has its interface; correct `interface`, or use --force",
-            listed(&ownerless, MAX_LISTED)
         );
         Ok(())
     }
@@ -161,7 +109,7 @@ impl Proposal<'_> {
     }
 
     /// The VIPs and services of a file. Empty if the file is invalid here.
-    async fn describe(&self, text: Text) -> anyhow::Result<Config> {
+    pub(super) async fn describe(&self, text: Text) -> anyhow::Result<Config> {
         let path = self.context.path.clone();
         let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
         Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())

@@ -1,6 +1,7 @@
 //! One command changes the file of all nodes.
 
 mod confirmation;
+mod outages;
 mod trust;
 
 use std::collections::BTreeSet;
