@@ -76,7 +76,7 @@ pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use founding::{FoundingReply, InitQuery, RecoverQuery};
 pub use log::LogLevelQuery;
-pub use membership::{TokenQuery, TokenReply};
+pub use membership::{ReplaceNodeQuery, TokenQuery, TokenReply};
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
 pub use rollout::{ApplyQuery, RemoveQuery};

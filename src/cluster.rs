@@ -30,6 +30,7 @@ pub(crate) mod fake;
 pub mod former;
 mod handovers;
 pub(crate) mod history;
+mod key_check;
 mod leases;
 mod links;
 mod names;
@@ -44,7 +45,8 @@ pub mod sync;
 mod takeover;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
@@ -56,6 +58,7 @@ use crate::support::events::Events;
 use crate::support::threads;
 use crate::support::watchdog::Watchdog;
 
+pub(crate) use key_check::KeyState;
 pub use leases::not_enforced_text;
 pub use names::{Names, Tense};
 pub use os::now;
@@ -100,6 +103,10 @@ pub struct Handle {
     pub sync: SyncThread,
     /// `None` only in tests.
     sync_settings: Option<peers::Settings>,
+    /// The file whose keys this witness uses in place of `authkeys`.
+    received_keys: Option<PathBuf>,
+    /// The number of datagrams with another key when a node last began or ceased to be heard.
+    old_rejections: Arc<AtomicU64>,
     /// The cluster thread. The mutex is never locked: it only makes the handle `Sync`, which [`Driver`] is not.
     thread: Mutex<Option<Thread>>,
 }
@@ -127,6 +134,7 @@ impl Handle {
         let sync =
             SyncThread::start(events_log, calls).context("start the thread that synchronises connections")?;
         let sync_settings = Some(settings.sync.clone());
+        let received_keys = settings.received_keys.clone();
         let (driver, report) = Driver::prepare(
             settings,
             directory,
@@ -146,6 +154,8 @@ impl Handle {
             witness,
             sync,
             sync_settings,
+            received_keys,
+            old_rejections: Arc::default(),
             thread: Mutex::new(Some(Thread::Prepared(Box::new(driver)))),
         })
     }
@@ -169,6 +179,7 @@ impl Handle {
     /// Passes a reloaded configuration to the cluster and sync threads.
     pub fn configure(&mut self, names: Names, settings: ClusterSettings) {
         self.names = names;
+        self.received_keys.clone_from(&settings.received_keys);
         self.sync_settings = Some(settings.sync.clone());
         self.resume_sync();
         self.send(Command::Reconfigure(Box::new(settings)));
@@ -196,6 +207,17 @@ impl Handle {
     #[must_use]
     pub fn inquiry(&self) -> former::Inquiry {
         former::Inquiry { calls: self.sync.calls.clone(), proposer: self.proposer() }
+    }
+
+    /// The task that finds lost node keys.
+    pub(crate) fn check_keys(&self) -> impl Future<Output = ()> + use<> {
+        key_check::run(self.sync.calls.clone(), self.report.clone(), Arc::clone(&self.old_rejections))
+    }
+
+    pub(crate) fn key_state(&self) -> KeyState {
+        let rejections = key_check::key_rejections(&self.report.borrow());
+        let sees_other_key = rejections > self.old_rejections.load(Ordering::Relaxed);
+        KeyState { lost: self.sync.calls.lost_keys(), received: self.received_keys.clone(), sees_other_key }
     }
 
     /// Why the cluster thread ended. Call it only after [`events`](Self::events) was closed, since it waits for the thread.

@@ -118,10 +118,8 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         let socket = socket.with_founder(Arc::clone(&founder));
         let removal =
             end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), store.directory().to_owned());
-        if let Some(cluster) = &cluster
-            && !cluster.witness
-        {
-            tokio::spawn(cluster.inquiry().serve());
+        if let Some(cluster) = &cluster {
+            spawn_cluster_tasks(cluster);
         }
 
         let parts = DirectorParts {
@@ -182,6 +180,13 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
     join(director).map(|()| ending)
+}
+
+fn spawn_cluster_tasks(cluster: &cluster::Handle) {
+    tokio::spawn(cluster.check_keys());
+    if !cluster.witness {
+        tokio::spawn(cluster.inquiry().serve());
+    }
 }
 
 async fn until_closed<T: Send + Sync>(mut channel: watch::Receiver<T>) {

@@ -104,7 +104,7 @@ impl Unit {
         let mut directory = fs::canonicalize(file).with_context(|| format!("find {file}"))?;
         directory.pop();
         let mut lines = Vec::new();
-        if let Some(line) = write_drop_in(&directory)? {
+        if let Some(line) = write_drop_in(&[&directory])? {
             lines.push(line);
         }
         if fs::metadata(&directory)?.uid() != self.uid {
@@ -145,11 +145,12 @@ impl Unit {
     }
 }
 
-/// Gives the director's unit write access to `directory` from its next start. Returns a line for the operator if that is new.
-pub(super) fn write_drop_in(directory: &Path) -> anyhow::Result<Option<String>> {
+/// Gives the director's unit write access to `directories` from its next start. Returns a line for the operator if that is new.
+pub(super) fn write_drop_in(directories: &[&Path]) -> anyhow::Result<Option<String>> {
     let path = Path::new(DROP_INS).join(DROP_IN);
-    let text = drop_in(directory)?;
-    if fs::read_to_string(&path).is_ok_and(|existing| existing == text) {
+    let text = directories.iter().copied().map(drop_in).collect::<anyhow::Result<String>>()?;
+    // `lvsd allow-apply` must not take away the second directory of a join.
+    if fs::read_to_string(&path).is_ok_and(|existing| existing.starts_with(&text)) {
         return Ok(None);
     }
     fs::create_dir_all(DROP_INS)

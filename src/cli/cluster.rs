@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::apply::print_reply;
 use super::client::converse;
 use super::output::Format;
-use crate::api::RemoveQuery;
+use crate::api::{RemoveQuery, ReplaceNodeQuery};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -46,6 +46,22 @@ pub(super) enum Command {
         #[arg(long)]
         force: bool,
     },
+    /// Replace a dead or reinstalled node under its name, or give a node other addresses.
+    ///
+    /// Run this on another director. The node loses its VIPs and its vote. The printed command lets its successor join, with the same
+    /// name, role and preferences, but with a new id and key.
+    Replace {
+        /// The node to replace.
+        #[arg(value_name = "NODE")]
+        name: String,
+        /// Also replace a working node if only two voters remain until its successor joins.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Turn a cluster from copied files into a joined one, while it serves.
+    ///
+    /// Each node gets an id and its key in the file, and keeps its vote. Run `lvsd allow-apply` on all nodes first.
+    Convert,
     /// Replace the key of the heartbeats on all nodes, without an interruption.
     RotateKey,
     /// Continue with only this director, after most nodes are lost for good.
@@ -72,6 +88,10 @@ pub(super) fn cluster(
         Command::Remove { name, force } => {
             post(socket, "/v1/cluster/remove", &RemoveQuery { node: name, force }, format)
         }
+        Command::Replace { name, force } => {
+            token::replace(socket, &ReplaceNodeQuery { node: name, force }, format)
+        }
+        Command::Convert => post(socket, "/v1/cluster/convert", &(), format),
         Command::RotateKey => post(socket, "/v1/cluster/rotate-key", &(), format),
     }
 }

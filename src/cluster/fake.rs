@@ -24,6 +24,8 @@ pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
         witness: false,
         sync: SyncThread::start(Events::default(), Calls::default()).unwrap(),
         sync_settings: None,
+        received_keys: None,
+        old_rejections: Arc::default(),
         thread: Mutex::default(),
     };
     (handle, sender)

@@ -14,6 +14,7 @@ use crate::config::{Config, MAX_BYTES, Role, read_keys, read_limited};
 use crate::support::format::hex;
 
 const PREFIX: &str = "received-";
+const KEYS_PREFIX: &str = "authkeys-";
 
 /// The path of the file that stands in for the `lvsd.toml` with the content `original`.
 pub(crate) fn path(state_directory: &Path, original: &[u8]) -> PathBuf {
@@ -43,15 +44,25 @@ pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Conf
 
 /// The path of the file that stands in for the operator's keys after `lvsd cluster rotate-key`, and the keys that count.
 pub(crate) fn keys(state_directory: &Path, original: &KeyRing) -> (PathBuf, KeyRing) {
-    let path = state_directory.join(format!("authkeys-{:.16}", hex(&Sha256::digest(original.to_text()))));
+    let path = state_directory.join(format!("{KEYS_PREFIX}{:.16}", hex(&Sha256::digest(original.to_text()))));
     let keys = read_keys(&path, Role::Witness).unwrap_or_else(|_| original.clone());
     (path, keys)
+}
+
+/// All files that stand in for some `authkeys`.
+pub(crate) fn key_files(state_directory: &Path) -> Vec<PathBuf> {
+    let Ok(files) = fs::read_dir(state_directory) else { return Vec::new() };
+    let keys = files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(KEYS_PREFIX));
+    keys.map(|file| file.path()).filter(|path| path.extension().is_none()).collect()
 }
 
 /// Gives a witness the received keys in place of the operator's.
 pub(crate) fn prefer_keys(mut settings: ClusterSettings, state_directory: &Path) -> ClusterSettings {
     if settings.is_witness() {
-        let (_, preferred) = keys(state_directory, &settings.keys);
+        let (path, preferred) = keys(state_directory, &settings.keys);
+        if preferred != settings.keys {
+            settings.received_keys = Some(path);
+        }
         settings.sync.keys = preferred.clone();
         settings.keys = preferred;
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use failover::core::Settings;
@@ -21,6 +22,8 @@ pub struct ClusterSettings {
     pub(super) node: String,
     pub(super) core: Settings,
     pub(super) keys: KeyRing,
+    /// The file from which a witness has `keys`, if they differ from `authkeys`.
+    pub(super) received_keys: Option<PathBuf>,
     pub(super) port: u16,
     /// This node's address on each heartbeat link.
     pub(super) own: Vec<IpAddr>,
@@ -70,7 +73,7 @@ pub enum SettingsError {
     )]
     Fixed(Vec<&'static str>),
     #[error(
-        "the file has no [cluster], but this node is a member of the cluster {0}; copy [cluster] from the file of another director. \
+        "the file has no [cluster], but this node is a member of the cluster {0}; `lvsd apply --keep-members FILE` on a director adds that table. \
          Do not restart lvsd with this file: this node would take the VIPs beside their owner"
     )]
     MissingCluster(String),
@@ -143,6 +146,7 @@ impl ClusterSettings {
             node: names.node(member.id.slot()),
             core,
             keys,
+            received_keys: None,
             port: cluster.port,
             own: member.links.clone(),
             peers: others.map(|node| (node.id.slot(), node.links.clone())).collect(),

@@ -51,6 +51,11 @@ impl Admission {
         })
     }
 
+    #[must_use]
+    pub const fn rollout(&self) -> &Rollout {
+        &self.rollout
+    }
+
     /// Returns a new token, and the address at which this director accepts it.
     pub async fn issue(self: &Arc<Self>, role: Role) -> anyhow::Result<(Token, SocketAddr)> {
         self.until_ready().await?;
@@ -139,6 +144,7 @@ impl Admission {
                     cluster: settings.cluster.clone(),
                     links: settings.own.clone(),
                     member: self.member_with(key),
+                    vacancy: members::vacancy(&self.rollout),
                 };
                 Ok((serde_json::to_value(welcome)?, Vec::new()))
             }

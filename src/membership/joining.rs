@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::members::Vacancy;
 use super::token::{LIFETIME_MINUTES, Secret, Token};
 use crate::cluster::peers::{CallError, Identity, JoinStream};
 use crate::config::MAX_BYTES;
@@ -55,6 +56,9 @@ pub struct Welcome {
     pub links: Vec<IpAddr>,
     /// The member that has the node key of this machine.
     pub member: Option<MemberId>,
+    /// Earlier releases neither send nor read this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vacancy: Option<Vacancy>,
 }
 
 /// The side of the machine that joins.

@@ -1,7 +1,9 @@
 //! Versions that change the nodes in the file. Only `lvsd cluster` makes them, and no node reverts them.
 
 mod add;
+mod convert;
 mod remove;
+mod replace;
 pub mod tie_break;
 
 use std::sync::Arc;
@@ -15,7 +17,9 @@ use crate::rollout::text::{Text, checksum_of, nodes_of};
 use crate::rollout::{MemberChange, Options, Peers, Rollout, RolloutContext, apply, rotation};
 
 pub use add::{NewMember, add, try_adding};
+pub use convert::{conversion_notice, convert};
 pub use remove::remove;
+pub use replace::{Vacancy, retire_for_successor, vacancy};
 
 /// Fails with the reason if this node cannot change the members now.
 pub async fn check_ready(rollout: &Rollout) -> anyhow::Result<()> {
@@ -57,7 +61,7 @@ impl<'a> Members<'a> {
         let Progress { revision, stage, reloaded } = context.state.progress();
         let revision = match reloaded {
             None => revision,
-            // A director that is alone can neither apply a file nor make its reload a version, so this change includes the reload.
+            // A director that is alone cannot make its reload a version, so this change includes the reload.
             Some(checksum) if context.heard_directors().is_empty() => {
                 Some(revision.unwrap_or_else(|| Revision { checksum, ..Revision::default() }))
             }
@@ -72,7 +76,7 @@ impl<'a> Members<'a> {
         let agreed = context.text(revision.checksum).await.map_err(|error| {
             anyhow!(
                 "cannot get version {version}: {error:#}. Start a director that has this version, or copy its file to {path} and restart \
-                 lvsd. If all those directors are lost for good, stop all other nodes, and run `lvsd cluster recover` here"
+                 lvsd. If all those directors are lost for good, run `lvsd apply --supersede {path}`, or stop all other nodes and run `lvsd cluster recover` here"
             )
         })?;
         ensure!(
@@ -99,6 +103,26 @@ impl<'a> Members<'a> {
         self.nodes.iter().find(|member| member.name.as_str().eq_ignore_ascii_case(name))
     }
 
+    fn unknown(&self, name: &str) -> anyhow::Error {
+        let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
+        anyhow!("there is no node {name:?}; the nodes are {}", names.join(", "))
+    }
+
+    fn without(&self, leaver: &config::Node) -> Vec<config::Node> {
+        self.nodes.iter().filter(|node| node.id != leaver.id).cloned().collect()
+    }
+
+    fn is_heard(&self, member: &config::Node) -> bool {
+        self.peers.report.borrow().view.node(member.id.slot()).is_some_and(|node| node.state.is_heard())
+    }
+
+    /// The voters of the document, including those that the file lacks.
+    fn voter_names(&self) -> String {
+        let document = self.peers.proposer.committed();
+        let names = document.cib().voters.iter().flat_map(|voters| voters.nodes.values());
+        names.map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+
     /// Edits the voters in the CIB. A cluster that never had this list gets one with all nodes.
     async fn edit_voters(&self, change: impl Fn(&mut Voters)) -> anyhow::Result<()> {
         let all =
@@ -119,7 +143,7 @@ impl<'a> Members<'a> {
     async fn text_with(&self, nodes: &[config::Node]) -> anyhow::Result<Text> {
         let text = Arc::clone(&self.text);
         let nodes = nodes.to_vec();
-        let text = tokio::task::spawn_blocking(move || edit::with_nodes(&text, &nodes)).await?;
+        let text = tokio::task::spawn_blocking(move || edit::with_members(&text, &nodes)).await?;
         Ok(text.context("lvsd cannot edit [cluster] nodes in the file")?.into())
     }
 

@@ -1,7 +1,8 @@
 //! `lvsd cluster join`.
 //!
 //! Until the cluster adds this machine, the command stores only the node key, by which the cluster recognises a repetition. It writes
-//! `lvsd.toml` last, so a machine with that file lacks nothing but its start.
+//! `lvsd.toml` last, so a machine with that file lacks nothing but its start. The successor of a retired node first sets aside
+//! what its machine has of that node.
 
 mod checks;
 mod files;
@@ -26,7 +27,7 @@ use crate::config::text::{decode, operand};
 use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use crate::daemon::node_name;
 use crate::kernel::interface_names;
-use crate::membership::joining::{Applicant, Joiner};
+use crate::membership::joining::{Applicant, Joiner, Welcome};
 use crate::membership::token::Token;
 use crate::rollout::record_joined_file;
 use checks::Past;
@@ -113,7 +114,7 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
         Machine { name: name.clone(), role, file: path::absolute(&options.config)?, state, other_state };
     let start = Start::choose(&machine, socket, options.no_start)?;
 
-    let joiner = Joiner { director, token, role, identity };
+    let mut joiner = Joiner { director, token, role, identity };
     let welcome = block_on(joiner.greet())?;
     let cluster_name = &welcome.cluster;
     let role_name = role.name();
@@ -136,6 +137,10 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
         links: checks::links(&options.links, &welcome.links)?,
         tie_break: options.tie_break,
     };
+    if past == Past::Retired {
+        start.stop()?;
+        joiner.identity = forget_predecessor(&machine, &welcome)?;
+    }
     let cluster = enter(&machine, &joiner, &applicant, past, &start)?;
     let next = next_step(&cluster);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -143,6 +148,16 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
     Ok(format!(
         "{name} has joined the cluster {cluster_name} as a {role_name}, at {links}\n{started}\n{next}"
     ))
+}
+
+/// Sets the state of a retired node aside. Returns this machine's identity, which is new if the retired node had it.
+fn forget_predecessor(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Identity> {
+    let _lock = machine.state.lock()?;
+    machine.state.set_cluster_aside()?;
+    if welcome.member.is_some() {
+        machine.state.set_key_aside()?;
+    }
+    machine.state.access(Identity::open)
 }
 
 /// Checks this machine, has it added, and writes its files.

@@ -6,14 +6,14 @@ mod pinning;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use failover::keys::{KeyRing, Mac};
-use failover::{ClusterId, NodeId};
+use failover::{ClusterId, MemberId, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::key_store::KeyStore;
@@ -91,6 +91,8 @@ pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
     callees: watch::Sender<BTreeMap<Topic, mpsc::Sender<Call>>>,
     keys: KeyStore,
+    /// The members that have last answered with another node key than the file has.
+    lost_keys: watch::Sender<BTreeSet<MemberId>>,
     pub(super) handlers: Handlers,
 }
 

@@ -3,6 +3,8 @@
 //! 1. The CIB marks the node as retiring. The DC moves its VIPs, and then takes its vote.
 //! 2. The CIB lists the node as a former member, so that directors can tell it why it is not heard.
 //! 3. A new version of the file lacks the node, which revokes its key.
+//!
+//! A voter that only the CIB lists needs only the first step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,7 @@ use failover::{MemberId, RoutedVip};
 use tokio::time::timeout;
 
 use super::Members;
+use super::convert::conversion_notice;
 use crate::cluster::ClusterReport;
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::former::{self, Reason};
@@ -36,13 +39,19 @@ pub async fn remove(
     let context = rollout.context();
     let _turn = context.membership_lock.lock().await;
     let members = Members::read(context).await?;
-    let Some(leaver) = members.named(name) else {
-        let names: Vec<_> = members.nodes.iter().map(|node| node.name.as_str()).collect();
-        bail!("there is no node {name:?}; the nodes are {}", names.join(", "));
-    };
+    if let Some((id, name)) = members.unlisted_voter(name)? {
+        return members.remove_unlisted(id, &name, force).await;
+    }
+    let leaver = members.named(name).ok_or_else(|| members.unknown(name))?;
+    let notice = conversion_notice(rollout);
     let name = leaver.name.as_str();
     // The other nodes could not verify a version that a former member has signed.
     ensure!(name != context.name, "a director cannot remove itself; run this command on another director");
+    if !members.is_heard(leaver)
+        && let Some(calls) = rollout.calls()
+    {
+        members.check_other_keys(calls, &members.without(leaver)).await?;
+    }
     members.check_removal(leaver, force).await?;
     members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
@@ -61,25 +70,74 @@ pub async fn remove(
         )
     })?;
 
-    let report = members.peers.report.borrow();
-    let voters: Vec<_> =
-        report.view.nodes.iter().filter(|node| node.is_voter).map(|node| node.name.as_str()).collect();
     let warning = if leaver.key.is_none() {
         "\nwipe that machine: without `lvsd allow-apply`, it cannot learn of its removal after a new key"
     } else {
         ""
     };
     Ok(format!(
-        "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key{warning}",
-        voters.join(", ")
+        "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key{warning}{notice}",
+        members.voter_names()
     ))
 }
 
 impl Members<'_> {
+    /// The voter whose id the file lacks, selected as `NAME` or `NAME/ID`.
+    fn unlisted_voter(&self, selector: &str) -> anyhow::Result<Option<(MemberId, String)>> {
+        let report = Arc::clone(&self.peers.report.borrow());
+        for (id, name) in unlisted_voters(&report.view) {
+            // The view can lag behind a join.
+            if self.nodes.iter().any(|node| node.id == *id) {
+                continue;
+            }
+            let with_id = format!("{name}/{}", id.get());
+            if selector.eq_ignore_ascii_case(name) || selector.eq_ignore_ascii_case(&with_id) {
+                // A repetition of the command would remove the member with the same name.
+                ensure!(
+                    self.named(selector).is_none(),
+                    "a former {name}, which the file lacks, still has a vote; run `lvsd cluster remove {}` to take that vote",
+                    operand(&with_id)
+                );
+                return Ok(Some((*id, name.clone())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// An unlisted voter counts as silent, so it has no VIP, and the majority that is heard remains a majority without it.
+    async fn remove_unlisted(&self, id: MemberId, name: &str, force: bool) -> anyhow::Result<String> {
+        let mut reports = self.peers.report.clone();
+        let _ =
+            timeout(READY_TIMEOUT, reports.wait_for(|report| check_spare(&report.view, id, force).is_ok()))
+                .await;
+        let report = Arc::clone(&reports.borrow());
+        check_reservations(&report.view, name)?;
+        check_other_removals(&report.view, id)?;
+        check_spare(&report.view, id, force)?;
+
+        self.end_tie_break(&self.nodes).await?;
+        self.mark_retiring(id).await?;
+        ensure!(
+            self.await_retirement(|view| has_lost_vote(view, id)).await,
+            "{name} with the id {} still has its vote, and loses it once the other voters are ready; see `lvsd status`",
+            id.get()
+        );
+        let namesake = if self.named(name).is_some() {
+            "\nthe node with that name in the file stays a member"
+        } else {
+            ""
+        };
+        Ok(format!(
+            "{name} with the id {}, which the file lacks, is removed; voters: {}{namesake}",
+            id.get(),
+            self.voter_names()
+        ))
+    }
+
     /// Refuses a harmful removal. Waits a moment for successors that are getting ready for the vote or the VIPs.
-    async fn check_removal(&self, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
+    pub(super) async fn check_removal(&self, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
         let check_successors = |report: &Arc<ClusterReport>| {
-            check_spare(&report.view, leaver, force)?;
+            check_spare(&report.view, leaver.id, force)?;
             check_vips(report, leaver)
         };
         let is_decided = |report: &Arc<ClusterReport>| {
@@ -93,28 +151,31 @@ impl Members<'_> {
         check_successors(&report)
     }
 
-    fn without(&self, leaver: &config::Node) -> Vec<config::Node> {
-        self.nodes.iter().filter(|node| node.id != leaver.id).cloned().collect()
-    }
-
-    async fn retire(&self, leaver: &config::Node) -> anyhow::Result<()> {
+    async fn mark_retiring(&self, id: MemberId) -> anyhow::Result<()> {
         self.edit_voters(|voters| {
             // Two directors that remove each other would both give up their VIPs.
             if self.nodes.iter().all(|node| !voters.retiring.contains(&node.id)) {
-                voters.retiring.insert(leaver.id);
-                voters.highest = voters.highest.max(leaver.id);
+                voters.retiring.insert(id);
+                voters.highest = voters.highest.max(id);
             }
         })
         .await?;
         // The edit has changed nothing if another removal was first.
-        check_other_removals(&self.peers.report.borrow().view, leaver)?;
+        check_other_removals(&self.peers.report.borrow().view, id)
+    }
 
-        let mut report = self.peers.report.clone();
-        let limit = retirement_timeout(&report.borrow().view);
-        let retired = report.wait_for(|report| has_retired(&report.view, leaver));
-        let is_retired = matches!(timeout(limit, retired).await, Ok(Ok(_)));
+    /// Returns whether the DC has met the condition in time.
+    async fn await_retirement(&self, is_complete: impl Fn(&View) -> bool + Sync) -> bool {
+        let mut reports = self.peers.report.clone();
+        let limit = retirement_timeout(&reports.borrow().view);
+        let complete = reports.wait_for(|report| is_complete(&report.view));
+        matches!(timeout(limit, complete).await, Ok(Ok(_)))
+    }
+
+    pub(super) async fn retire(&self, leaver: &config::Node) -> anyhow::Result<()> {
+        self.mark_retiring(leaver.id).await?;
         ensure!(
-            is_retired,
+            self.await_retirement(|view| has_retired(view, leaver)).await,
             "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready. If another voter is dead, start that \
              voter or let another node join",
             leaver.name
@@ -133,10 +194,13 @@ fn retirement_timeout(view: &View) -> Duration {
     CATCH_UP + view.initdead * 2 + lease * LEASES
 }
 
+fn has_lost_vote(view: &View, id: MemberId) -> bool {
+    view.document.cib().voters.as_ref().is_some_and(|voters| !voters.nodes.contains_key(&id))
+}
+
 fn has_retired(view: &View, leaver: &config::Node) -> bool {
-    let voters = &view.document.cib().voters;
     let slot = leaver.id.slot();
-    voters.as_ref().is_some_and(|voters| !voters.nodes.contains_key(&leaver.id))
+    has_lost_vote(view, leaver.id)
         && view.leader.is_some_and(|dc| dc != slot)
         && view.vips.iter().all(|vip| vip.owner != Some(slot))
 }
@@ -145,12 +209,12 @@ fn is_retiring(view: &View, id: MemberId) -> bool {
     view.latest_document().cib().voters.as_ref().is_some_and(|voters| voters.retiring.contains(&id))
 }
 
-fn check_other_removals(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
+fn check_other_removals(view: &View, leaver: MemberId) -> anyhow::Result<()> {
     if let Some(other) =
-        view.nodes.iter().find(|node| node.member != leaver.id && is_retiring(view, node.member))
+        view.nodes.iter().find(|node| node.member != leaver && is_retiring(view, node.member))
     {
         bail!(
-            "the removal of {0} is not complete; run `lvsd cluster remove {operand}` first",
+            "the removal of {0} is not complete; let its successor join, or run `lvsd cluster remove {operand}` first",
             other.name,
             operand = operand(&other.name)
         );
@@ -208,21 +272,30 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn check_reservations(view: &View, name: &str) -> anyhow::Result<()> {
+    let reservations = &view.latest_document().cib().reservations;
+    if let Some((vip, _)) = reservations.iter().find(|(_, reservation)| reservation.node == name) {
+        bail!("only {name} may own the vip {vip}; run `lvsd vip manage {}` first", operand(&vip));
+    }
+    Ok(())
+}
+
+/// The voters of the document that the file lacks.
+fn unlisted_voters(view: &View) -> impl Iterator<Item = (&MemberId, &String)> {
+    let voters = view.latest_document().cib().voters.iter().flat_map(|voters| &voters.nodes);
+    voters.filter(|(id, _)| view.nodes.iter().all(|node| node.member != **id))
+}
+
 /// Refuses a removal that would harm clients, or could not end.
 fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     let name = leaver.name.as_str();
     let cib = view.latest_document().cib();
-    if let Some((vip, _)) = cib.reservations.iter().find(|(_, reservation)| reservation.node == name) {
-        bail!(
-            "only {name} may own the vip {vip}; run `lvsd vip manage {operand}` first",
-            operand = operand(&vip)
-        );
-    }
+    check_reservations(view, name)?;
     // A removal that has begun can always be repeated.
     if is_retiring(view, leaver.id) {
         return Ok(());
     }
-    check_other_removals(view, leaver)?;
+    check_other_removals(view, leaver.id)?;
 
     let others = || view.nodes.iter().filter(|node| node.member != leaver.id);
     let has_heir = others().any(|node| {
@@ -239,8 +312,9 @@ fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<(
     let absent: Vec<_> = others()
         .filter(|node| node.is_voter && !node.state.is_heard())
         .map(|node| node.name.as_str())
+        .chain(unlisted_voters(view).map(|(_, name)| name.as_str()))
         .collect();
-    let voters = others().filter(|node| node.is_voter).count();
+    let voters = others().filter(|node| node.is_voter).count() + unlisted_voters(view).count();
     let hears_majority = 2 * absent.len() < voters;
     ensure!(
         absent.is_empty() || hears_majority,
@@ -251,13 +325,15 @@ fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<(
 }
 
 /// Refuses to take the third vote away while no spare can get that vote.
-fn check_spare(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
-    let voters: Vec<_> = view.nodes.iter().filter(|node| node.is_voter).map(|node| node.member).collect();
-    let leaves_two = voters.len() == 3 && voters.contains(&leaver.id) && view.spares.is_empty();
+fn check_spare(view: &View, leaver: MemberId, force: bool) -> anyhow::Result<()> {
+    let listed = view.nodes.iter().filter(|node| node.is_voter).map(|node| node.member);
+    let voters: Vec<_> = listed.chain(unlisted_voters(view).map(|(id, _)| *id)).collect();
+    let leaves_two = voters.len() == 3 && voters.contains(&leaver) && view.spares.is_empty();
     ensure!(
-        !leaves_two || force || is_retiring(view, leaver.id),
+        !leaves_two || force || is_retiring(view, leaver),
         "only two voters would remain, and without tie_break the failure of either stops all vips; \
-         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force"
+         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force. \
+         `lvsd cluster replace NODE` needs neither if the node is stopped, or has lost the key that the file lists"
     );
     Ok(())
 }
@@ -279,7 +355,7 @@ mod tests {
     fn the_third_voter_leaves_only_for_a_spare_or_by_force() {
         for (spare, force) in [(None, false), (None, true), (failover::NodeId::new(3), false)] {
             let state = cluster_state(TEXT, |view| view.spares = spare.into_iter().collect());
-            assert_eq!(check_spare(state.view(), &leaver(), force).is_ok(), force || spare.is_some());
+            assert_eq!(check_spare(state.view(), leaver().id, force).is_ok(), force || spare.is_some());
         }
     }
 

@@ -28,6 +28,7 @@ pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) sync: Arc<sync::SyncReport>,
     /// The status summaries received from the other directors.
     pub(crate) summaries: BTreeMap<NodeId, Arc<Summary>>,
+    pub(crate) keys: thread::KeyState,
     pub(crate) history: &'a History,
     /// Which node would get each VIP if its owner failed.
     pub(crate) takeovers: Vec<PredictedPlacement>,

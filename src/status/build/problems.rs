@@ -2,6 +2,7 @@
 
 mod checks;
 mod cluster;
+mod keys;
 mod local;
 mod owners;
 mod routed_vips;
@@ -33,6 +34,7 @@ pub(crate) const SHOW_LOG: &str = "journalctl -u lvsd";
 enum Kind {
     Hung,
     Duplicate,
+    Keys,
     Storage,
     UnsharedOverrides,
     Sync,
@@ -102,6 +104,8 @@ pub(super) fn find(
     // List cluster problems first, since they often cause the other problems.
     if let Some(cluster) = &snapshot.cluster {
         list.duplicates(cluster);
+        list.lost_keys(cluster);
+        list.received_keys(cluster);
     }
     match &status.cluster {
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),

@@ -1,6 +1,7 @@
 //! Changes the nodes and the tie-break in the text of `lvsd.toml`. The encoding, the comments and all other settings stay as they are.
 
 mod expected;
+mod old_file;
 #[cfg(test)]
 mod tests;
 mod tie_break;
@@ -24,6 +25,7 @@ use crate::tables::node::{self, ClusterContext, Node};
 use crate::text;
 use tokens::{Tokens, usual_newline};
 
+pub use old_file::{with_cluster_of, with_members};
 pub use tie_break::{tie_break_host, with_tie_break, without_tie_break};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

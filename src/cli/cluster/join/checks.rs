@@ -12,8 +12,8 @@ use super::{Machine, files};
 use crate::cli::client::block_on;
 use crate::cli::{check, plan};
 use crate::cluster::peers::KeyHash;
-use crate::config::text::{decode, operand};
-use crate::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Role, edit, read_limited};
+use crate::config::text::{decode, operand, shell_word};
+use crate::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Node, Role, edit, read_limited};
 use crate::kernel::address::Addresses;
 use crate::kernel::missing_interface;
 use crate::membership::joining::{Joiner, Welcome};
@@ -26,6 +26,8 @@ pub(super) enum Past {
     Nothing,
     /// The state of a member of this cluster, with votes that it must not forget.
     LostFile,
+    /// Files of the retired member whose name this machine takes. Its daemon may still run.
+    Retired,
     /// All files of a member of this cluster.
     Joined,
 }
@@ -48,19 +50,23 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
     let lists_token_issuer = nodes
         .iter()
         .any(|node| node.role == Role::Director && node.key.map(KeyHash::of) == Some(joiner.token.director));
+    // A file from before the first change of members has no keys.
+    let is_of_cluster = lists_token_issuer || nodes.iter().any(|node| node.links == welcome.links);
+    let is_own_file = is_of_cluster && nodes.iter().any(|node| node.name.as_str() == machine.name);
+    if is_own_file && is_successor(machine, welcome) {
+        return Ok(Past::Retired);
+    }
     match me {
         Some(me) if welcome.member == Some(me.id) => {
-            ensure!(
-                me.name.as_str() == machine.name && me.role == machine.role,
-                "this machine has the node key of the {} {}; to change its name or role, run `lvsd cluster remove {}` on a director first",
-                me.role.name(),
-                me.name,
-                operand(&me.name)
-            );
+            same_member(machine, me)?;
             Ok(Past::Joined)
         }
         // A director of its own cluster says that this member was removed.
         Some(_) if lists_token_issuer => Ok(Past::Nothing),
+        // The machine is reinstalled, or is a copy without the node key. The director refuses a name that is in use.
+        None if lists_token_issuer && welcome.member.is_none() => Ok(Past::Nothing),
+        // The join of a successor has ended before it could replace the file of its predecessor.
+        None if is_own_file && welcome.member.is_some() && !machine.state.has_cluster() => Ok(Past::Nothing),
         _ => bail!(
             "{file} exists, and a join would replace it; if this machine no longer needs it, run `lvsd release`, move the file away, and \
              repeat this command"
@@ -68,7 +74,31 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
     }
 }
 
+/// Whether this machine has the name of a retired member, and the node key of no other member.
+fn is_successor(machine: &Machine, welcome: &Welcome) -> bool {
+    let Some(vacancy) = &welcome.vacancy else { return false };
+    vacancy.name == machine.name && welcome.member.is_none_or(|member| member == vacancy.id)
+}
+
+/// Refuses another name or role than those of the `member` whose node key this machine has.
+fn same_member(machine: &Machine, member: &Node) -> anyhow::Result<()> {
+    let name = &member.name;
+    ensure!(
+        name.as_str() == machine.name && member.role == machine.role,
+        "this machine has the node key of the {} {name}. If it is a copy of {name}, stop lvsd here, run `rm {}`, and repeat this command, \
+         which clears the rest of the copied state. Only to change the name or role of {name} itself, run `lvsd cluster remove {}` on a \
+         director first",
+        member.role.name(),
+        shell_word(&machine.state.key_file().to_string_lossy()),
+        operand(name)
+    );
+    Ok(())
+}
+
 fn past_without_file(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Past> {
+    if welcome.member.is_some() && is_successor(machine, welcome) {
+        return Ok(Past::Retired);
+    }
     let member_states = machine.states().filter(|state| state.has_cluster() && state.removal().is_none());
     // The directory of the other role comes last. A member's state in it always prevents the join.
     let Some(state) = member_states.last() else { return Ok(Past::Nothing) };
@@ -87,8 +117,9 @@ pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<
     ensure!(
         given.is_empty()
             || nodes.iter().any(|node| node.name.as_str() == machine.name && node.links == given),
-        "{0} is a member with other links; to change them, run `lvsd cluster remove {0}` on a director first",
-        machine.name
+        "{0} is a member with other links; to change them, run `lvsd cluster replace {1}` on another director first",
+        machine.name,
+        operand(&machine.name)
     );
     Ok(())
 }
@@ -169,7 +200,7 @@ pub(super) fn fitness(
             .and_then(|_| TcpListener::bind((link, port)))
             .with_context(|| format!("the cluster needs port {port} of {link}"))?;
     }
-    files::test(&machine.file, config.text.expose().len())?;
+    files::test(&files::target(&machine.file), config.text.expose().len())?;
     // The keys arrive only with the join, so their file is tested with a single byte.
     files::test(&cluster.keys, 1)?;
     if machine.role == Role::Witness {

@@ -2,11 +2,11 @@
 
 use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::{PermissionsExt as _, fchown};
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use nix::unistd::{Gid, Uid};
+use nix::unistd::{Gid, Uid, geteuid};
 
 use crate::support::files::Replacement;
 use crate::support::paths::{backup_of, with_suffix};
@@ -14,9 +14,29 @@ use crate::support::paths::{backup_of, with_suffix};
 /// The user of a witness.
 pub(super) type Owner = (Uid, Gid);
 
+/// `MAXSYMLINKS` of Linux.
+const MAX_LINKS: usize = 40;
+
+/// The file that symbolic links at `path` lead to, which need not exist. A link of another user could lead root to any file, and is not
+/// followed.
+pub(super) fn target(path: &Path) -> PathBuf {
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        let Ok(next) = fs::read_link(&path) else { break };
+        let is_trusted =
+            path.symlink_metadata().is_ok_and(|link| [0, geteuid().as_raw()].contains(&link.uid()));
+        if !is_trusted {
+            break;
+        }
+        path.pop();
+        path.push(next);
+    }
+    path
+}
+
 /// A witness may only read this file, since root loads it too.
 pub(super) fn write_config(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
-    replace(path, text, |file| {
+    replace(&target(path), text, |file| {
         let Some((_, group)) = owner else { return Ok(()) };
         fchown(file, None, Some(group.as_raw()))?;
         file.set_permissions(Permissions::from_mode(0o640))

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
-use super::Machine;
+use super::{Machine, files};
 use crate::api::SOCKET;
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::allow_apply::write_drop_in;
@@ -58,13 +58,25 @@ impl<'a> Start<'a> {
         Ok(Self { machine, socket, units, is_manual })
     }
 
+    /// Stops the unit of a retired node. Without a unit, the lock of the state directory asks the operator to stop the daemon.
+    pub(super) fn stop(&self) -> anyhow::Result<()> {
+        let Ok(Units { unit, .. }) = self.units else { return Ok(()) };
+        systemctl(&["stop", unit])
+    }
+
     /// Makes sure that a reboot starts no unit of the wrong role, or without its write access.
     pub(super) fn prepare(&self) -> anyhow::Result<()> {
         let Ok(Units { unit, other }) = self.units else { return Ok(()) };
         if unit == DIRECTOR_UNIT
-            && let Some(directory) = self.machine.file.parent()
+            && let Some(directory) = files::target(&self.machine.file).parent()
+            && let Some(of_link) = self.machine.file.parent()
         {
-            write_drop_in(&directory.canonicalize()?)?;
+            let directory = directory.canonicalize()?;
+            // `lvsd cluster rotate-key` replaces `authkeys`, which is beside a symbolic link and not beside its target.
+            let of_link = of_link.canonicalize()?;
+            let mut directories = vec![directory.as_path(), of_link.as_path()];
+            directories.dedup();
+            write_drop_in(&directories)?;
         }
         if is_installed(other) {
             systemctl(&["disable", "--no-reload", other])?;

@@ -9,6 +9,8 @@ use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::Owner;
 use crate::cluster::former::Removal;
+use crate::cluster::peers::KEY_FILE;
+use crate::cluster::received_file;
 use crate::config::Role;
 use crate::reconcile::state::{Store, StoreError};
 use crate::support::paths::backup_of;
@@ -93,19 +95,22 @@ impl StateDirectory {
         self.access(|directory| Ok(Removal::read(directory))).ok()?
     }
 
-    /// Renames the votes, documents and versions of earlier times, which could otherwise prevail over those of the cluster.
+    /// Renames the votes, documents, versions and received keys of earlier times, which could otherwise prevail over those of the cluster.
     pub(super) fn set_cluster_aside(&self) -> anyhow::Result<()> {
         self.access(|directory| {
             for name in MEMBER_FILES.into_iter().chain([VERSIONS]) {
-                let path = directory.join(name);
-                if !path.exists() {
-                    continue;
-                }
-                fs::rename(&path, backup_of(&path))
-                    .with_context(|| format!("cannot rename {}", path.display()))?;
+                set_aside(&directory.join(name))?;
             }
-            Ok(())
+            received_file::key_files(directory).iter().try_for_each(|path| set_aside(path))
         })
+    }
+
+    pub(super) fn key_file(&self) -> PathBuf {
+        self.path.join(KEY_FILE)
+    }
+
+    pub(super) fn set_key_aside(&self) -> anyhow::Result<()> {
+        self.access(|_| set_aside(&self.key_file()))
     }
 
     pub(super) fn forget_removal(&self) -> anyhow::Result<()> {
@@ -115,4 +120,11 @@ impl StateDirectory {
             result => result.with_context(|| format!("cannot remove {}", path.display())),
         })
     }
+}
+
+fn set_aside(path: &Path) -> anyhow::Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    fs::rename(path, backup_of(path)).with_context(|| format!("cannot rename {}", path.display()))
 }

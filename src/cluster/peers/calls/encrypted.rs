@@ -46,6 +46,9 @@ impl Calls {
             open(&settings, callee, Message::EncryptedCall, REQUEST_TIMEOUT).await?;
         let has_pins = answer == [u8::from(true)];
         if !has_pins {
+            if Box::pin(self.has_lost_key(node)).await {
+                return Err(CallError::LostKey(callee.name.clone()));
+            }
             return Err(CallError::OffThere);
         }
         let verifier = tls::Verifier::of(&trust, node);

@@ -5,6 +5,7 @@ use std::io;
 use rustls::AlertDescription;
 
 use crate::cluster::peers::PeerError;
+use crate::config::text::operand;
 
 /// Why a node has not answered. The text is written to follow the node's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +28,13 @@ pub enum CallError {
         "it has another key than the pinned one; if it was replaced, run `lvsd allow-apply` on all nodes"
     )]
     OtherKey,
+    /// With the name of the node.
+    #[error(
+        "it has lost the node key that [cluster] nodes lists for it; run `lvsd cluster replace {}` on a director that has its own key. \
+         If there is none, stop all nodes but one director, and run `lvsd cluster recover` there",
+        operand(.0)
+    )]
+    LostKey(String),
     #[error("it has pinned another key for this node, or none; run `lvsd allow-apply` there")]
     KeyRefused,
     #[error("the request is longer than {0} bytes")]

@@ -1,10 +1,10 @@
-//! Collects and pins the public keys of all nodes, for `lvsd allow-apply`.
+//! Collects and pins the public keys of all nodes, for `lvsd allow-apply`, and compares them with the keys in the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
-use failover::Role;
+use failover::{MemberId, Role};
 use tokio::sync::watch;
 
 use super::{CallError, Calls, open};
@@ -13,7 +13,6 @@ use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{Text, Writer};
 use crate::cluster::peers::trust::{Pin, Pins, PublicKey, Trust};
 use crate::cluster::peers::{Peer, PeerError, Settings};
-use crate::config::text::operand;
 
 /// The JSON answer to a `KeyCall`: the key, or why the node has none.
 type KeyAnswer = Result<PublicKey, String>;
@@ -35,11 +34,7 @@ impl Calls {
             }
             let key = self.key_of(&settings, node, *role).await.with_context(|| node.name.clone())?;
             if node.key.is_some_and(|listed| listed != key.0) {
-                bail!(
-                    "{0} has another key than in [cluster] nodes; run `lvsd cluster remove {operand}`, and let that machine join again",
-                    node.name,
-                    operand = operand(&node.name)
-                );
+                bail!("{}: {}", node.name, CallError::LostKey(node.name.clone()));
             }
             if let Some((other, _)) = nodes.iter().find(|(_, pin)| pin.key == key) {
                 bail!(
@@ -50,6 +45,33 @@ impl Calls {
             nodes.insert(node.name.to_ascii_lowercase(), Pin::new(*role, key.0));
         }
         Ok(Pins { cluster: settings.cluster.clone(), nodes })
+    }
+
+    /// Asks a member, which can be this node, whether it has the key of its entry in the file. An entry without a key always passes.
+    pub(in crate::cluster) async fn check_key(&self, member: MemberId) -> Result<(), CallError> {
+        let settings = self.settings()?;
+        let entry = settings.nodes.iter().find(|(node, _)| node.member == member);
+        let (node, role) = entry.ok_or(CallError::Starting)?;
+        let Some(listed) = node.key else { return Ok(()) };
+        let answer = self.key_of(&settings, node, *role).await;
+        let key = answer.map_err(|error| CallError::NoAnswer(format!("{error:#}")))?;
+        if key.0 == listed {
+            self.lost_keys.send_if_modified(|lost| lost.remove(&member));
+            return Ok(());
+        }
+        self.lost_keys.send_if_modified(|lost| lost.insert(member));
+        Err(CallError::LostKey(node.name.clone()))
+    }
+
+    /// Whether a node answers with another key than its entry in the file has.
+    pub(crate) async fn has_lost_key(&self, name: &str) -> bool {
+        let Ok(settings) = self.settings() else { return false };
+        let Some((node, _)) = settings.node_named(name) else { return false };
+        matches!(self.check_key(node.member).await, Err(CallError::LostKey(_)))
+    }
+
+    pub(in crate::cluster) fn lost_keys(&self) -> BTreeSet<MemberId> {
+        self.lost_keys.borrow().clone()
     }
 
     /// Stores the pins in place of any earlier ones, which turns `lvsd apply` on. A node that was left out keeps its pin, since it may have

@@ -32,10 +32,7 @@ impl Node {
             |(id, name, role)| {
                 let links = vec![IpAddr::from([127, 0, 64, id + 1])];
                 let id = NodeId::new(id.into()).unwrap();
-                (
-                    Peer { id, member: failover::MemberId::of_slot(id), key: None, name: name.into(), links },
-                    role,
-                )
+                (Peer { id, member: MemberId::of_slot(id), key: None, name: name.into(), links }, role)
             },
         );
         let (me, role) = nodes[index].clone();

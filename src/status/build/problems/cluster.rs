@@ -12,7 +12,7 @@ const MAX_REPORT_AGE: f64 = 2.0;
 
 /// The command that shows whether a node is reachable, and its daemon runs.
 fn show_daemon(node: &str) -> String {
-    format!("ssh {node} systemctl status lvsd")
+    format!("ssh {} systemctl status lvsd", operand(&node))
 }
 
 impl ProblemList<'_> {
@@ -122,13 +122,14 @@ impl ProblemList<'_> {
             self.degraded(Kind::OtherFile, object(), what, compare_files());
         } else if node.realservers_match == Some(false) {
             let what = "has found other realservers by host name or in a file than this director".to_owned();
-            self.degraded(Kind::OtherRealservers, object(), what, format!("ssh {} lvsd status", node.name));
+            let command = format!("ssh {} lvsd status", operand(&node.name));
+            self.degraded(Kind::OtherRealservers, object(), what, command);
         }
         if node.cib_match == Some(false)
             && let Some(cib) = &node.cib
         {
             let what = format!("its document is {}, which differs from this director's", cib.version);
-            let command = format!("ssh {} lvsd cib query | lvsd cib diff -", node.name);
+            let command = format!("ssh {} lvsd cib query | lvsd cib diff -", operand(&node.name));
             self.degraded(Kind::OtherDocument, object(), what, command);
         }
         if node.deadtime_match == Some(false) {
@@ -147,7 +148,8 @@ impl ProblemList<'_> {
                 "lacks {} connections or their realservers even after a repair; they can break when a vip moves there",
                 node.missing_connections
             );
-            self.degraded(Kind::Sync, object(), what, format!("ssh {} lvsd status", node.name));
+            let command = format!("ssh {} lvsd status", operand(&node.name));
+            self.degraded(Kind::Sync, object(), what, command);
         }
     }
 

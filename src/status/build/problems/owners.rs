@@ -1,6 +1,7 @@
 //! Adds the problems of services whose clients go through another director.
 
 use super::ProblemList;
+use crate::config::text::operand;
 use crate::status::{Finding, Health, Service, Status, Topic};
 use crate::support::object::Object;
 
@@ -32,7 +33,7 @@ impl ProblemList<'_> {
 
                 self.problems.push(Finding {
                     what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
-                    command: format!("ssh {} lvsd status", node.name),
+                    command: format!("ssh {} lvsd status", operand(&node.name)),
                     // Peers send no topics, but only a service that is down is critical.
                     topic: if problem.severity == Health::Critical { Topic::Service } else { Topic::Other },
                     ..problem.clone()

@@ -95,7 +95,7 @@ impl ProblemList<'_> {
                      another director; compare `lvsd status` on both: checks differ, or an operator drained or disabled \
                      a realserver on one of them only"
                 );
-                let command = format!("ssh {node} lvsd status");
+                let command = format!("ssh {} lvsd status", operand(&node));
                 self.add(Topic::Other, Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
             }
         }

@@ -14,12 +14,17 @@ impl ProblemList<'_> {
         }
         for name in &cluster.missing_voters {
             let what = "has a vote, but the file here lacks it, so it counts as silent; if this node does not \
-                        receive the current file, copy it from a director and restart lvsd";
+                        receive the current file, copy it from a director and restart lvsd. If no director has \
+                        such a file, `lvsd cluster remove` takes that vote";
             self.degraded(Kind::Voters, Object::Node(name.clone()), what, "lvsd history");
         }
         for node in cluster.nodes.iter().filter(|node| node.retiring) {
-            let what = "its removal has not finished; if `lvsd cluster remove` is not running, run it again";
-            let command = format!("lvsd cluster remove {}", operand(&node.name));
+            let name = operand(&node.name);
+            // The document does not say which command has retired the node. Unlike `remove`, `replace` deletes no preference.
+            let what = format!(
+                "its removal has not finished; let its successor join, or run `lvsd cluster remove {name}` if it gets none"
+            );
+            let command = format!("lvsd cluster replace {name}");
             self.degraded(Kind::Retiring, Object::Node(node.name.clone()), what, command);
         }
     }

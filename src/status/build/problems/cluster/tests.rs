@@ -221,3 +221,22 @@ fn unfinished_changes_of_members_are_problems() {
     assert!(found[0].starts_with("degraded node new: has a vote"), "{found:?}");
     assert!(found[1].starts_with("degraded node litsha22: its removal has not finished"), "{found:?}");
 }
+
+#[test]
+fn ssh_takes_no_node_for_an_option() {
+    for state in [NodeState::Online, NodeState::Dead] {
+        let (mut cluster, vips) = without_problems();
+        let node = &mut cluster.nodes[1];
+        node.name = "-lb".into();
+        node.state = state;
+        node.realservers_match = Some(false);
+        node.cib_match = Some(false);
+
+        let mut problems = cluster_problems(&cluster, &vips, false);
+        problems.retain(|problem| problem.command.starts_with("ssh "));
+        assert!(!problems.is_empty(), "{state:?}");
+        for Finding { command, .. } in problems {
+            assert!(command.starts_with("ssh -- -lb "), "{command}");
+        }
+    }
+}
