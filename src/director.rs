@@ -68,7 +68,7 @@ pub use command::{MoveTarget, Overridden, Prediction};
 pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use failed_checks::FailedCheck;
-pub use first_checks::FirstChecks;
+pub use first_checks::{FirstChecks, Forecast, ReloadChecks};
 pub use loading::{Activated, LoadKind, RolloutProblem, RolloutStatus};
 pub use overrides::OverrideCommand;
 pub use page::PageSettings;
@@ -79,7 +79,7 @@ pub use usage::RealserverQuery;
 
 use candidate::Loaded;
 use cluster::{ClusterMember, NextEvent};
-use first_checks::ChangedServices;
+use first_checks::Watches;
 use loading::{ConfigLoader, Job, Step};
 use realservers::Realservers;
 use status::StatusPublisher;
@@ -122,8 +122,8 @@ pub struct Director {
     /// The active configuration. A reload replaces it as a whole.
     config: Config,
     loader: ConfigLoader,
-    /// The services that the last version from `lvsd apply` has changed.
-    changed_services: Option<ChangedServices>,
+    /// What the last version and the last reload have changed.
+    watches: Watches,
     realservers: Realservers,
     examination: Option<doctor::Running>,
     reconciler: Reconciler,
@@ -154,7 +154,7 @@ impl Director {
             config: Config::default(),
             loader: ConfigLoader::new(node.clone(), store.directory().to_owned(), adopt, events.clone()),
             realservers: Realservers::new(&config, checks, &store, reconciler.state(), events.clone()),
-            changed_services: None,
+            watches: Watches::default(),
             examination: None,
             reconciler,
             routed_vips: RoutedVips::default(),
@@ -321,7 +321,7 @@ impl Director {
         if self.alerts.next_timeout().is_some_and(|due| due <= now) {
             self.sample_for_alerts(now).await;
         }
-        Box::pin(self.clean_up_examination()).await;
+        Box::pin(self.update_examined()).await;
         self.realservers.on_health_timeout(&self.config, &mut self.reconciler, now);
         self.reconciler.on_timeout(now, &self.config, self.realservers.health().decisions());
         if self.status.next_timeout().is_some_and(|due| due <= now) {

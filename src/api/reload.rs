@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::HeaderMap;
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use super::caller::{Caller, user};
 use super::openapi::ApiRouter;
 use super::{Failure, answer_of};
 use crate::config::{Difference, MAX_BYTES};
-use crate::director::{Applied, Preview, Removal};
+use crate::director::{Applied, Preview, ReloadChecks, Removal};
 use crate::realservers::checks::trial::Tried;
 use crate::rollout::Rollout;
 
@@ -81,6 +81,11 @@ pub(super) fn router() -> ApiRouter<Rollout> {
             post(plan).layer(DefaultBodyLimit::max(MAX_BYTES)),
         )
         .post::<ReloadQuery, Reloaded>("/v1/reload", "Reloads the configuration file", post(reload))
+        .get::<(), ReloadChecks>(
+            "/v1/reload/checks",
+            "Returns the first results of the checks that the last reload has changed",
+            get(reload_checks),
+        )
 }
 
 async fn plan(
@@ -106,6 +111,10 @@ async fn reload(
     let removal = if now { Removal::Cut } else { Removal::Drain };
     let Applied { differences, message } = answer_of(rollout.reload(removal, user(&headers)).await)?;
     Ok(Json(Reloaded { done: true, message, differences: visible(differences, caller) }))
+}
+
+async fn reload_checks(State(rollout): State<Rollout>) -> Result<Json<ReloadChecks>, Failure> {
+    answer_of(rollout.reload_checks().await.map(Ok)).map(Json)
 }
 
 /// A user with access to the socket may have no right to read the active file, which a comparison with another file would disclose.

@@ -1,17 +1,24 @@
 //! `lvsd reload`.
 
 use std::env;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::client::converse;
+use super::client::{Daemon, TIMEOUT, converse, within};
 use super::output::{exit_status, print_json};
 use crate::api::{ReloadQuery, Reloaded};
 use crate::config::Difference;
+use crate::director::ReloadChecks;
+use crate::support::format::printable;
 use crate::support::log;
+
+/// How long the command waits for first results. A broken path through the VIP shows after 12 to 20 s.
+const CHECKS_TIMEOUT: Duration = Duration::from_secs(25);
+const CHECKS_PAUSE: Duration = Duration::from_millis(400);
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -45,8 +52,36 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
             writeln!(out, "{difference}")?;
         }
         writeln!(out, "{}", reply.message)?;
+        // The reload has succeeded, so nothing that follows changes the exit status.
+        if out.is_terminal()
+            && let Err(error) = converse(socket, report_first_checks)
+        {
+            eprintln!("note: the first results of the checks are unknown: {error:#}");
+        }
     } else {
         eprintln!("{}", reply.message);
     }
     Ok(exit_status(reply.done))
+}
+
+async fn report_first_checks(daemon: &Daemon) -> anyhow::Result<()> {
+    let deadline = Instant::now() + CHECKS_TIMEOUT;
+    let ask = || within(TIMEOUT, daemon.get::<ReloadChecks>("/v1/reload/checks", &()));
+    let mut out = io::stdout();
+    let mut checks = ask().await?;
+    if checks.running {
+        writeln!(out, "the file is active; waiting for its first checks (Ctrl-C ends only the wait)")?;
+    }
+    while checks.running && Instant::now() < deadline {
+        tokio::time::sleep(CHECKS_PAUSE).await;
+        checks = ask().await?;
+    }
+
+    for line in checks.results.iter().chain(&checks.remedy) {
+        writeln!(out, "{}", printable(line))?;
+    }
+    if checks.running {
+        writeln!(out, "some checks have no result yet; see `lvsd status`")?;
+    }
+    Ok(())
 }

@@ -9,6 +9,7 @@ use crate::cluster::{ClusterSettings, SettingsError, received_file};
 use crate::config::{Config, Diagnostic, Difference, Discovered, Vip};
 use crate::kernel::interface_names;
 use crate::realservers::checks::trial::Trial;
+use crate::realservers::health::Key;
 
 /// Reads and admits a file. The director calls this function in the thread `config`, when no other load can replace the [`Running`]
 /// configuration before this one.
@@ -66,16 +67,31 @@ pub(super) struct Loaded {
     pub(super) cluster: Option<ClusterSettings>,
     pub(super) differences: Vec<Difference>,
     pub(super) trial: Option<Trial>,
+    /// For an operator's reload: the targets with new or changed checks.
+    pub(super) changed_targets: Vec<Key>,
 }
 
 impl Loaded {
     pub(super) fn at_start(config: Config) -> Self {
-        Self { warnings: config.warnings(), config, cluster: None, differences: Vec::new(), trial: None }
+        Self {
+            warnings: config.warnings(),
+            config,
+            cluster: None,
+            differences: Vec::new(),
+            trial: None,
+            changed_targets: Vec::new(),
+        }
     }
 
     pub(super) fn for_reload(candidate: Candidate, active: &Config) -> Self {
         let mut loaded = Self::without_warnings(candidate, active);
         loaded.warnings = loaded.config.warnings();
+        loaded
+    }
+
+    pub(super) fn for_operator(candidate: Candidate, active: &Config) -> Self {
+        let mut loaded = Self::for_reload(candidate, active);
+        loaded.changed_targets = Trial::new(&loaded.config, active).into_targets();
         loaded
     }
 
@@ -100,6 +116,13 @@ impl Loaded {
 
     fn without_warnings(Candidate { config, cluster }: Candidate, active: &Config) -> Self {
         let config = if active.is_witness { config.for_witness() } else { config };
-        Self { differences: config.differences(active), config, warnings: Vec::new(), cluster, trial: None }
+        Self {
+            differences: config.differences(active),
+            config,
+            warnings: Vec::new(),
+            cluster,
+            trial: None,
+            changed_targets: Vec::new(),
+        }
     }
 }

@@ -89,17 +89,18 @@ impl Director {
         } else {
             Err(RequestError::Examination("the services have changed meanwhile, or a vip has moved"))
         };
-        self.clean_up_examination().await;
+        self.update_examined().await;
         let _ = reply.send(result);
     }
 
-    /// Removes from the kernel what only `lvsd doctor` has needed. After a failure, the next call tries again.
-    pub(super) async fn clean_up_examination(&mut self) {
-        if self.examination.is_none() && !self.reconciler.examined().is_empty() {
-            match self.set_examined(BTreeSet::new()).await {
+    /// Outside of `lvsd doctor`, only the first checks of a change examine services. After a failure, the next call tries again.
+    pub(super) async fn update_examined(&mut self) {
+        let wanted = self.watches.examined();
+        if self.examination.is_none() && *self.reconciler.examined() != wanted {
+            match self.set_examined(wanted).await {
                 // Update the via-VIP checks: this machine's addresses may have changed while `lvsd doctor` ran.
                 Ok(()) => self.realservers.follow_paths(&self.config, &mut self.reconciler).await,
-                Err(refusal) => tracing::debug!(%refusal, "the checks of an examination are removed later"),
+                Err(refusal) => tracing::debug!(%refusal, "the checks of an examination are updated later"),
             }
         }
     }

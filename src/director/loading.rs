@@ -277,6 +277,7 @@ impl ConfigLoader {
         let running = Running { config: active.clone(), discovered: self.discovered_for(&job, active) };
         let describe = match job {
             Job::Preview { try_checks: true, .. } => Loaded::for_trial,
+            Job::Load { kind: LoadKind::Reload(_), .. } => Loaded::for_operator,
             Job::Preview { .. } | Job::Load { .. } => Loaded::for_reload,
             Job::Discovery { .. } | Job::Interfaces => Loaded::for_refresh,
         };

@@ -9,6 +9,7 @@ use healthcheck::{ProbeMark, Reason};
 use jiff::Timestamp;
 
 use super::RequestError;
+use super::first_checks::Forecast;
 use crate::config::{Config, Difference, Realserver, Vip};
 use crate::kernel::nat::{self, nft};
 use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check, missing_interface};
@@ -63,8 +64,8 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// The results of the new and changed checks, if they were tried.
     pub tried: Option<Vec<Tried>>,
-    /// The served services that would have no realserver, according to the tried checks.
-    pub emptied: Vec<String>,
+    /// After a trial: what would not be served.
+    pub forecast: Forecast,
     /// After a trial: the warnings that the active file does not have.
     pub warnings: Vec<String>,
     /// Whether the file names another file with the keys of the cluster.

@@ -104,6 +104,10 @@ impl Realservers {
         &self.checks
     }
 
+    pub(super) fn path_monitors(&self) -> &PathMonitors {
+        &self.path_monitors
+    }
+
     pub(super) fn path_limits(&self) -> &[Diagnostic] {
         &self.path_limits
     }

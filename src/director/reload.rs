@@ -13,7 +13,7 @@ use failover::core::Shutdown;
 
 use super::candidate::{ActiveFile, Loaded};
 use super::error::Reply;
-use super::first_checks::ChangedServices;
+use super::first_checks::{PendingForecast, Watch, Watches};
 use super::loading::{Activated, Job, LoadKind, Step};
 use super::overrides::shared_overrides;
 use super::plan::{
@@ -51,16 +51,23 @@ impl Director {
         self.loader.start_next_job(&self.config);
     }
 
-    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, RequestError>) {
+    async fn finish_job(&mut self, job: Job, mut loaded: Result<Loaded, RequestError>) {
         let removal = job.removal();
         match job {
             Job::Load { kind, reply } => {
-                if kind == LoadKind::Version
-                    && let Ok(loaded) = &loaded
-                {
-                    self.begin_first_checks(&loaded.config);
-                }
+                let watch = loaded.as_mut().ok().map(|loaded| {
+                    let targets = std::mem::take(&mut loaded.changed_targets);
+                    self.watch_change(&loaded.config, targets)
+                });
                 let result = self.reload(loaded, removal, Cause::Reload).await;
+                if result.is_ok() {
+                    let watch = watch.map(Watch::started);
+                    match kind {
+                        LoadKind::Version => self.watches = Watches { version: watch, reload: None },
+                        LoadKind::Reload(_) => self.watches.on_reload(watch),
+                        LoadKind::Keys => {}
+                    }
+                }
                 match &result {
                     Ok(_) => self.loader.on_loaded(kind),
                     Err(error) => self.loader.on_refused(&self.config, kind, error),
@@ -149,14 +156,19 @@ impl Director {
             return;
         };
         let directory = self.storage.store.directory().to_owned();
-        let changed = ChangedServices::new(&config, &self.config, self.realservers.health());
+        let forecast = PendingForecast::new(
+            &config,
+            &self.config,
+            self.realservers.health(),
+            self.reconciler.observed(),
+        );
         let health = plan.health;
         self.realservers.checks().runtime.spawn(async move {
             let tried = tokio::select! {
                 tried = trial.run(&directory) => tried,
                 () = reply.closed() => return,
             };
-            preview.emptied = changed.emptied(&config, &health, &tried);
+            preview.forecast = forecast.complete(&config, &health, &tried);
             preview.tried = Some(tried);
             drop(reply.send(Ok(preview)));
         });

@@ -11,7 +11,7 @@ use super::candidate::Admit;
 use super::cluster::ClusterMember;
 use super::command::MoveTarget;
 use super::error::Reply;
-use super::first_checks::FirstChecks;
+use super::first_checks::{FirstChecks, ReloadChecks};
 use super::loading::{Activated, Job, LoadKind, RolloutStatus};
 use super::{
     CibSession, ConnectionNames, Director, FailedCheck, OperatorCommand, Overridden, OverrideCommand,
@@ -38,9 +38,13 @@ pub enum ConfigRequest {
         try_checks: bool,
         reply: Reply<Preview>,
     },
-    /// Returns how the services fare that the last version has changed.
+    /// Returns how the services and VIPs fare that the last version has changed.
     ReadFirstChecks {
         reply: oneshot::Sender<FirstChecks>,
+    },
+    /// Returns the first results of the checks that the last reload has changed.
+    ReadReloadChecks {
+        reply: oneshot::Sender<ReloadChecks>,
     },
     SetStatus(RolloutStatus),
     /// Tells that the active version has replaced `lvsd.toml`, which a reload may have refused.
@@ -141,7 +145,7 @@ impl Director {
     pub(super) async fn on_request(&mut self, request: Request) -> ControlFlow<anyhow::Result<()>> {
         let cluster = self.cluster.as_ref();
         match request {
-            Request::Config(request) => self.on_config_request(request),
+            Request::Config(request) => self.on_config_request(request).await,
             Request::SetPageError(error) => {
                 self.page.set_error(error);
                 self.status.invalidate();
@@ -211,7 +215,7 @@ impl Director {
         ControlFlow::Continue(())
     }
 
-    fn on_config_request(&mut self, request: ConfigRequest) {
+    async fn on_config_request(&mut self, request: ConfigRequest) {
         match request {
             ConfigRequest::Load { kind, admit, reply } => {
                 self.loader.load(&self.config, Job::Load { kind, reply }, admit);
@@ -219,10 +223,8 @@ impl Director {
             ConfigRequest::Plan { path, admit, try_checks, reply } => {
                 self.loader.load(&self.config, Job::Preview { path, try_checks, reply }, admit);
             }
-            ConfigRequest::ReadFirstChecks { reply } => {
-                let checks = self.first_checks();
-                tokio::spawn(async move { answer(reply, checks.await) });
-            }
+            ConfigRequest::ReadFirstChecks { reply } => self.answer_first_checks(reply).await,
+            ConfigRequest::ReadReloadChecks { reply } => self.answer_reload_checks(reply).await,
             ConfigRequest::SetStatus(status) => {
                 self.loader.set_rollout_status(status);
                 self.status.invalidate();

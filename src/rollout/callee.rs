@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::admit::Input;
-use super::context::RolloutContext;
-use super::message::{INTERFACES_LEVEL, Message, NodePlan, NodeState, decode, encode};
+use super::context::{LACKS_FILE, RolloutContext};
+use super::message::{FORECAST_LEVEL, Message, NodePlan, NodeState, decode, encode};
 use super::storage::Storage;
 use super::text::{Text, checksum_of, reduced};
 use crate::cluster::peers::Call;
@@ -54,7 +54,7 @@ async fn answer(context: &RolloutContext, caller: &str, request: &[u8]) -> anyho
             success(NodeState { progress, highest: context.state.highest_version() }, &[])
         }
         Message::Fetch(checksum) => {
-            let text = context.own_text(checksum).await.context("it does not have that file")?;
+            let text = context.own_text(checksum).await.context(LACKS_FILE)?;
             let attachment = if is_director { text } else { reduced(text).await? };
             success((), &attachment)
         }
@@ -101,18 +101,24 @@ pub(super) async fn try_file(
     }
     changes.push(preview.summary);
 
-    let may_send_interfaces =
-        context.peers.as_ref().is_none_or(|peers| peers.format_level() >= INTERFACES_LEVEL);
-    Ok(NodePlan {
+    let mut plan = NodePlan {
         edited,
-        emptied: preview.emptied,
-        without_interface: if may_send_interfaces { preview.without_interface } else { Vec::new() },
+        emptied: preview.forecast.emptied,
+        outages: preview.forecast.outages,
         changes,
         tried: preview.tried.unwrap_or_default(),
         notes: [preview.warnings, preview.notes].concat(),
         differences: preview.differences,
         ..NodePlan::default()
-    })
+    };
+    if context.peers.as_ref().is_none_or(|peers| peers.format_level() >= FORECAST_LEVEL) {
+        plan.without_interface = preview.without_interface;
+        plan.obstacles = preview.forecast.obstacles;
+        plan.warnings = preview.forecast.warnings;
+    } else {
+        plan.notes.extend(preview.forecast.warnings);
+    }
+    Ok(plan)
 }
 
 /// Errors call the file `name`, although paths in the file are relative to `lvsd.toml`.

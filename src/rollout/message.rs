@@ -1,5 +1,7 @@
 //! The encrypted calls between nodes. A request and its answer are each one line of JSON, followed by the bytes of a file, if any.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context as _;
 use failover::keys::{Rotation, RotationStep};
 use failover::rollout::{Checksum, Progress, Revision};
@@ -11,8 +13,8 @@ use super::text::Text;
 use crate::config::Difference;
 use crate::realservers::checks::trial::Tried;
 
-/// The lowest [format level](failover::wire) at which nodes send [`NodePlan::without_interface`].
-pub(super) const INTERFACES_LEVEL: u8 = 5;
+/// The lowest [format level](failover::wire) at which nodes send `without_interface`, `obstacles` and `warnings` of a [`NodePlan`].
+pub(super) const FORECAST_LEVEL: u8 = 5;
 
 /// The answer to each request is a `Result` with a message as its error.
 #[derive(Clone, Serialize, Deserialize)]
@@ -67,11 +69,20 @@ pub struct NodePlan {
     /// The VIPs whose interface this director does not have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub without_interface: Vec<String>,
+    /// Why this director could not own a VIP, by the name of the VIP.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub obstacles: BTreeMap<String, String>,
+    /// The services that may not be served, although that prevents no change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The first changes of the kernel, and a summary of all changes.
     pub changes: Vec<String>,
     pub tried: Vec<Tried>,
     /// New warnings about the file, and effects on the host and on other services.
     pub notes: Vec<String>,
+    /// The outages that the applying director can foresee by itself.
+    #[serde(skip)]
+    pub(super) outages: Vec<String>,
     #[serde(skip)]
     pub(super) differences: Vec<Difference>,
 }

@@ -8,7 +8,7 @@ use failover::rollout::{Author, Origin};
 use super::Rollout;
 use super::admit::Input;
 use super::context::{Answer, OperatorFile, RolloutContext, ShuttingDown};
-use crate::director::{Applied, ConfigRequest, LoadKind, Preview, Removal};
+use crate::director::{Applied, ConfigRequest, LoadKind, Preview, ReloadChecks, Removal};
 
 impl Rollout {
     /// Loads the present content of `lvsd.toml`.
@@ -21,6 +21,22 @@ impl Rollout {
     /// Begins a reload whose result appears only in the events and the status.
     pub fn begin_reload(&self) {
         tokio::spawn(reload(Arc::clone(&self.0), Removal::Drain, None));
+    }
+
+    /// Returns the first results of the checks that the last reload has changed.
+    pub async fn reload_checks(&self) -> Result<ReloadChecks, ShuttingDown> {
+        let mut checks = self.0.ask(|reply| ConfigRequest::ReadReloadChecks { reply }).await?;
+        if checks.failed {
+            let remedy = if !checks.file_changed {
+                "only separate files or discovered realservers have changed, which no rollback restores; correct them, and run `lvsd reload`"
+            } else if self.0.peers.is_some() && self.0.cluster().is_none() {
+                "the new file stays active; if it is wrong, correct it and run `lvsd reload`. `lvsd rollback` works only after `lvsd allow-apply`"
+            } else {
+                "the new file stays active; if it is wrong, `lvsd rollback` returns to the former file"
+            };
+            checks.remedy = Some(remedy.to_owned());
+        }
+        Ok(checks)
     }
 
     /// Returns what a reload with `text` would change.

@@ -59,6 +59,9 @@ pub struct TrialResult {
     pub verdict: TrialVerdict,
     /// For example `status 404 Not Found`.
     pub detail: String,
+    /// Known only on the node that has run the trial.
+    #[serde(skip)]
+    target: Option<Key>,
 }
 
 /// Whether a tried check would pass after a reload.
@@ -76,13 +79,8 @@ pub enum TrialVerdict {
 }
 
 impl Tried {
-    /// The verdicts by service and realserver.
-    pub fn verdicts(&self) -> impl Iterator<Item = ((&str, &str), TrialVerdict)> {
-        self.results.iter().filter_map(|result| {
-            let service = self.service.as_deref()?;
-            let realserver = result.realserver.as_deref()?;
-            Some(((service, realserver), result.verdict))
-        })
+    pub fn verdicts(&self) -> impl Iterator<Item = (&Key, TrialVerdict)> {
+        self.results.iter().filter_map(|result| Some((result.target.as_ref()?, result.verdict)))
     }
 }
 
@@ -96,6 +94,13 @@ impl Trial {
             .map(|service| (service.name.to_string(), service.realservers.len()))
             .collect();
         Self { targets, sizes }
+    }
+
+    /// The realservers, hosts and monitors with a check that does not run yet.
+    #[must_use]
+    pub fn into_targets(mut self) -> Vec<Key> {
+        self.targets.retain(|_, probes| probes.iter().any(|probe| !probe.is_running));
+        self.targets.into_keys().collect()
     }
 
     /// Runs the checks. Dropping the future ends them.
@@ -112,7 +117,7 @@ impl Trial {
             let verdicts = probes.iter().map(|probe| judge(probe, outcomes.get(&probe.id())));
             let worst = verdicts.max();
             let Some((verdict, detail)) = worst else { continue };
-            let mut result = TrialResult { realserver: None, verdict, detail };
+            let mut result = TrialResult { realserver: None, verdict, detail, target: Some(key.clone()) };
             let mut realservers = None;
             let object;
             if let Key::Realserver(service, name) = key {
@@ -203,7 +208,7 @@ fn judge(Probe { monitor, is_conclusive, .. }: &Probe, outcome: Option<&Outcome>
 impl fmt::Display for Tried {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut verdicts: BTreeMap<TrialVerdict, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
-        for TrialResult { realserver, verdict, detail } in &self.results {
+        for TrialResult { realserver, verdict, detail, .. } in &self.results {
             let names_by_cause = verdicts.entry(*verdict).or_default();
             names_by_cause.entry(detail).or_default().extend(realserver.as_deref());
         }

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::ensure;
+use failover::rollout::Origin;
+use failover::{Role, VipFault, VipId};
 
 use super::Proposal;
-use crate::config::Vip;
+use crate::cluster::ClusterReport;
+use crate::cluster::cib::{ClusterState, ConnectivityChecks, PredictedPlacement};
+use crate::config::{Config, Vip};
 use crate::rollout::message::NodePlan;
 use crate::support::format::listed;
 
@@ -33,8 +37,29 @@ impl Proposal<'_> {
         plan.error.clone()
     }
 
-    /// Refuses a VIP that no director could own. One director with the interface suffices.
+    /// Refuses a file after which no director would have an address that clients use now.
     pub(super) async fn check_owners(&self) -> anyhow::Result<()> {
+        self.check_interfaces().await?;
+        // A rollback is the repair during an incident, and a forecast must not take that away.
+        if self.options.force || self.change.origin == Origin::Rollback {
+            return Ok(());
+        }
+
+        let mut outages: Vec<_> = self.report.nodes.iter().flat_map(|plan| &plan.outages).cloned().collect();
+        if let Some(peers) = &self.context.peers {
+            let former = self.context.text(self.former).await?;
+            let (before, after) =
+                tokio::try_join!(self.describe(former), self.describe(Arc::clone(&self.text)))?;
+            let report = Arc::clone(&peers.report.borrow());
+            outages.extend(lost_vips(report, &before, &after, &self.report.nodes));
+        }
+        outages.truncate(MAX_LISTED);
+        ensure!(outages.is_empty(), "{}\ncorrect the file, or use --force", outages.join("\n"));
+        Ok(())
+    }
+
+    /// Refuses an interface that no director has, also for a new VIP.
+    async fn check_interfaces(&self) -> anyhow::Result<()> {
         let Some((own, others)) = self.report.nodes.split_first() else { return Ok(()) };
         let mut ownerless = own.without_interface.clone();
         for (peer, plan) in self.peers.iter().zip(others) {
@@ -60,4 +85,63 @@ impl Proposal<'_> {
         );
         Ok(())
     }
+}
+
+/// Describes the VIPs that the DC places with the former file, but would not place with the new one. Both placements use the same
+/// report, so that a fault of the cluster is not held against the file.
+fn lost_vips(report: Arc<ClusterReport>, before: &Config, after: &Config, plans: &[NodePlan]) -> Vec<String> {
+    let Some(cluster) = &after.cluster else { return Vec::new() };
+    let mut state = ClusterState { report, checks: ConnectivityChecks::of(before), without: None };
+    let mut owned = state.predict(state.committed());
+    owned.retain(|placement| placement.now.is_some() && placement.then.is_some());
+
+    let mut declaration = cluster.declares(&after.vips);
+    for (vip, declared) in after.vips.iter().zip(&mut declaration.vips) {
+        if !before.vips.iter().any(|old| vip.makes_same_demands(old)) {
+            declared.monitors.clear();
+            use_trials(Arc::make_mut(&mut state.report), vip, plans);
+        }
+    }
+    let mut cib = state.committed().clone();
+    cib.declare(declaration);
+
+    let mut lost = Vec::new();
+    for (vip, placement) in after.vips.iter().zip(state.predict(&cib)) {
+        let Some(old) = vip.predecessor(&before.vips) else { continue };
+        if placement.then.is_none() && owned.iter().any(|former| former.vip == old.name.as_str()) {
+            lost.push(format!(
+                "vip {} would have no owner ({})",
+                vip.name,
+                obstacles(&state, &placement, plans)
+            ));
+        }
+    }
+    lost
+}
+
+/// Replaces what the heartbeats say about a changed VIP by the results of the trials.
+fn use_trials(report: &mut ClusterReport, vip: &Vip, plans: &[NodePlan]) {
+    let id = VipId::of(vip.name.as_str());
+    for node in &mut report.view.nodes {
+        node.status.verdicts.retain(|verdicts| verdicts.vip != id);
+        node.status.faults.retain(|(faulty, _)| *faulty != id);
+        if tried_obstacle(plans, &node.name, vip.name.as_str()).is_some() {
+            node.status.faults.push((id, VipFault::Other));
+        }
+    }
+}
+
+fn tried_obstacle<'a>(plans: &'a [NodePlan], node: &str, vip: &str) -> Option<&'a String> {
+    plans.iter().find(|plan| plan.node == node)?.obstacles.get(vip)
+}
+
+/// Why each director cannot own a VIP.
+fn obstacles(state: &ClusterState, placement: &PredictedPlacement, plans: &[NodePlan]) -> String {
+    let directors = state.view().nodes().filter(|(_, node)| node.role == Role::Director);
+    let reasons = directors.filter_map(|(id, node)| {
+        let predicted = placement.candidate(id)?.obstacle.as_ref();
+        let why = tried_obstacle(plans, &node.name, &placement.vip).or(predicted)?;
+        Some(format!("{}: {why}", node.name))
+    });
+    reasons.collect::<Vec<_>>().join("; ")
 }

@@ -62,7 +62,7 @@ impl FakeDirector {
                 let _ = reply.send(result);
             }
             ConfigRequest::SetStatus(status) => self.status = status,
-            ConfigRequest::ForgetRefusal => {}
+            ConfigRequest::ReadReloadChecks { .. } | ConfigRequest::ForgetRefusal => {}
         }
     }
 
@@ -70,7 +70,7 @@ impl FakeDirector {
         let config = admit(&self.running)?.config;
         let mut preview = Preview::default();
         if text_of(&config).contains(EMPTYING) {
-            preview.emptied.push("web".to_owned());
+            preview.forecast.emptied.push("web".to_owned());
         }
         Ok(preview)
     }

@@ -116,6 +116,23 @@ impl Vip {
             && (!self.declared_interface.is_auto() || self.addresses.iter().any(is_shared))
     }
 
+    /// The VIP of an earlier file that this VIP continues: the one with its name, or else with one of its addresses.
+    #[must_use]
+    pub fn predecessor<'a>(&self, earlier: &'a [Self]) -> Option<&'a Self> {
+        let is_own = |net: &IpNet| self.addresses.iter().any(|own| own.addr() == net.addr());
+        let namesake = earlier.iter().find(|vip| vip.name == self.name);
+        namesake.or_else(|| earlier.iter().find(|vip| vip.addresses.iter().any(is_own)))
+    }
+
+    /// Whether the faults and the results of monitors that a director has for `other` also hold for this VIP.
+    #[must_use]
+    pub fn makes_same_demands(&self, other: &Self) -> bool {
+        self.name == other.name
+            && self.addresses == other.addresses
+            && self.declared_interface == other.declared_interface
+            && self.monitors == other.monitors
+    }
+
     /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
     #[must_use]
     pub fn program_timeout(&self) -> Duration {

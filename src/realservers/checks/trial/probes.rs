@@ -1,6 +1,6 @@
 //! Finds the checks that a new configuration adds or changes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -16,6 +16,8 @@ pub(super) struct Probe {
     pub(super) monitor: Arc<Monitor>,
     /// Whether silence or a refusal is a failure. Without NAT, a server that is checked through the VIP may listen only there.
     pub(super) is_conclusive: bool,
+    /// Whether the active configuration has the same check for another target, as before a rename.
+    pub(super) is_running: bool,
     /// The number of the configured monitor in [`MonitorNumbers`].
     number: usize,
 }
@@ -59,8 +61,12 @@ pub(super) fn new_probes(config: &Config, active: &Config) -> BTreeMap<Key, Vec<
     let mut numbers = MonitorNumbers::default();
     let mut probes_by_target = all_probes(config, &mut numbers);
     let active_by_target = all_probes(active, &mut numbers);
+    let running: HashSet<_> = active_by_target.values().flatten().map(Probe::id).collect();
 
     for (key, probes) in &mut probes_by_target {
+        for probe in probes.iter_mut() {
+            probe.is_running = running.contains(&probe.id()) && !has_new_authorities(probe);
+        }
         let Some(active_probes) = active_by_target.get(key) else { continue };
         let is_active = |id| active_probes.iter().any(|probe| probe.id() == id);
         probes.retain(|probe| !is_active(probe.id()) || has_new_authorities(probe));
@@ -77,6 +83,7 @@ fn all_probes(config: &Config, numbers: &mut MonitorNumbers) -> BTreeMap<Key, Ve
             number: numbers.assign(&monitor),
             monitor,
             is_conclusive: true,
+            is_running: false,
         };
         probes.insert(key, target.monitors.into_iter().map(probe).collect());
     }
@@ -104,5 +111,11 @@ fn without_vip(service: &VirtualService, realserver: &Realserver, monitor: &Moni
         address.set_port(port);
     }
     let origin = Origin { address: None, ..monitor.origin.clone() };
-    Probe { address, monitor: Arc::new(Monitor { origin, ..monitor.clone() }), is_conclusive: is_nat, number }
+    Probe {
+        address,
+        monitor: Arc::new(Monitor { origin, ..monitor.clone() }),
+        is_conclusive: is_nat,
+        is_running: false,
+        number,
+    }
 }

@@ -1,1 +1,226 @@
 //! A change that stops a service or a VIP is refused or reverted.
+
+use std::process::Command;
+use std::thread;
+
+use harness::director::{Director, LVSD};
+use harness::network::Node;
+use harness::realserver::{Forward, Realserver};
+use harness::responder::Responder;
+use harness::three_directors::{ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
+use harness::topology::{Topology, config};
+use harness::wait::until;
+use lvsd::status::Status;
+use lvsd::status::cluster::NodeState;
+use nix::sys::signal::Signal;
+
+use super::{file, start};
+
+const REFUSED: &str = "nothing was changed";
+const REVERTED: &str = "returned to the former file";
+const NO_PATH: &str = "no realserver of service http answers through the vip";
+
+/// A service with direct routing to the host with this last part of its address.
+fn service(host: u8) -> String {
+    format!(
+        "[[service]]\nname = 'http'\naddress = '{VIP}'\nport = 80\nforward = 'dr'\nrealservers = ['192.168.71.{host}']\n\
+         monitor = {{ type = 'tcp', interval = '2s', timeout = '1s' }}\n"
+    )
+}
+
+fn status(director: &Director) -> Status {
+    serde_json::from_str(&director.request("GET", "/v1/status").unwrap().1).unwrap()
+}
+
+#[track_caller]
+fn until_answered(client: &Node) {
+    until("the client is served", || client.request(&format!("{VIP}:80")).is_ok());
+}
+
+#[track_caller]
+fn until_served(director: &Director, client: &Node) {
+    until("a check through the VIP passes", || status(director).services[0].has_working_path());
+    until_answered(client);
+}
+
+/// The reload must succeed. Returns its output.
+fn reload_on_terminal(director: &Director, file: &str) -> String {
+    director.write(file);
+    let reload = format!("{LVSD} --socket {} reload", director.socket().display());
+    let output = Command::new("script").args(["-qec", &reload, "/dev/null"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_vip_keeps_an_owner() {
+    let good = file("rr");
+    let cluster = start(&good);
+    let director = &cluster.directors[1];
+    let requiring = |check: &str| {
+        good.replace(
+            "prefer =",
+            &format!("monitor = {{ {check}, interval = '1s', timeout = '1s', required = true }}\nprefer ="),
+        )
+    };
+    let page = |path: &str| {
+        requiring(&format!("type = 'http', address = '192.168.71.220', port = 8099, path = '{path}'"))
+    };
+    for node in &cluster.nodes {
+        node.run(["ip", "link", "add", "unplugged", "type", "dummy"]);
+    }
+    cluster.run(2, ["node", "standby"]);
+    until("the applying director knows of the standby", || {
+        cluster.status(1).cluster.unwrap().nodes[2].state == NodeState::Standby
+    });
+
+    let misspelt = requiring("type = 'process', name = 'pyhton3'");
+    for (mistake, cause) in [
+        (&misspelt, "litsha21: the required monitor process pyhton3 fails"),
+        (&good.replace("eth0", "unplugged"), "has no carrier"),
+        (
+            &good.replace("litsha21 = 200", "litsha21 = 'never', litsha22 = 'never'"),
+            "litsha23: is in standby",
+        ),
+    ] {
+        director.fail_to_apply(mistake, &[REFUSED, "vip web would have no owner", cause]);
+    }
+    // No trial can show these mistakes. The station has the second address.
+    for mistake in [page("/once"), good.replace(VIP, "192.168.71.99")] {
+        director.fail_to_apply(&mistake, &[REVERTED, "vip web has stopped"]);
+        cluster.until_owner(0);
+        until_answered(&cluster.client);
+    }
+
+    // One possible owner suffices.
+    cluster.nodes[1].run(["ip", "link", "set", "unplugged", "up"]);
+    director.apply(&requiring("type = 'link', interface = 'unplugged'"), "");
+    cluster.until_owner(1);
+
+    // Neither a VIP that has no owner anyway nor a rollback is refused.
+    director.apply(&misspelt, "--force");
+    until("the VIP has no owner", || (0..3).all(|index| cluster.status(index).vips[0].owner.is_none()));
+    director.apply(&misspelt.replace("pyhton3", "pithon3"), "");
+    director.apply(&page("/health"), "");
+    until_answered(&cluster.client);
+    director.expect_exit(0, "rollback --dry-run");
+}
+
+#[test]
+fn broken_paths_revert_a_change_and_a_failover_does_not() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let hosts = [101, 102].map(|host| cluster.add_host(&format!("rs{host}"), host).gateway("192.168.71.1"));
+    let _responders = hosts.each_ref().map(|host| Responder::start(host, ["0.0.0.0:80"]));
+    Forward::Dr.prepare(&hosts[0], &[VIP]);
+    let with_pool = |host| format!("{}{VIPS}{}", with_witness(), service(host));
+    let good = with_pool(101);
+    cluster.start_with(&good);
+    cluster.until_settled();
+    cluster.allow_apply();
+    let director = &cluster.directors[1];
+
+    for mistake in [with_pool(102), good.replace("'dr'", "'tun'"), good.replace("'dr'", "'nat'")] {
+        until_served(&cluster.directors[0], &cluster.client);
+        director.fail_to_apply(&mistake, &[REVERTED, NO_PATH]);
+        assert_eq!(director.file(), good);
+    }
+
+    until_served(director, &cluster.client);
+    Forward::Dr.prepare(&hosts[1], &[VIP]);
+    thread::scope(|scope| {
+        scope.spawn(|| director.apply(&with_pool(102), ""));
+        until("the owner has switched", || cluster.directors[0].file() == with_pool(102));
+        cluster.directors[0].signal(Signal::SIGTERM);
+    });
+    cluster.until_owner(1);
+    until_served(director, &cluster.client);
+    assert_eq!(director.file(), with_pool(102));
+}
+
+#[test]
+fn a_single_director_undoes_only_the_outages_that_the_file_causes() {
+    let topology = Topology::new();
+    let [first, second]: [Realserver; 2] = topology.realservers(Forward::Dr);
+    let good = config(&service(101));
+    let director = Director::start(&topology.director, &good);
+    until_served(&director, &topology.client);
+
+    topology.director.run(["ip", "link", "add", "unplugged", "type", "dummy"]);
+    director.fail_to_apply(&good.replace("eth0", "unplugged"), &[REFUSED, "has no carrier"]);
+    director.fail_to_apply(&good.replace("205/24", "250/24"), &[REFUSED, "no vip has its address"]);
+    let route = "routes = [{ to = '192.168.71.101', interface = 'eth1' }]\ninterface";
+    director.fail_to_apply(&good.replacen("interface", route, 1), &[REVERTED, "service http"]);
+    until_served(&director, &topology.client);
+
+    // One working path suffices, until the file removes that path.
+    drop_packets(second.node(), "input", &format!("ip daddr {VIP}"));
+    director.apply(&good.replace("'192.168.71.101'", "'192.168.71.101', '192.168.71.102'"), "");
+    director.fail_to_apply(&config(&service(102)), &[REVERTED, NO_PATH]);
+    until_served(&director, &topology.client);
+
+    let closed = service(101).replace("'http'", "'closed'").replace("port = 80", "port = 81");
+    let text = director.expect_exit(0, &director.apply_command(&format!("{good}{closed}"), ""));
+    assert!(text.contains("warning: the new service closed has no realserver that passes"), "{text}");
+
+    // The realserver dies by itself, and still counts as up at the change.
+    let patient = good.replace("timeout =", "fall = 6, timeout =");
+    director.apply(&patient, "");
+    drop_packets(first.node(), "input", "tcp dport 80");
+    until("a check has failed", || {
+        status(&director).services[0].realservers[0].check.as_ref().is_some_and(|check| check.code != "L4OK")
+    });
+    director.apply(&format!("{patient}scheduler = 'lc'\n"), "");
+    accept_all(first.node());
+    until_served(&director, &topology.client);
+
+    // The director's firewall stops only its own checks through the VIP, so they prove nothing.
+    accept_all(second.node());
+    drop_packets(&topology.director, "input", &format!("ip saddr {VIP}"));
+    until("the check through the VIP fails", || !status(&director).services[0].has_working_path());
+    let text = director.expect_exit(0, &director.apply_command(&config(&service(102)), ""));
+    assert!(text.contains("cannot tell whether its clients are served"), "{text}");
+    until_answered(&topology.client);
+}
+
+#[test]
+fn a_change_to_nat_stays_if_the_realservers_are_prepared() {
+    let topology = Topology::new();
+    let _realservers = [Forward::Dr, Forward::Nat].map(|forward| topology.realserver(forward));
+    let director = topology.start_director(&service(101));
+    until_served(&director, &topology.client);
+
+    director.apply(&config(&service(102).replace("71.102", "73.102").replace("'dr'", "'nat'")), "");
+    until_answered(&topology.client);
+    until("the check through the VIP has left the kernel", || {
+        !topology.director.run(["ipvsadm", "-Sn"]).contains("-f ")
+    });
+}
+
+#[test]
+fn a_reload_on_a_terminal_reports_first_checks_and_names_the_way_back() {
+    let topology = Topology::new();
+    let _realserver = topology.realserver(Forward::Dr);
+    let director = topology.start_director(&service(101));
+    let good = config(&service(101).replace("'2s'", "'3s'"));
+    let text = reload_on_terminal(&director, &good);
+    assert!(text.contains("first checks of service http: 1 passed") && !text.contains("rollback"), "{text}");
+
+    let closed_port = good.replace("'tcp'", "'tcp', port = 81");
+    for (mistake, result) in
+        [(&closed_port, "1 failed (connection refused"), (&good.replace("'dr'", "'tun'"), NO_PATH)]
+    {
+        until_served(&director, &topology.client);
+        let text = reload_on_terminal(&director, mistake);
+        assert!(text.contains(result), "{text}");
+        assert_eq!(director.file(), *mistake);
+        let advice = text.rsplit('`').nth(1).unwrap();
+        director.expect_exit(0, advice.strip_prefix("lvsd ").unwrap());
+        assert_eq!(director.file(), good);
+    }
+    until_served(&director, &topology.client);
+
+    let text = reload_on_terminal(&director, &good.replace("'http'", "'renamed'"));
+    assert!(!text.contains("first checks of"), "{text}");
+    director.write(&closed_port);
+    assert!(!director.expect_exit(0, "reload").contains("first checks"));
+}

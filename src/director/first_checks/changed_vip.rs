@@ -1,0 +1,124 @@
+//! Whether a change has left a VIP of a cluster without an owner, or without its addresses.
+//!
+//! Only a director that has had the VIP judges, and only by the settings that differ. On other directors a required monitor can fail by
+//! design, as on the replica of a database.
+
+use std::time::{Duration, Instant};
+
+use failover::core::{LeaseState, View};
+use failover::{NodeId, Verdicts, VipFault, VipId};
+
+use super::verdict::FirstChecks;
+use crate::config::{Config, Vip};
+use crate::kernel::KernelState;
+
+/// The time for the other directors to load the file and take the VIP, or for this director to probe and add new addresses.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// What this director knows now.
+pub(super) struct Surroundings<'a> {
+    pub(super) view: &'a View,
+    pub(super) me: NodeId,
+    pub(super) kernel: &'a KernelState,
+    /// The results of the monitors of VIPs on this director.
+    pub(super) verdicts: &'a [Verdicts],
+}
+
+/// A VIP that had an owner, and makes other demands on its owner now.
+pub(super) struct ChangedVip {
+    old: Vip,
+    new: Vip,
+    has_been_here: bool,
+    stopped_at: Option<Instant>,
+}
+
+impl ChangedVip {
+    pub(super) fn all(config: &Config, active: &Config, view: &View, me: Option<NodeId>) -> Vec<Self> {
+        let changed = config.vips.iter().filter_map(|new| {
+            let old = new.predecessor(&active.vips)?;
+            if new.makes_same_demands(old) {
+                return None;
+            }
+            let owner = view.vip(VipId::of(old.name.as_str()))?.owner?;
+            Some(Self {
+                old: old.clone(),
+                new: new.clone(),
+                has_been_here: Some(owner) == me,
+                stopped_at: None,
+            })
+        });
+        changed.collect()
+    }
+
+    pub(super) fn first_checks(&mut self, now: &Surroundings<'_>) -> FirstChecks {
+        let placement = now.view.vip(self.id());
+        let owner = placement.and_then(|vip| vip.owner);
+        let is_here = owner == Some(now.me);
+        self.has_been_here |= is_here;
+        let is_elsewhere = owner.is_some() && !is_here;
+        let is_unmanaged = placement.is_some_and(|vip| vip.unmanaged);
+        if !self.has_been_here || is_elsewhere || is_unmanaged {
+            self.stopped_at = None;
+            return FirstChecks::Passed;
+        }
+
+        let obstacle = self.new_obstacle(now);
+        if is_here && obstacle.is_none() {
+            self.stopped_at = None;
+            let awaits_monitor = self.new_required_monitor(now, |verdicts| verdicts.unknown).is_some();
+            return if awaits_monitor { FirstChecks::Running } else { FirstChecks::Passed };
+        }
+        if self.stopped_at.get_or_insert_with(Instant::now).elapsed() < GRACE {
+            return FirstChecks::Running;
+        }
+        match obstacle {
+            // Without a quorum, no other director could have taken over.
+            Some(why) if now.view.quorate => {
+                FirstChecks::Failed(format!("vip {} has stopped: {why}", self.new.name))
+            }
+            _ => FirstChecks::Passed,
+        }
+    }
+
+    fn id(&self) -> VipId {
+        VipId::of(self.new.name.as_str())
+    }
+
+    /// Why a changed setting keeps the VIP from this director.
+    fn new_obstacle(&self, now: &Surroundings<'_>) -> Option<String> {
+        let Self { old, new, .. } = self;
+        if let Some(monitor) = self.new_required_monitor(now, |verdicts| verdicts.failing) {
+            return Some(format!("the required monitor {monitor} fails"));
+        }
+        if old.interface != new.interface && !now.kernel.has_carrier(&new.interface) {
+            return Some(format!("the interface {} is missing or has no carrier", new.interface));
+        }
+        if old.interface == new.interface && old.addresses == new.addresses {
+            return None;
+        }
+
+        let faults = &now.view.node(now.me)?.status.faults;
+        for fault in [VipFault::AddressInUse, VipFault::FailedTooOften] {
+            if faults.contains(&(self.id(), fault)) {
+                return Some(fault.to_string());
+            }
+        }
+        let has_lease = matches!(now.view.vip(self.id())?.lease, LeaseState::Held { .. });
+        let has_address = now
+            .kernel
+            .addresses
+            .iter()
+            .any(|own| own.interface == new.interface && new.addresses.contains(&own.net));
+        (has_lease && !has_address)
+            .then(|| "its new addresses cannot be added; `lvsd events` shows why".to_owned())
+    }
+
+    /// The name of a monitor in a set of the verdicts that the former file did not require.
+    fn new_required_monitor(&self, now: &Surroundings<'_>, set: impl Fn(&Verdicts) -> u8) -> Option<String> {
+        let verdicts = now.verdicts.iter().find(|verdicts| verdicts.vip == self.id())?;
+        let mut monitors =
+            Verdicts::positions(set(verdicts)).filter_map(|position| self.new.monitors.get(position));
+        let monitor = monitors.find(|monitor| monitor.required && !self.old.monitors.contains(monitor))?;
+        Some(monitor.name())
+    }
+}

@@ -1,0 +1,166 @@
+//! Judges a changed service by the results of its checks, on a director that forwards its clients.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use healthcheck::{Check, CheckerHandle, LastCheck, Status, TableEntry, TargetHealth, Via};
+
+use super::changed_services::{FormerPaths, ServiceRisks, candidates, fails};
+use super::verdict::{FirstChecks, is_after};
+use crate::config::{Name, VirtualService};
+use crate::realservers::health::{HealthTracker, Key, PathMonitors};
+
+/// A new automatic check through the VIP starts within this time.
+const FIRST_PATH_CHECK: Duration = Duration::from_millis(1200);
+/// How long a broken path waits for a new result of its realserver's monitors. Their interval can be longer than the first checks.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) struct ForwardedService {
+    name: Name,
+    risks: ServiceRisks,
+    changed_at: Instant,
+    candidates: Vec<(Key, Status)>,
+    /// The realservers that get all clients, if only their automatic checks through the VIP can show that clients are served.
+    unproven: Vec<Key>,
+}
+
+impl ForwardedService {
+    pub(super) fn new(
+        service: &VirtualService,
+        risks: ServiceRisks,
+        health: &HealthTracker,
+        changed_at: Instant,
+    ) -> Self {
+        let name = service.name.clone();
+        let candidates = candidates(service, health)
+            .map(|(realserver, status)| (Key::Realserver(name.clone(), realserver.name.clone()), status))
+            .collect();
+        Self { name, risks, changed_at, candidates, unproven: Vec::new() }
+    }
+
+    /// Lets the automatic checks through the VIP count too, unless some clients take a path that is proven or has no check.
+    pub(super) fn include_paths(
+        &mut self,
+        service: &VirtualService,
+        health: &HealthTracker,
+        paths: &PathMonitors,
+    ) {
+        let working = || candidates(service, health).filter(|(_, status)| !fails(*status));
+        let Some(best_priority) = working().map(|(realserver, _)| realserver.priority).min() else { return };
+        match self.risks.paths {
+            FormerPaths::Unproven => return,
+            FormerPaths::Kept(priority) if priority <= best_priority => return,
+            FormerPaths::Kept(_) | FormerPaths::Replaced => {}
+        }
+
+        // A backup that serves only until the first results of the other realservers proves nothing.
+        let are_backups_final = health.is_known(&service.name);
+        let has_automatic_check = |key: &Key| {
+            health.get(key).is_some()
+                && paths
+                    .get(key)
+                    .is_some_and(|monitors| monitors.iter().all(|monitor| monitor.origin.via.is_none()))
+        };
+        let mut unproven = Vec::new();
+        let mut checked_methods = HashSet::new();
+        let mut unchecked_methods = HashSet::new();
+        for (realserver, _) in working() {
+            let member = health.realserver(&service.name, &realserver.name);
+            let serves = member.is_some_and(|member| matches!(member.entry, TableEntry::Serving { .. }));
+            let gets_clients = realserver.priority == best_priority || (serves && are_backups_final);
+            if !gets_clients {
+                continue;
+            }
+            let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+            if has_automatic_check(&key) {
+                unproven.push(key);
+                checked_methods.insert(realserver.destination.forward);
+            } else if realserver.monitors.is_some()
+                || health.own_addresses.contains(&realserver.endpoint.address())
+            {
+                return;
+            } else {
+                unchecked_methods.insert(realserver.destination.forward);
+            }
+        }
+        // A large pool has marks only for some realservers, which stand for the others.
+        if unchecked_methods.is_subset(&checked_methods) {
+            self.unproven = unproven;
+        }
+    }
+
+    pub(super) async fn first_checks(&self, checker: &CheckerHandle<Key>) -> FirstChecks {
+        self.judge_realservers(checker).await.and(self.judge_paths(checker).await)
+    }
+
+    /// The service passes with its first working realserver, and fails once all its realservers have failed.
+    async fn judge_realservers(&self, checker: &CheckerHandle<Key>) -> FirstChecks {
+        if !self.risks.may_lose_realservers {
+            return FirstChecks::Passed;
+        }
+        let mut have_all_failed = true;
+        let mut first_failure = None;
+        for (key, status) in &self.candidates {
+            let results = checker.latest_results(key.clone()).await.unwrap_or_default();
+            if *status == Status::Up && results.iter().all(|result| self.has_passed(result.as_ref())) {
+                return FirstChecks::Passed;
+            }
+            let failure = results.into_iter().flatten().find(|check| !check.streak.passed);
+            if !fails(*status) || failure.is_none() {
+                have_all_failed = false;
+            }
+            first_failure = first_failure.or(failure);
+        }
+        if !have_all_failed {
+            return FirstChecks::Running;
+        }
+
+        let service = &self.name;
+        let why = match first_failure {
+            Some(check) => format!("service {service} lost its last realserver: {}", check.outcome.detail),
+            None => format!("service {service} has no realserver left"),
+        };
+        FirstChecks::Failed(why)
+    }
+
+    /// The service passes with its first answer through the VIP, and fails once all paths are broken.
+    async fn judge_paths(&self, checker: &CheckerHandle<Key>) -> FirstChecks {
+        if self.unproven.is_empty() {
+            return FirstChecks::Passed;
+        }
+        let targets = checker.health_of(self.unproven.clone()).await.unwrap_or_default();
+        if targets.iter().any(|(_, target)| self.has_passed(target.path_check.as_ref())) {
+            return FirstChecks::Passed;
+        }
+        let failures: Option<Vec<_>> = targets.iter().map(|(_, target)| self.broken_path(target)).collect();
+        let Some([first, ..]) = failures.as_deref() else { return FirstChecks::Running };
+
+        let service = &self.name;
+        FirstChecks::Failed(format!(
+            "no realserver of service {service} answers through the vip any more: {}; correct the file, \
+             or prepare the realservers with `lvsd realserver setup`. If only the checks fail, `lvsd apply --force` keeps the file",
+            first.outcome.detail
+        ))
+    }
+
+    /// The failure through the VIP of a realserver that has answered directly since. Otherwise the realserver may just have died.
+    fn broken_path<'a>(&self, target: &'a TargetHealth) -> Option<&'a LastCheck> {
+        let through_vip = target.path_check.as_ref()?;
+        let direct = target.last_check.as_ref()?;
+        let is_down = !through_vip.streak.passed && through_vip.streak.length >= through_vip.streak.of.get();
+        let is_recent = is_after(direct, self.changed_at + FIRST_PATH_CHECK)
+            || self.changed_at.elapsed() > CONFIRMATION_TIMEOUT;
+        (is_down && direct.streak.passed && is_recent).then_some(through_vip)
+    }
+
+    /// Whether the last result of a monitor counts as a success of the change.
+    fn has_passed(&self, result: Option<&LastCheck>) -> bool {
+        let Some(check) = result else { return false };
+        if matches!(check.monitor.check, Check::Agent(_)) {
+            return true;
+        }
+        // A monitor with `via` can keep its result when the forwarding changes, so only a later result counts.
+        let needs_new_result = self.risks.is_rerouted || check.monitor.origin.via == Some(Via::Vip);
+        check.streak.passed && (!needs_new_result || is_after(check, self.changed_at))
+    }
+}
