@@ -153,6 +153,14 @@ impl Observed {
         if paths.local_node.has_ipv4() || !paths.accept_ra.is_empty() {
             observed = observe(&paths)?;
         }
+
+        let seemingly_idle = sources::seemingly_idle(config, state, &observed);
+        // Only a listing can read a service that lvsd cannot represent. The plan repairs that service, and must not fail.
+        if !seemingly_idle.is_empty()
+            && let Ok(refreshed) = kernel.lock().refresh(&seemingly_idle)
+        {
+            observed = refreshed;
+        }
         Ok(Self { paths, kernel: observed })
     }
 }

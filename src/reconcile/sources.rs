@@ -65,6 +65,26 @@ pub fn plan_rules(
     RuleSet::with_sources(config, &state.sources, &state.marks)
 }
 
+/// The services that would lose their source NAT or their mark without a drain, because they had no connections at the last reading.
+/// The counters of a cached table can be seconds old, so these services must be read again before [`plan_rules`].
+pub(super) fn seemingly_idle(config: &Config, state: &State, observed: &KernelState) -> Vec<ServiceId> {
+    let translated: BTreeSet<ServiceId> =
+        state.sources.iter().filter(|source| source.is_translated()).map(|source| source.id).collect();
+    let mut affected: BTreeSet<ServiceId> = state.sources.iter().map(|source| source.id).collect();
+    affected.extend(state.marks.keys());
+    for service in &config.services {
+        for id in &service.ids {
+            if service.source_nat || service.ftp || !translated.contains(id) {
+                affected.remove(id);
+            }
+        }
+    }
+    for (id, _) in observed.connections.keys() {
+        affected.remove(id);
+    }
+    affected.into_iter().collect()
+}
+
 /// Adds the sysctl that source NAT needs.
 pub(super) fn track_connections(desired: &mut Desired, state: &State) {
     desired.tracks_for_drains = false;

@@ -85,6 +85,32 @@ fn the_first_source_nat_keeps_working_udp_flows_and_names_the_remedy_for_others(
     working.request().unwrap();
 }
 
+/// A reading of the counters can fall between the connection and the reload by chance, but not in each round.
+#[test]
+fn a_connection_that_the_cached_counters_lack_keeps_its_source_nat() {
+    let topology = Topology::new();
+    let (server, address, _) = topology.realserver_node(Forward::Nat);
+    let director = topology.start_director(&services(80, ""));
+    for port in 81..=84 {
+        let _server = Responder::start(&server, [endpoint(&address, port)]);
+        assert!(
+            director
+                .reload(&config(&services(port, "source_nat = true\ndrain_timeout = '2s'")))
+                .status
+                .success()
+        );
+        let mut connection = topology.client.connect(&endpoint(VIP, port)).unwrap();
+
+        // The service loses its source NAT in two rounds, and is deleted in the others.
+        let next_port = if port % 2 == 0 { port } else { 80 };
+        assert!(director.reload(&config(&services(next_port, "drain_timeout = '2s'"))).status.success());
+        connection.request().unwrap();
+        until("the rules end with the drain", || {
+            !topology.director.run(["nft", "list", "ruleset"]).contains("service ")
+        });
+    }
+}
+
 #[test]
 fn translated_connections_drain_when_the_last_source_nat_is_removed() {
     let topology = Topology::new();
