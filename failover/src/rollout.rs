@@ -20,7 +20,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-pub use change::{Change, Obstacle};
+pub use change::{Absence, Change, Directors, Obstacle};
 pub use follower::{Confirmation, Follower, GUARD_TIMEOUT, Progress, Stage};
 pub use revision::{Author, Checksum, Origin, Revision, Target};
 pub use step::{Files, Next, Preparation, Step, StepEnd};

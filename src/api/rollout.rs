@@ -5,10 +5,12 @@ use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Extension, Json};
+use failover::rollout::Absence;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::caller::{Caller, user};
+use super::membership::detached;
 use super::openapi::ApiRouter;
 use super::realserver::parse_duration;
 use super::{Empty, Failure, Reply, refused};
@@ -20,15 +22,25 @@ const CHANGE: &str = "change the configuration, since a file can run programs as
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
 pub struct ApplyQuery {
     /// The name of the file in error messages.
     pub file: Option<String>,
     /// Only for a rollback: the number or the checksum of the version to return to. Defaults to the version before the current one.
     pub version: Option<String>,
-    /// Apply and keep the file even if a service loses its last realserver.
+    /// Apply and keep the file even if it stops a service or a VIP.
     pub force: bool,
     /// Also replace files that were edited by hand on other nodes.
     pub overwrite: bool,
+    /// Give the file the present members if it has other `nodes`, or no table `cluster`. A rollback always does that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_members: bool,
+    /// Apply the file although no other director is running to store it. A rollback always does that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub single_copy: bool,
+    /// Give up the current version, which no running director has. The present members stay, and the change is not reverted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub supersede: bool,
     /// Only plan and try the file.
     pub dry_run: bool,
     /// Return to the former file unless `/v1/confirm` follows within this time, such as `60s`.
@@ -49,13 +61,22 @@ pub struct RemoveQuery {
 
 impl ApplyQuery {
     fn options(self, headers: &HeaderMap) -> Result<Options, Failure> {
-        let Self { file, force, overwrite, dry_run, confirm, base, comment, .. } = self;
+        let absence = if self.supersede {
+            Absence::Supersede
+        } else if self.single_copy {
+            Absence::SingleCopy
+        } else {
+            Absence::NotAccepted
+        };
+        let Self { file, force, overwrite, dry_run, keep_members, confirm, base, comment, .. } = self;
         let confirm = confirm.as_deref().map(parse_duration).transpose().map_err(refused)?;
         Ok(Options {
             file_name: file,
             force,
             overwrite,
             dry_run,
+            keep_members,
+            absence,
             confirm,
             base,
             comment,
@@ -142,12 +163,11 @@ async fn rotate_key(
     to_its_end(async move { members::rotate_key(&rollout).await }).await
 }
 
-/// Runs a command with several steps, which continues if the operator's connection ends.
 async fn to_its_end(
     command: impl Future<Output = anyhow::Result<String>> + Send + 'static,
 ) -> Result<Json<Reply>, Failure> {
-    let result = tokio::spawn(command).await.unwrap_or_else(|error| Err(error.into()));
-    result.map(|message| Json(Reply { done: true, message })).map_err(|error| refused(format!("{error:#}")))
+    let message = detached(command).await?;
+    Ok(Json(Reply { done: true, message }))
 }
 
 async fn history(

@@ -16,6 +16,7 @@ use crate::rollout::{ApplyReport, History, NodePlan, Version};
 use crate::support::format::{instant, printable};
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
 pub(super) struct Options {
     /// Say in the history why the configuration changes.
     #[arg(short = 'm', long, value_name = "TEXT")]
@@ -26,12 +27,21 @@ pub(super) struct Options {
     /// Only try the file on all nodes, and print the plan.
     #[arg(long)]
     dry_run: bool,
-    /// Apply and keep the file even if a service loses its last realserver, or no director has the interface of a VIP.
+    /// Apply and keep the file even if it stops a service or a VIP.
     #[arg(long)]
     force: bool,
     /// Also replace files that were edited by hand on other nodes. Their history keeps them.
     #[arg(long)]
     overwrite: bool,
+    /// Give the file the present members if it has other `nodes`, or no table `cluster`. A rollback always does that.
+    #[arg(long)]
+    keep_members: bool,
+    /// Apply the file although no other director is running to store it. A rollback always does that.
+    #[arg(long)]
+    single_copy: bool,
+    /// Give up the current version, which no running director has. The present members stay, and the change is not reverted.
+    #[arg(long)]
+    supersede: bool,
     /// Change nothing unless this is still the current version.
     #[arg(long, value_name = "VERSION")]
     base: Option<u64>,
@@ -56,8 +66,30 @@ fn change(
     text: Vec<u8>,
     options: Options,
 ) -> anyhow::Result<ExitCode> {
-    let Options { comment, confirm, dry_run, force, overwrite, base, format } = options;
-    let query = ApplyQuery { force, overwrite, dry_run, confirm, base, comment, ..subject };
+    let Options {
+        comment,
+        confirm,
+        dry_run,
+        force,
+        overwrite,
+        keep_members,
+        single_copy,
+        supersede,
+        base,
+        format,
+    } = options;
+    let query = ApplyQuery {
+        force,
+        overwrite,
+        keep_members,
+        single_copy,
+        supersede,
+        dry_run,
+        confirm,
+        base,
+        comment,
+        ..subject
+    };
     let report: ApplyReport = converse(socket, async |daemon| {
         daemon.post_as_user(route, &query, text).await.map_err(|error| {
             if is_interrupted(&error) {
@@ -89,7 +121,8 @@ fn change(
 fn plan_text(plan: &NodePlan) -> String {
     let changes = plan.changes.iter().map(|change| format!("{change}\n"));
     let notes = plan.notes.iter().map(|note| format!("note: {note}\n"));
-    changes.chain(plan.tried.iter().map(ToString::to_string)).chain(notes).collect()
+    let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    changes.chain(plan.tried.iter().map(ToString::to_string)).chain(notes).chain(warnings).collect()
 }
 
 fn conclude(is_done: bool, message: &str) -> anyhow::Result<ExitCode> {

@@ -310,6 +310,7 @@ impl ClusterMember {
             me: self.me?,
             sync: self.handle.sync.report.borrow().clone(),
             summaries,
+            keys: self.handle.key_state(),
             history: &self.history,
             takeovers: state.takeovers(),
             placements: state.predict(state.committed()),

@@ -1,14 +1,16 @@
 //! `lvsd apply` up to the commit: each node tries the file, and then stores it. An error until then has changed nothing.
 
 mod checks;
+mod members;
 mod outage;
+mod supersede;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use failover::core::ProposalError;
-use failover::rollout::{Author, Change, Checksum, Origin, Progress, Revision, Stage};
+use failover::rollout::{Absence, Author, Change, Checksum, Origin, Progress, Revision, Stage};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
@@ -20,18 +22,21 @@ use super::outcome::{self, ApplyReport, Outcome};
 use super::peers::OtherNode;
 use super::text::{Text, checksum_of, reduced};
 use crate::cluster::EditError;
+use crate::cluster::peers::CallError;
 use crate::support::events::{Cause, Kind};
-
-pub(super) const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
 
 /// The options of `lvsd apply` and `lvsd rollback`.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
 pub struct Options {
     /// The name of the file in error messages.
     pub file_name: Option<String>,
     pub force: bool,
     pub overwrite: bool,
     pub dry_run: bool,
+    /// Whether the file gets the present members in place of its own.
+    pub keep_members: bool,
+    pub absence: Absence,
     pub confirm: Option<Duration>,
     /// The version on which the file is based.
     pub base: Option<u64>,
@@ -66,6 +71,9 @@ pub(crate) async fn prepare(context: &RolloutContext) -> anyhow::Result<()> {
             !peers.has_earlier_release(),
             "a node has an earlier release, which accepts no files. Upgrade all nodes, or copy the file to each node and run `lvsd reload` there"
         );
+        if peers.trust().is_none() && Box::pin(peers.calls.has_lost_key(&context.name)).await {
+            bail!("{}: {}", context.name, CallError::LostKey(context.name.clone()));
+        }
         ensure!(
             peers.trust().is_some(),
             "{} is not set up for changes of the whole cluster; run `lvsd allow-apply` on each node",
@@ -91,11 +99,15 @@ pub(crate) async fn run(
     options: Options,
 ) -> ApplyReport {
     let mut proposal = Proposal::new(context, text, origin, options);
-    match proposal.propose().await {
+    let mut report = match proposal.propose().await {
         Ok(Some(revision)) => outcome::wait(context, &revision, proposal.report).await,
         Ok(None) => proposal.report,
-        Err(error) => proposal.report.refused(&error),
+        Err(error) => return proposal.report.refused(&error),
+    };
+    if let Some(remark) = proposal.remark {
+        report.message = format!("{}\n{remark}", report.message);
     }
+    report
 }
 
 /// A file on its way to becoming a version.
@@ -105,12 +117,14 @@ struct Proposal<'a> {
     peers: Vec<OtherNode>,
     /// The revision at the start.
     base: Option<Revision>,
-    /// The file to which a revert would return.
+    /// The file to which a revert would return. If the base is superseded, this director's active file stands in for comparisons.
     former: Checksum,
     text: Text,
     change: Change,
     options: Options,
     report: ApplyReport,
+    /// How lvsd has changed the operator's file.
+    remark: Option<&'static str>,
 }
 
 impl<'a> Proposal<'a> {
@@ -122,15 +136,29 @@ impl<'a> Proposal<'a> {
             peers.retain(|peer| members.names.contains(&peer.name));
             former = members.former;
         }
+        if options.absence == Absence::Supersede {
+            former = context.state.active();
+        }
         let change = Change {
             origin,
             force: options.force,
             overwrite: options.overwrite,
             confirm: options.confirm,
             changes_members: options.members.is_some(),
+            absence: options.absence,
         };
         let base = context.state.revision();
-        Self { context, peers, base, former, text, change, options, report: ApplyReport::default() }
+        Self {
+            context,
+            peers,
+            base,
+            former,
+            text,
+            change,
+            options,
+            report: ApplyReport::default(),
+            remark: None,
+        }
     }
 
     fn base_version(&self) -> Option<u64> {
@@ -139,8 +167,8 @@ impl<'a> Proposal<'a> {
 
     /// Returns the revision if the cluster has committed it, or may have. Otherwise the report is complete.
     async fn propose(&mut self) -> anyhow::Result<Option<Revision>> {
-        self.check_base()?;
-        self.check_nodes().await?;
+        self.check_base().await?;
+        self.keep_members().await?;
         self.check_new_settings().await?;
         // An invalid file cannot be reduced. The trial runs nevertheless, since its error names the place.
         let witness_text = self.for_witness(&self.text).await;
@@ -232,7 +260,11 @@ impl<'a> Proposal<'a> {
         if !is_current || self.report.nodes.iter().any(|plan| plan.edited) {
             return false;
         }
-        let runs_version = |progress: &Progress| progress.stage == Stage::Done && progress.reloaded.is_none();
+        let runs_version = |progress: &Progress| {
+            let has_version =
+                progress.revision.as_ref().map(Revision::target) == self.base.as_ref().map(Revision::target);
+            has_version && progress.stage == Stage::Done && progress.reloaded.is_none()
+        };
         let answers = self.context.exchange(&self.peers).await;
         answers.iter().flatten().all(runs_version) && runs_version(&self.context.state.progress())
     }
@@ -283,7 +315,10 @@ impl<'a> Proposal<'a> {
         let other_nodes = context.others().into_iter().map(|other| other.name);
         let mut revision =
             self.change.revision(latest.as_ref(), checksum_of(&self.text), author, other_nodes);
-        revision.former = Some(self.former);
+        // A superseded version stays the predecessor, so that a rollback finds its file when a director returns with that file.
+        if self.change.absence != Absence::Supersede {
+            revision.former = Some(self.former);
+        }
         context.state.assign_version(&mut revision);
         revision
     }

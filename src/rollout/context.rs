@@ -35,6 +35,14 @@ const RELOAD_QUEUE: usize = 8;
 #[error("the daemon is shutting down")]
 pub struct ShuttingDown;
 
+/// The answer of a node to [`Message::Fetch`] for an unknown file. Earlier releases send the same words.
+pub(super) const LACKS_FILE: &str = "it does not have that file";
+
+/// This node and each director that it hears are known to lack a file.
+#[derive(Debug, thiserror::Error)]
+#[error("no running director has that file")]
+pub(super) struct NoCopy;
+
 /// The director's result or refusal.
 pub(super) type Answer<T> = Result<Result<T, RequestError>, ShuttingDown>;
 
@@ -124,6 +132,12 @@ impl RolloutContext {
         self.others().into_iter().filter(|other| other.is_director && other.is_heard).collect()
     }
 
+    /// The names of the other directors that are not heard.
+    pub(super) fn absent_directors(&self) -> Vec<String> {
+        let absent = self.others().into_iter().filter(|other| other.is_director && !other.is_heard);
+        absent.map(|director| director.name).collect()
+    }
+
     pub(super) fn author(&self, origin: Origin) -> Author {
         Author { origin, at: Timestamp::now().as_millisecond(), node: self.name.clone(), ..Author::default() }
     }
@@ -174,7 +188,7 @@ impl RolloutContext {
         Ok(())
     }
 
-    fn request_round(&self) {
+    pub(super) fn request_round(&self) {
         self.requested_rounds.send_modify(|count| *count += 1);
     }
 
@@ -271,14 +285,24 @@ impl RolloutContext {
         if let Some(text) = self.own_text(checksum).await {
             return Ok(text);
         }
-        let mut causes = vec![format!("{} does not have that file", self.name)];
+        let mut causes = Vec::new();
         for director in self.heard_directors() {
             match self.call(&director, &Message::Fetch(checksum), &[]).await {
                 Ok(((), text)) if checksum_of(&text) == checksum => return Ok(text),
                 Ok(_) => causes.push(format!("{}: it has sent another file", director.name)),
+                Err(error) if error.to_string() == LACKS_FILE => {}
                 Err(error) => causes.push(format!("{}: {error:#}", director.name)),
             }
         }
-        bail!(causes.join("; "))
+        ensure!(!causes.is_empty(), NoCopy);
+        bail!("{} does not have that file; {}", self.name, causes.join("; "))
+    }
+
+    /// Like [`text`](Self::text), with `None` if no running director has the file. A failed call remains an error.
+    pub(super) async fn find_text(&self, checksum: Checksum) -> anyhow::Result<Option<Text>> {
+        match self.text(checksum).await {
+            Err(error) if error.is::<NoCopy>() => Ok(None),
+            result => result.map(Some),
+        }
     }
 }

@@ -10,8 +10,8 @@ mod steps;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::BootTime;
-use failover::rollout::{Author, Checksum, Progress, Stage};
+use failover::rollout::{Author, Checksum, Origin, Progress, Revision, Stage};
+use failover::{BootTime, Role};
 use futures_util::future::OptionFuture;
 use jiff::Timestamp;
 use tokio::sync::OwnedMutexGuard;
@@ -19,9 +19,11 @@ use tokio::sync::broadcast::{self, error::TryRecvError};
 use tokio::time::sleep;
 
 use super::context::{OperatorFile, RolloutContext};
+use super::document;
 use super::history::Version;
 use super::peers::{OtherNode, Peers};
-use super::text::checksum_of;
+use super::text::{checksum_of, nodes_of};
+use crate::support::events::{Cause, Kind};
 use recorder::Recorder;
 use status::StatusReporter;
 
@@ -183,8 +185,14 @@ impl Task {
         } else {
             vec![None; directors.len()]
         };
+        if !may_propose {
+            if !is_in_document {
+                self.follow_restored_directors(base.as_ref(), directors, &progress_of_others).await;
+            }
+            return;
+        }
         let has_learned_revision = context.state.revision() != base;
-        if !may_propose || has_learned_revision {
+        if has_learned_revision {
             return;
         }
 
@@ -196,6 +204,9 @@ impl Task {
 
         let is_new_version = base.is_none_or(|base| base.version != proposal.version);
         if is_new_version {
+            if would_supersede(context, &proposal).await {
+                return;
+            }
             proposal.author.at = Timestamp::now().as_millisecond();
             context.state.assign_version(&mut proposal);
             // The history gets the version that this proposal replaces, such as a file that the kernel has refused.
@@ -205,4 +216,45 @@ impl Task {
             tracing::debug!(%error, "the cluster has not committed a revision");
         }
     }
+
+    /// Lets a witness give up a revision that the CIB and all directors have lost. No director learns a revision from a witness.
+    async fn follow_restored_directors(
+        &self,
+        own: Option<&Revision>,
+        heard: &[OtherNode],
+        answers: &[Option<Progress>],
+    ) {
+        let context = &*self.context;
+        let Some((peers, trust)) = context.cluster() else { return };
+        let Some(committed) = document::read(peers.proposer.committed().cib(), &trust) else { return };
+        let Ok(text) = context.text(committed.checksum).await else { return };
+        let Some(mut directors) = nodes_of(&text).await else { return };
+        // A director that has joined after that version does not count, since the restored directors do not know it.
+        directors.retain(|node| node.role == Role::Director);
+        if !directors.iter().all(|director| heard.iter().any(|other| other.name == director.name.as_str())) {
+            return;
+        }
+        let has_returned = context.state.rewind(own, &committed, answers);
+        if has_returned {
+            let what = format!(
+                "returns to version {}, since all directors have lost the later versions",
+                committed.version
+            );
+            context.record_event(Kind::Warned, what, Cause::Reload);
+            context.request_round();
+        }
+    }
+}
+
+/// Whether a reloaded file would replace a version that no running director has. That needs `lvsd apply --supersede`, if an absent
+/// director may have that version, or if that version may have other members.
+async fn would_supersede(context: &RolloutContext, proposal: &Revision) -> bool {
+    let Some((peers, _)) = context.cluster() else { return false };
+    let Some(former) = proposal.former else { return false };
+    if proposal.author.origin == Origin::Revert || context.others().is_empty() {
+        return false;
+    }
+    let is_joined = peers.proposer.committed().cib().voters.is_some();
+    let needs_option = is_joined || !context.absent_directors().is_empty();
+    needs_option && context.text(former).await.is_err()
 }

@@ -213,6 +213,11 @@ fn describe(
     if !errors.is_empty() {
         lines.push(by_nodes(errors));
     }
+    if context.peers.as_ref().is_some_and(|peers| !peers.report.borrow().view.hears_majority())
+        && !absent.is_empty()
+    {
+        lines.push("no majority has stored this version: a change that the other nodes have made meanwhile can overrule it".to_owned());
+    }
     for other in absent {
         lines.push(format!("{} is not heard, and gets the file when it returns", other.name));
     }

@@ -167,6 +167,17 @@ impl VersionState {
         lock(&self.0).texts.retain(|checksum, _| needed.contains(checksum));
     }
 
+    /// Calls [`Follower::rewind`], unless this node has learned a revision since it `asked_with` its own.
+    pub(super) fn rewind(
+        &self,
+        asked_with: Option<&Revision>,
+        committed: &Revision,
+        directors: &[Option<Progress>],
+    ) -> bool {
+        let follower = &mut lock(&self.0).follower;
+        follower.revision() == asked_with && follower.rewind(BootTime::now(), committed, directors)
+    }
+
     pub(super) fn check_again(&self) {
         lock(&self.0).follower.check_again();
     }

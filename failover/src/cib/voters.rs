@@ -47,7 +47,8 @@ impl Voters {
     }
 
     /// Whether a member can become a voter: no voter has its slot, and neither the member nor a later one in its slot is retiring.
-    pub(crate) fn admits(&self, id: MemberId) -> bool {
+    #[must_use]
+    pub fn admits(&self, id: MemberId) -> bool {
         self.nodes.keys().chain(self.retiring.range(id..)).all(|other| other.slot() != id.slot())
     }
 

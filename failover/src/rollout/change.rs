@@ -14,6 +14,28 @@ pub struct Change {
     pub overwrite: bool,
     pub confirm: Option<Duration>,
     pub changes_members: bool,
+    pub absence: Absence,
+}
+
+/// What an operator accepts while other directors are absent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Absence {
+    #[default]
+    NotAccepted,
+    /// Only the applying director may store the new file.
+    SingleCopy,
+    /// Like `SingleCopy`, and the new file follows a version whose file no running director has.
+    Supersede,
+}
+
+/// The directors as the applying director sees them.
+#[derive(Clone, Copy, Debug)]
+pub struct Directors {
+    /// All directors of the file.
+    pub total: usize,
+    pub others_heard: usize,
+    /// Whether the applying director, or a director that is heard, has the file of the current version.
+    pub have_base: bool,
 }
 
 /// Why a change cannot begin now.
@@ -25,17 +47,28 @@ pub enum Obstacle {
     Guarded,
     /// Only the applying director would store the file, which would be lost with that director.
     NoSecondDirector,
+    /// No running director has the current version. The new file would undo that version without anybody seeing the differences.
+    MissingBase,
+    /// The version that the operator wants to supersede is available.
+    NothingToSupersede,
+    /// A change that supersedes a version has no file to which it could return.
+    NoWayBack,
 }
 
 impl Change {
-    /// `base` is the current revision. `directors` counts all directors, and `heard_directors` the other directors that are heard.
+    /// `base` is the current revision.
     #[must_use]
-    pub fn obstacle(
-        &self,
-        base: Option<&Revision>,
-        directors: usize,
-        heard_directors: usize,
-    ) -> Option<Obstacle> {
+    pub fn obstacle(&self, base: Option<&Revision>, directors: Directors) -> Option<Obstacle> {
+        if self.absence == Absence::Supersede {
+            if directors.have_base {
+                return Some(Obstacle::NothingToSupersede);
+            }
+            return self.confirm.is_some().then_some(Obstacle::NoWayBack);
+        }
+        if !directors.have_base {
+            return Some(Obstacle::MissingBase);
+        }
+
         // A revert of this change would make a provisional base permanent. A plain rollback is never reverted.
         let is_plain_rollback = self.origin != Origin::Apply && self.confirm.is_none();
         if !is_plain_rollback && let Some(base) = base {
@@ -47,9 +80,10 @@ impl Change {
             }
         }
 
-        // A dead director must not prevent its own replacement.
-        let needs_second_director = directors > 1 && !self.changes_members;
-        if needs_second_director && heard_directors == 0 {
+        // A dead director must prevent neither a repair nor its own replacement.
+        let accepts_single_copy =
+            self.absence == Absence::SingleCopy || self.origin == Origin::Rollback || self.changes_members;
+        if directors.total > 1 && directors.others_heard == 0 && !accepts_single_copy {
             return Some(Obstacle::NoSecondDirector);
         }
         None
@@ -69,7 +103,7 @@ impl Change {
             overwrite.extend(other_nodes);
         }
         Revision {
-            is_guarded: self.origin == Origin::Apply && !self.force,
+            is_guarded: self.origin == Origin::Apply && !self.force && self.absence != Absence::Supersede,
             confirm: self.confirm,
             overwrite,
             ..Revision::change(base, checksum, author)

@@ -186,6 +186,19 @@ impl Follower {
         true
     }
 
+    /// Lets a witness return to the revision of the CIB if all directors have that revision, as after their restore from snapshots.
+    /// `directors` has an entry for each director, with `None` for no answer. Returns whether the witness has given up its revision.
+    pub fn rewind(&mut self, now: BootTime, committed: &Revision, directors: &[Option<Progress>]) -> bool {
+        let agreeing =
+            directors.iter().flatten().filter(|progress| progress.revision.as_ref() == Some(committed));
+        let do_all_agree = !directors.is_empty() && agreeing.count() == directors.len();
+        if !do_all_agree || self.revision.as_ref() == Some(committed) {
+            return false;
+        }
+        self.revision = None;
+        self.learn(now, committed)
+    }
+
     /// Compares the files of the node called `node` with the revision. The driver reports the end of the step to [`finish`](Self::finish).
     pub fn step(&mut self, now: BootTime, node: &str, Files { active, on_disk }: Files) -> Option<Step> {
         self.has_expired |= self.deadline.is_some_and(|deadline| deadline <= now);

@@ -57,3 +57,20 @@ fn the_failure_of_a_step_does_not_count_against_a_later_version() {
     assert_eq!(next, Next::Now);
     assert_eq!(follower.proposal(NOW, &[], 1, Author::default()), None);
 }
+
+#[test]
+fn a_witness_gives_up_a_revision_only_if_all_directors_have_an_earlier_one() {
+    let restored = overwriting();
+    let lost = Revision::change(Some(&restored), EDITED.active, Author::default());
+    let mut witness = Follower::default();
+    witness.learn(NOW, &lost);
+    witness.step(NOW, "lb3", EDITED);
+
+    let with =
+        |revision: &Revision| Some(Progress { revision: Some(revision.clone()), ..Progress::default() });
+    for directors in [&[][..], &[with(&restored), None], &[with(&restored), with(&lost)]] {
+        assert!(!witness.rewind(NOW, &restored, directors));
+    }
+    assert!(witness.rewind(NOW, &restored, &[with(&restored), with(&restored)]));
+    assert_eq!(witness.step(NOW, "lb3", EDITED), Some(Step::Load(NEW)));
+}

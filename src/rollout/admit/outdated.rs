@@ -8,6 +8,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use failover::MemberId;
+use failover::rollout::Revision;
 
 use crate::cluster::stored_cib;
 use crate::config::{Config, Node, edit};
@@ -31,7 +32,10 @@ pub(super) fn stand_in(
     }
 
     let Some(revision) = saved.follower.revision() else { return Ok(None) };
-    let Some(text) = storage.text(revision.checksum) else { return Ok(None) };
+    if revision.checksum == checksum_of(config.text.expose()) {
+        return Ok(None);
+    }
+    let Some((version, text)) = latest_stored(&storage, revision) else { return Ok(None) };
     let members = edit::nodes(&text).unwrap_or_default();
     let is_member = members.iter().any(|member| member.name.as_str().eq_ignore_ascii_case(node));
     if !is_member || !is_outdated(&cluster.nodes, &members, voters.highest) {
@@ -43,11 +47,10 @@ pub(super) fn stand_in(
         return Ok(None);
     }
 
-    let path = storage.path(revision.checksum);
+    let path = storage.path(checksum_of(&text));
     let problem = format!(
-        "{} has other [cluster] nodes than version {} of the cluster; copy `nodes` from {}",
+        "{} has other [cluster] nodes than version {version} of the cluster; copy `nodes` from {}",
         config.path.display(),
-        revision.version,
         path.display()
     );
     let stored = Config::parse_for(&config.purpose, &config.path, &text);
@@ -59,8 +62,19 @@ pub(super) fn stand_in(
 
     // The file can also be from a removal that this node has missed. The follower then needs its text, which no running peer may have.
     let _ = storage.store(config.text.expose());
-    tracing::warn!("{problem}, and run `lvsd reload`. Until then, lvsd runs with that version");
+    tracing::warn!(
+        "{problem}, and run `lvsd reload`, or use `lvsd apply --keep-members` on a director. Until then, lvsd runs with that version"
+    );
     Ok(Some(stored))
+}
+
+/// The number and the text of the latest version that this node has. Only an absent director may have the file of the revision.
+fn latest_stored(storage: &Storage, revision: &Revision) -> Option<(u64, Vec<u8>)> {
+    if let Some(text) = storage.text(revision.checksum) {
+        return Some((revision.version, text));
+    }
+    let latest = storage.history().ok()?.versions.into_iter().find(|version| version.shared)?;
+    Some((latest.number?, storage.text(latest.checksum)?))
 }
 
 /// Ids only grow. A file with a higher id than this node has ever seen is therefore from a join that this node has missed.

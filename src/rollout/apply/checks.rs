@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
-use failover::rollout::Obstacle;
+use failover::rollout::{Directors, Obstacle, Origin};
 
-use super::{NODES_REMEDY, Proposal, conflict};
+use super::supersede::RECOVERY_REMEDY;
+use super::{Proposal, conflict};
 use crate::config::{Config, Purpose, VirtualService};
+use crate::rollout::document;
 use crate::rollout::peers::Peers;
-use crate::rollout::text::{Text, nodes_of};
+use crate::rollout::text::Text;
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
@@ -18,7 +20,7 @@ const NEW_SETTINGS_LEVEL: u8 = 5;
 
 impl Proposal<'_> {
     /// Refuses a change that may not follow the current version now.
-    pub(super) fn check_base(&self) -> anyhow::Result<()> {
+    pub(super) async fn check_base(&self) -> anyhow::Result<()> {
         let length = self.options.comment.as_ref().map_or(0, |comment| comment.chars().count());
         ensure!(length <= MAX_COMMENT, "the comment has {length} characters; shorten it to {MAX_COMMENT}");
 
@@ -27,9 +29,13 @@ impl Proposal<'_> {
             bail!(conflict(version));
         }
 
-        let directors = self.context.peers.as_ref().map_or(1, Peers::directors);
-        let heard_directors = self.peers.iter().filter(|peer| peer.is_director).count();
-        match self.change.obstacle(self.base.as_ref(), directors, heard_directors) {
+        self.check_signer()?;
+        let directors = Directors {
+            total: self.context.peers.as_ref().map_or(1, Peers::directors),
+            others_heard: self.peers.iter().filter(|peer| peer.is_director).count(),
+            have_base: self.has_base().await?,
+        };
+        match self.change.obstacle(self.base.as_ref(), directors) {
             None => Ok(()),
             Some(Obstacle::Unconfirmed) => bail!(
                 "another change, version {version}, awaits its confirmation; run `lvsd confirm`, or `lvsd rollback` without --confirm"
@@ -38,24 +44,49 @@ impl Proposal<'_> {
                 bail!("another change, version {version}, is in its first checks; try again after them")
             }
             Some(Obstacle::NoSecondDirector) => bail!(
-                "two directors must store the file, but no other director with `lvsd allow-apply` is heard. Start one, or edit this director's file and run `lvsd reload`"
+                "two directors must store the file, but no other director with `lvsd allow-apply` is heard. Start one, or use --single-copy: \
+                 the other directors get the file when they return"
             ),
+            Some(Obstacle::MissingBase) => bail!(
+                "no running director has version {version}, and this file would undo that version unseen. Start a director that has \
+                 the version, or use --supersede"
+            ),
+            Some(Obstacle::NothingToSupersede) => {
+                bail!(
+                    "a running director has version {version}; read `lvsd history`, and leave --supersede out"
+                )
+            }
+            Some(Obstacle::NoWayBack) => {
+                bail!(
+                    "lvsd could not return to version {version}, which no running director has; leave --confirm out"
+                )
+            }
         }
     }
 
-    /// Refuses other nodes, links or node keys than the current version has. The trial reports nodes that are invalid.
-    pub(super) async fn check_nodes(&self) -> anyhow::Result<()> {
-        if self.options.members.is_some() || self.context.peers.is_none() {
+    /// A director that has missed a join cannot verify the versions of the new director. Only another director can pass them on.
+    fn check_signer(&self) -> anyhow::Result<()> {
+        let Some((peers, trust)) = self.context.cluster() else { return Ok(()) };
+        let is_alone = self.context.heard_directors().is_empty() && peers.directors() > 1;
+        if !is_alone || self.change.changes_members {
             return Ok(());
         }
-        let Some(new) = nodes_of(&self.text).await else { return Ok(()) };
-        let current = nodes_of(&self.context.text(self.former).await?).await;
+        let committed = peers.proposer.committed();
+        let has_revision = committed.cib().extension(document::KEY).is_some();
         ensure!(
-            current.is_none_or(|current| current == new),
-            "the file has other [cluster] nodes than the cluster. {NODES_REMEDY}; apply a file with the `nodes` of {}",
-            self.context.path.display()
+            !has_revision || document::read(committed.cib(), &trust).is_some(),
+            "the current version is from a director whose key this director does not know. {RECOVERY_REMEDY}"
         );
         Ok(())
+    }
+
+    /// Whether the file of the current version is available. A director without a cluster has no other copy to wait for.
+    async fn has_base(&self) -> anyhow::Result<bool> {
+        let Some(base) = &self.base else { return Ok(true) };
+        if self.context.peers.is_none() {
+            return Ok(true);
+        }
+        Ok(self.context.find_text(base.checksum).await?.is_some())
     }
 
     /// A node that is down cannot refuse the file in the trial, but would get it later.
@@ -65,7 +96,8 @@ impl Proposal<'_> {
         let has_level = report.view.format_level >= NEW_SETTINGS_LEVEL;
         // The level covers only the nodes that were heard. A node never hears itself, so one node always counts as unheard.
         let unheard = report.view.nodes().filter(|(_, node)| node.silence.is_none()).count();
-        if has_level && unheard <= 1 {
+        // The cluster has had the settings of an earlier version before, and a dead node must not prevent the repair.
+        if has_level && (unheard <= 1 || self.change.origin == Origin::Rollback) {
             return Ok(());
         }
 

@@ -3,7 +3,7 @@
 use failover::rollout::{Origin, Progress, Revision, Stage};
 
 use crate::director::{ConfigRequest, RolloutProblem, RolloutStatus};
-use crate::rollout::context::RolloutContext;
+use crate::rollout::context::{NoCopy, RolloutContext};
 use crate::support::events::{Cause, Kind};
 
 pub(super) struct StatusReporter {
@@ -31,7 +31,7 @@ impl StatusReporter {
 
         let status = RolloutStatus {
             is_behind: matches!(stage, Stage::Switching | Stage::Edited | Stage::Stuck(_)),
-            problem: problem(&revision, &stage),
+            problem: problem(context, &revision, &stage),
         };
         if status != self.status {
             self.status = status.clone();
@@ -40,13 +40,16 @@ impl StatusReporter {
     }
 }
 
-fn problem(revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
+fn problem(context: &RolloutContext, revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
     let version = revision.version;
     match stage {
         Stage::Edited => Some(RolloutProblem {
             what: format!("version {version} is not active, since this node's file was edited by hand"),
             command: "lvsd apply --overwrite FILE",
         }),
+        Stage::Stuck(why) if *why == NoCopy.to_string() && !context.is_witness() => {
+            Some(missing_copy(context, version))
+        }
         Stage::Stuck(why) => Some(RolloutProblem {
             what: format!("version {version} is not complete on this node: {why}"),
             command: "lvsd history",
@@ -61,4 +64,18 @@ fn problem(revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
         }),
         _ => None,
     }
+}
+
+fn missing_copy(context: &RolloutContext, version: u64) -> RolloutProblem {
+    let absent = context.absent_directors().join(" or ");
+    let what = if absent.is_empty() {
+        format!(
+            "no director has version {version}, so this node serves its own file until that version is superseded"
+        )
+    } else {
+        format!(
+            "no running director has version {version}, so this node serves its own file; start {absent}, or else supersede that version"
+        )
+    };
+    RolloutProblem { what, command: "lvsd apply --supersede FILE" }
 }

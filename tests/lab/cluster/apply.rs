@@ -2,6 +2,7 @@
 
 mod confirmation;
 mod outages;
+mod repairs;
 mod trust;
 
 use std::collections::BTreeSet;

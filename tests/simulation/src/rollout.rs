@@ -13,7 +13,7 @@ use std::time::Instant;
 use failover::NodeId;
 
 use crate::checks::Violation;
-use cases::{CHANGES, Change, FAULTS, Fault, SHAPES, Shape};
+use cases::{CHANGES, Change, FAULTS, Fault, PAIR, REPAIRS, SHAPES, Shape};
 use cluster::Cluster;
 
 /// A fault that begins after a number of steps.
@@ -29,8 +29,9 @@ struct Injection {
 pub(crate) fn sweep() -> bool {
     let began = Instant::now();
     let mut cases = 0;
-    for shape in SHAPES {
-        for change in CHANGES {
+    let groups = SHAPES.into_iter().map(|shape| (shape, CHANGES)).chain([(PAIR, REPAIRS)]);
+    for (shape, changes) in groups {
+        for change in changes {
             let Some(steps) = check(shape, change, None) else { return false };
             // Further directors would only repeat the cases of the first three.
             let victims = || shape.ids().take(3).map(Some).chain([None]);

@@ -101,7 +101,7 @@ fn standby(table: &mut Table, peer: &Machine) {
     );
 }
 
-/// `lvsd rollback` is left out: it refuses while a director is dead, but that refusal is no promise.
+/// `lvsd rollback` is left out: 0.3.0 refused it while a director was dead, but that refusal was no promise.
 fn dead_peer(table: &mut Table, director: &Machine) {
     until("the director serves without its peer", || {
         let cluster = director.status().cluster.unwrap();

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use failover::NodeId;
-use failover::rollout::{Change as Options, Checksum, Origin};
+use failover::rollout::{Absence, Change as Options, Checksum, Origin};
 
-use Command::{Apply, Confirm, Edit, Reload};
+use Command::{Apply, Confirm, Edit, PowerOff, Reload};
 
 pub(super) const OLD: Checksum = Checksum([0xaa; 32]);
 const NEW: Checksum = Checksum([0xbb; 32]);
@@ -30,13 +30,22 @@ impl Shape {
     }
 }
 
+pub(super) const PAIR: Shape = Shape { nodes: 3, directors: 2 };
 pub(super) const SHAPES: [Shape; 3] =
-    [Shape { nodes: 3, directors: 3 }, Shape { nodes: 3, directors: 2 }, Shape { nodes: 5, directors: 5 }];
+    [Shape { nodes: 3, directors: 3 }, PAIR, Shape { nodes: 5, directors: 5 }];
 
-const PLAIN: Options =
-    Options { origin: Origin::Apply, force: false, overwrite: false, confirm: None, changes_members: false };
+const PLAIN: Options = Options {
+    origin: Origin::Apply,
+    force: false,
+    overwrite: false,
+    confirm: None,
+    changes_members: false,
+    absence: Absence::NotAccepted,
+};
 const TIMED: Options = Options { confirm: Some(Duration::from_secs(60)), ..PLAIN };
 const FORCE: Options = Options { force: true, ..PLAIN };
+const SINGLE_COPY: Options = Options { absence: Absence::SingleCopy, ..PLAIN };
+const SUPERSEDE: Options = Options { absence: Absence::Supersede, ..PLAIN };
 const ROLLBACK: Options = Options { origin: Origin::Rollback, ..PLAIN };
 
 /// What an operator does on a director.
@@ -48,6 +57,8 @@ pub(super) enum Command {
     Edit,
     /// Writes a file to `lvsd.toml`, and runs `lvsd reload`.
     Reload(Checksum),
+    /// Switches the machine off until this time.
+    PowerOff(u64),
 }
 
 pub(super) struct Change {
@@ -88,6 +99,43 @@ pub(super) const CHANGES: &[Change] = &[
         "overwritten edit",
         (2, NEW),
         &[(0, 1, Reload(EDITED)), (1, 0, Apply(NEW, Options { overwrite: true, ..PLAIN }))],
+    ),
+];
+
+/// The changes of a [`PAIR`] while one director is dead.
+pub(super) const REPAIRS: &[Change] = &[
+    change(
+        "rollback alone",
+        (3, OLD),
+        &[(0, 0, Apply(NEW, FORCE)), (10, 1, PowerOff(50)), (20, 0, Apply(OLD, ROLLBACK))],
+    ),
+    change("refused alone", (1, OLD), &[(0, 1, PowerOff(50)), (10, 0, Apply(NEW, PLAIN))]),
+    change("single copy", (2, NEW), &[(0, 1, PowerOff(50)), (10, 0, Apply(NEW, SINGLE_COPY))]),
+    change(
+        "unreachable copy",
+        (2, NEW),
+        &[
+            (0, 1, PowerOff(40)),
+            (10, 0, Apply(NEW, SINGLE_COPY)),
+            (30, 0, PowerOff(90)),
+            (50, 1, Apply(OLD, ROLLBACK)),
+            (60, 1, Apply(OTHER, SINGLE_COPY)),
+        ],
+    ),
+    change(
+        "superseded copy",
+        (3, OTHER),
+        &[
+            (0, 1, PowerOff(40)),
+            (10, 0, Apply(NEW, SINGLE_COPY)),
+            (30, 0, PowerOff(90)),
+            (50, 1, Apply(OTHER, SUPERSEDE)),
+        ],
+    ),
+    change(
+        "copy that has returned",
+        (2, NEW),
+        &[(0, 1, PowerOff(40)), (10, 0, Apply(NEW, SINGLE_COPY)), (50, 1, Apply(OTHER, SUPERSEDE))],
     ),
 ];
 

@@ -44,6 +44,7 @@ pub(super) struct Node {
     pub(super) loaded: BTreeMap<Checksum, BootTime>,
     /// The version that the node had when an operator replaced `lvsd.toml`, and the operator's file.
     pub(super) edited: Option<(u64, Checksum)>,
+    pub(super) off_until: BootTime,
     fault: Fault,
 }
 
@@ -89,6 +90,7 @@ impl Cluster {
             disk: Disk { file: OLD, former: None, texts: [OLD].into(), follower: follower.clone() },
             loaded: BTreeMap::new(),
             edited: None,
+            off_until: now,
             fault: NO_FAULT,
         };
         Self {
@@ -118,7 +120,7 @@ impl Cluster {
         self.fault_began = self.now;
         for id in self.shape.ids().filter(|id| victim.is_none_or(|it| it == *id)) {
             self.node_mut(id).fault = fault;
-            self.node_mut(id).runs = !self.is_down(id);
+            self.node_mut(id).runs &= !self.is_down(id);
             self.record(id, format_args!("has {fault:?}"));
         }
     }
@@ -129,7 +131,8 @@ impl Cluster {
 
     fn is_down(&self, id: NodeId) -> bool {
         let (crash, start) = self.node(id).fault.down;
-        self.lasts(start) && !self.lasts(crash)
+        let has_crashed = self.lasts(start) && !self.lasts(crash);
+        has_crashed || self.now < self.node(id).off_until
     }
 
     pub(super) fn is_full(&self, id: NodeId) -> bool {
@@ -214,11 +217,11 @@ impl Cluster {
 
     /// Sets the clock to the next time at which something can happen. Returns `false` if there is none.
     pub(super) fn advance(&mut self) -> bool {
-        let of_nodes = self.nodes.iter().flat_map(|Node { fault, daemon, .. }| {
+        let of_nodes = self.nodes.iter().flat_map(|Node { fault, daemon, off_until, .. }| {
             let faults = [fault.down.0, fault.down.1, fault.isolated, fault.full_disk, fault.stalled];
             let faults =
                 faults.into_iter().filter(|it| *it > 0).map(|it| self.fault_began + Duration::from_secs(it));
-            faults.chain([daemon.checked]).chain(daemon.follower.deadline())
+            faults.chain([daemon.checked, *off_until]).chain(daemon.follower.deadline())
         });
         let commands = self.commands.iter().map(|(at, ..)| BootTime::from_origin(Duration::from_secs(*at)));
         let all = of_nodes.chain(commands).chain(self.proposals.iter().map(|(_, at, _)| *at));

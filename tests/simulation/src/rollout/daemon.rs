@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use failover::NodeId;
 use failover::rollout::{
-    Author, Change, Checksum, Confirmation, Files, Next, Origin, Preparation, Step, StepEnd,
+    Author, Change, Checksum, Confirmation, Directors, Files, Next, Origin, Preparation, Step, StepEnd,
 };
+use failover::{BootTime, NodeId};
 
 use super::cases::{Command, EDITED, FAILING, OBJECTOR, REFUSED};
 use super::cluster::{Cluster, Daemon, Node};
@@ -115,7 +115,7 @@ impl Cluster {
         Some(self.carry_out(id, step))
     }
 
-    fn can_get(&self, id: NodeId, file: Checksum) -> bool {
+    pub(super) fn can_get(&self, id: NodeId, file: Checksum) -> bool {
         self.node(id).has(file)
             || self.heard_directors(id).any(|it| self.works(it) && self.node(it).has(file))
     }
@@ -176,6 +176,10 @@ impl Cluster {
                     Confirmation::NotAwaited | Confirmation::TooLate(_) => false,
                 };
             }
+            Command::PowerOff(until) => {
+                self.node_mut(id).off_until = BootTime::from_origin(Duration::from_secs(until));
+                return true;
+            }
             _ if self.is_full(id) => return false,
             Command::Edit => EDITED,
             Command::Reload(file) => {
@@ -193,7 +197,12 @@ impl Cluster {
 
     fn apply(&mut self, id: NodeId, checksum: Checksum, change: Change) -> bool {
         let base = self.node(id).daemon.follower.revision();
-        let obstacle = change.obstacle(base, self.shape.directors, self.heard_directors(id).count());
+        let directors = Directors {
+            total: self.shape.directors,
+            others_heard: self.heard_directors(id).count(),
+            have_base: base.is_none_or(|base| self.can_get(id, base.checksum)),
+        };
+        let obstacle = change.obstacle(base, directors);
         if obstacle.is_some() || !self.is_quorate(id) {
             return false;
         }

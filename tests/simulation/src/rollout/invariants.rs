@@ -1,6 +1,7 @@
 //! What must hold for each change of the configuration.
 //!
-//! - R1: Nodes that hear a majority have the committed file, unless their kernel refuses it or an operator has replaced it.
+//! - R1: Nodes that hear a majority have the committed file, unless their kernel refuses it or an operator has replaced it. While no
+//!   running director has that file, each node keeps its own.
 //! - R2: Only a change that awaits its first checks or its confirmation is reverted, and to the file before it. So no confirmed change,
 //!   forced change, rollback or revert is ever undone.
 //! - R3: Each node undoes an unconfirmed change by its deadline, even alone.
@@ -73,7 +74,7 @@ impl Cluster {
             };
             let agrees = is_right(daemon.active) && (is_right(disk.file) || self.is_full(id));
             ensure!(
-                agrees || is_refused || !self.is_quorate(id),
+                agrees || is_refused || !self.is_quorate(id) || !self.can_get(id, last.checksum),
                 "R1",
                 "{id} runs {:?} and has {:?} on its disk, after {last:?}",
                 daemon.active,
