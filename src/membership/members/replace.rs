@@ -29,6 +29,9 @@ pub struct Vacancy {
 #[must_use]
 pub fn vacancy(rollout: &Rollout) -> Option<Vacancy> {
     let report = Arc::clone(&rollout.context().peers.as_ref()?.report.borrow());
+    if report.view.format_level < VACANCY_LEVEL {
+        return None;
+    }
     let voters = report.view.document.cib().voters.as_ref()?;
     let mut retiring = report.view.nodes.iter().filter(|node| voters.retiring.contains(&node.member));
     let retired = retiring.find(|node| !voters.nodes.contains_key(&node.member))?;
@@ -50,8 +53,8 @@ pub async fn retire_for_successor(
 
     let level = members.peers.report.borrow().view.format_level;
     ensure!(
-        level >= VACANCY_LEVEL || !members.is_heard(leaver),
-        "a node has an earlier release, which cannot join as its own successor; upgrade all nodes first"
+        level >= VACANCY_LEVEL,
+        "a node has an earlier release, which knows no successors; upgrade all nodes first, or use `lvsd cluster remove` and a new join"
     );
 
     let calls = rollout.calls().context("there is no cluster")?;

@@ -20,11 +20,11 @@ impl ProblemList<'_> {
         }
         for node in cluster.nodes.iter().filter(|node| node.retiring) {
             let name = operand(&node.name);
-            // The document does not say which command has retired the node. Unlike `remove`, `replace` deletes no preference.
+            // The document does not say which command has retired the node.
             let what = format!(
-                "its removal has not finished; let its successor join, or run `lvsd cluster remove {name}` if it gets none"
+                "its removal has not finished; let a successor join (`lvsd cluster replace {name}`), or else repeat the removal"
             );
-            let command = format!("lvsd cluster replace {name}");
+            let command = format!("lvsd cluster remove {name}");
             self.degraded(Kind::Retiring, Object::Node(node.name.clone()), what, command);
         }
     }

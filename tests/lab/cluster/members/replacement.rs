@@ -44,7 +44,11 @@ fn all_advice_for_a_reinstalled_director_leads_to_its_replacement() {
 
     shell(&first, &command);
     // An operator who has lost the token finds the way in the status.
-    let output = shell(&first, &command_for(&first, "let its successor join"));
+    let retirement =
+        || first.status().problems.into_iter().find(|problem| problem.what.contains("let a successor join"));
+    until("the status names the retired node", || retirement().is_some());
+    assert_eq!(quoted(&retirement().unwrap().what), command);
+    let output = shell(&first, &command);
     assert!(output.contains("voters: lb1, lb3\n"), "{output}");
     let join = printed_join(&second, &output);
     assert!(second.lvsd.expect_exit(1, &join).contains("stop it"));
