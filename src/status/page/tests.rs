@@ -305,3 +305,16 @@ fn a_standalone_director_has_no_cluster_on_its_page() {
     let alone = Status { cluster: None, ..rich() };
     assert!(!page_of(&alone, &Events::default(), None).contains("<h2>Cluster</h2>"));
 }
+
+#[test]
+fn a_healthy_replica_is_no_fault_in_the_tile_of_realservers() {
+    let mut status = many(2, 1, RealserverState::Up);
+    let replica = &mut status.services[0].realservers[1];
+    replica.state = RealserverState::Down;
+    replica.other_role = true;
+
+    let tiles = tiles::tiles(&Context::new(&status, &History::default(), &[], now()));
+    let tile = tiles.iter().find(|tile| tile.title == "Realservers").unwrap();
+    assert_eq!(tile.level, Some(Level::Note));
+    assert_eq!(tile.note, "1 in another role");
+}

@@ -82,8 +82,9 @@ fn services(cx: &Context<'_>) -> Tile {
 fn realservers(cx: &Context<'_>) -> Tile {
     let configured = cx.status.services.iter().flat_map(Service::configured);
     let realservers = configured.map(|realserver| {
-        let level = realserver.state.level();
-        CountedObject { is_working: level == Level::Good, level, state: realserver.state.into_str() }
+        let level = realserver.level();
+        let state = if realserver.other_role { "in another role" } else { realserver.state.into_str() };
+        CountedObject { is_working: level == Level::Good, level, state }
     });
     count("Realservers", "/services", "up", realservers)
 }
