@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use compact_str::CompactString;
+use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use serde_with::{VecSkipError, serde_as};
@@ -58,9 +59,17 @@ impl History {
         let (head, body) = rest.split_at_checked(head_length)?;
         let Head { columns, rows, annotations } = serde_json::from_slice(head).ok()?;
 
+        // Charts subtract the start times, which cannot overflow within the range of a timestamp.
+        if rows.iter().flatten().any(|start| Timestamp::from_second(*start).is_err()) {
+            return None;
+        }
+
+        let mut width = 0;
+        for (name, first) in &columns {
+            let end = first.checked_add(metrics(name).len())?;
+            width = end.max(width);
+        }
         // The stored rows are wider than the known columns if a later release has appended metrics.
-        let column_ends = columns.iter().filter_map(|(name, first)| first.checked_add(metrics(name).len()));
-        let width = if columns.is_empty() { 0 } else { column_ends.max()? };
         let (stored_values, _) = body.as_chunks();
         let row_count: usize = rows.iter().map(Vec::len).sum();
         let stored_width = stored_values.len().checked_div(row_count).unwrap_or(width);

@@ -176,3 +176,17 @@ fn ten_thousand_realservers_need_less_than_16_megabytes() {
     let all_rows: usize = Range::VARIANTS.iter().map(|range| usize::from(range.rows())).sum();
     assert!(history.encode().len() + (all_rows - rows) * of_row < 16_000_000);
 }
+
+#[test]
+fn a_file_with_an_overflowing_column_or_time_is_refused() {
+    let mut history = History::default();
+    record(&mut history, [(0, 1.0)]);
+
+    let mut wrong_column = history.clone();
+    wrong_column.columns.insert("https".into(), usize::MAX);
+    assert_eq!(History::decode(&wrong_column.encode()), None);
+
+    let mut wrong_time = history;
+    wrong_time.tables[0][0].start = i64::MIN;
+    assert_eq!(History::decode(&wrong_time.encode()), None);
+}
