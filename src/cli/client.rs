@@ -22,6 +22,9 @@ use crate::support::threads;
 /// How long the daemon may take to answer with its status.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The limit for reads whose caller sets no shorter one. Some wait for the director, which a large reload occupies for many seconds.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The error for an unparsable response. It suggests a restart, because the old daemon keeps running after an upgrade.
 const INVALID_ANSWER: &str =
     "cannot read the answer of the daemon; if it is of another version, run `systemctl restart lvsd`";
@@ -45,7 +48,16 @@ impl Daemon {
         Ok(Self { client: client.context("set up the client")?, socket: socket.to_owned() })
     }
 
+    /// Reads from the daemon. Fails after [`READ_TIMEOUT`], since the kernel also accepts connections for a frozen daemon.
     pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &impl Serialize,
+    ) -> anyhow::Result<T> {
+        within(READ_TIMEOUT, self.get_without_timeout(path, query)).await
+    }
+
+    pub(super) async fn get_without_timeout<T: DeserializeOwned>(
         &self,
         path: &str,
         query: &impl Serialize,
@@ -65,8 +77,11 @@ impl Daemon {
 
     /// Returns the body of the daemon's HTTP response, whatever its status code.
     pub(super) async fn text(&self, path: &str) -> anyhow::Result<String> {
-        let response = self.send(self.request(Method::GET, path, &())).await?;
-        response.text().await.context("the answer of the daemon is incomplete")
+        let answer = async {
+            let response = self.send(self.request(Method::GET, path, &())).await?;
+            response.text().await.context("the answer of the daemon is incomplete")
+        };
+        within(READ_TIMEOUT, answer).await
     }
 
     /// Posts a command to the daemon. The response also says whether the daemon refused it.
@@ -166,4 +181,26 @@ fn user() -> String {
         Err(_) => User::from_uid(uid).ok().flatten().map(|user| user.name),
     };
     name.filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).unwrap_or_else(|| uid.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_from_a_frozen_daemon_end() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("lvsd.sock");
+        let _listener = UnixListener::bind(&socket).unwrap();
+        let daemon = Daemon::at(&socket).unwrap();
+
+        let json = timeout(2 * READ_TIMEOUT, daemon.get::<()>("/v1/status", &())).await.unwrap();
+        assert_eq!(json.unwrap_err().to_string(), "the daemon does not answer");
+        let text = timeout(2 * READ_TIMEOUT, daemon.text("/healthz")).await.unwrap();
+        assert_eq!(text.unwrap_err().to_string(), "the daemon does not answer");
+    }
 }

@@ -36,7 +36,9 @@ pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyho
 /// Examines one service, or all services if `service` is `None`. Returns the diagnosis and the status fetched afterwards.
 pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow::Result<(Diagnosis, Status)> {
     let query = DoctorQuery { service };
-    let mut diagnosis: Diagnosis = daemon.get("/v1/doctor", &query).await?;
+    // An examination takes longer with more realservers, so a separate request detects a frozen daemon.
+    daemon.text("/healthz").await?;
+    let mut diagnosis: Diagnosis = daemon.get_without_timeout("/v1/doctor", &query).await?;
     let mut status: Status = daemon.get("/v1/status", &()).await?;
     let events: Vec<Event> = daemon.get("/v1/events", &()).await?;
     if let Some(name) = &query.service {

@@ -26,7 +26,13 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
         let mut since = 0;
         let mut wait = false;
         loop {
-            let events: Vec<Event> = daemon.get("/v1/events", &EventQuery { since, wait }).await?;
+            let query = EventQuery { since, wait };
+            let events: Vec<Event> = if wait {
+                // `--follow` outlasts a pause of the daemon or of this process.
+                daemon.get_without_timeout("/v1/events", &query).await?
+            } else {
+                daemon.get("/v1/events", &query).await?
+            };
             let mut out = io::stdout().lock();
             for event in &events {
                 since = event.id;
