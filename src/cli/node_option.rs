@@ -9,7 +9,7 @@ use clap::ArgMatches;
 use serde::Deserialize;
 
 use super::client::{self, Daemon};
-use crate::config::text::shell_word;
+use crate::config::text::{operand, shell_word};
 use crate::daemon::node_name;
 use crate::reconcile::state::Store;
 use crate::{cluster, rollout};
@@ -133,11 +133,14 @@ impl<'a> Invocation<'a> {
         }
 
         let command = words.join(" ");
-        let node = shell_word(node);
-        if self.lacks_target() {
-            format!("{command} {node}")
+        if !self.lacks_target() {
+            return format!("ssh {} {}", operand(&node), shell_word(&command));
+        }
+        // A second `--` would be an operand itself.
+        if words.iter().any(|word| word == "--") {
+            format!("{command} {}", shell_word(node))
         } else {
-            format!("ssh {node} {}", shell_word(&command))
+            format!("{command} {}", operand(&node))
         }
     }
 
