@@ -1,5 +1,7 @@
 //! `lvsd migrate`: replaces another program by lvsd while clients are connected, or the other way round.
 
+mod sync_daemons;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,11 +17,13 @@ use super::operator::{self, VipCommand};
 use super::output::Format;
 use super::{client, run};
 use crate::cluster::sync;
-use crate::config::Interface;
 use crate::config::text::shell_word;
+use crate::config::{Config, Interface};
 use crate::kernel::address::Addresses;
 use crate::kernel::{InterfaceAddress, lease_filter, missing_interface};
 use crate::status::Status;
+
+use sync_daemons::StoppedDaemons;
 
 const LVSD: &str = "lvsd";
 
@@ -70,9 +74,16 @@ fn replace(file: &Path, unit: &str) -> anyhow::Result<()> {
         )?;
     }
 
-    let switched = disable_and_kill(unit).and_then(|()| start_lvsd());
-    if let Err(error) = switched {
-        stop_lvsd()?;
+    let mut stopped = StoppedDaemons::default();
+    if let Err(error) = switch(&config, unit, &mut stopped) {
+        // The stop also fails if lvsd has no unit, which must not keep the other program from starting.
+        if let Err(stop_error) = stop_lvsd() {
+            if is_running(LVSD) {
+                return Err(stop_error);
+            }
+            eprintln!("{stop_error:#}");
+        }
+        stopped.start_again();
         systemctl(&["enable", unit])?;
         systemctl(&["restart", unit])?;
         return Err(error.context(format!("{unit} runs again")));
@@ -82,6 +93,18 @@ fn replace(file: &Path, unit: &str) -> anyhow::Result<()> {
         shell_word(unit)
     );
     Ok(())
+}
+
+/// Takes the steps of a migration that a failure has to undo.
+fn switch(config: &Config, unit: &str, stopped: &mut StoppedDaemons) -> anyhow::Result<()> {
+    disable_and_kill(unit)?;
+    // If lvsd copies no connections, the operator may still rely on the present sync daemons.
+    if config.syncs_connections() {
+        stopped.stop_foreign()?;
+        // The operator may interrupt a slow start, and then needs the settings of the daemons.
+        stopped.report(unit);
+    }
+    start_lvsd()
 }
 
 /// Kills all processes of a unit, and disables it.

@@ -77,7 +77,7 @@ use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
 
-pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, remove};
+pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, remove};
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 pub use sender::COMPARE_LEVEL;
 

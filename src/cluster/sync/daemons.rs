@@ -154,6 +154,13 @@ impl Daemons {
     }
 }
 
+/// The IPVS sync daemons that another program has started. The kernel has one daemon for each role, so they block those of lvsd.
+pub fn foreign_daemons() -> Result<Vec<SyncDaemon>, Error> {
+    let mut daemons = Connection::open()?.daemons()?;
+    daemons.retain(|daemon| daemon.interface.as_str() != INTERFACE);
+    Ok(daemons)
+}
+
 /// Stops the IPVS sync daemons and removes their interface, if they exist.
 pub fn remove() -> Result<(), Error> {
     let name = interface();

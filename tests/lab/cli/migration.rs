@@ -2,6 +2,7 @@
 
 mod comparison;
 mod differential;
+mod machine;
 mod servers;
 
 use std::{
@@ -10,6 +11,7 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use fixtures::repository;
@@ -17,18 +19,22 @@ use harness::client::Load;
 use harness::director::{Director, LVSD};
 use harness::network::{Lab, Node, Process};
 use harness::three_directors::{NAMES, ThreeDirectors, VIP};
-use harness::wait::until;
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 use toml::{Table, Value};
 
+use machine::Machine;
+
 /// The configuration of one of two directors with keepalived.
+///
+/// `lvs_sync_daemon` names no instance, so both daemons run. With an instance and priority 255, keepalived 2.2.7 ends up with two masters.
 fn keepalived_conf(index: usize) -> String {
     let (name, priority) = (NAMES[index].to_uppercase(), 150 - 50 * index);
     let (own, peer) = (21 + index, 22 - index);
     let realserver = |number| format!("  real_server 192.168.71.{number} 80 {{\n    TCP_CHECK {{ }}\n  }}\n");
     let realservers = (220..226).map(realserver).collect::<Vec<_>>().concat();
     format!(
-        "global_defs {{\n  router_id {name}\n}}\n\
+        "global_defs {{\n  router_id {name}\n  lvs_sync_daemon eth1 id 7 port 8850 ttl 2\n}}\n\
          vrrp_instance web {{\n  interface eth0\n  virtual_router_id 51\n  priority {priority}\n  advert_int 1\n  \
          unicast_src_ip 192.168.71.{own}\n  unicast_peer {{\n    192.168.71.{peer}\n  }}\n  \
          virtual_ipaddress {{\n    {VIP}/24\n  }}\n}}\n\
@@ -83,6 +89,11 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     }
     until("the first director is master", || cluster.owners() == [0]);
     until("the service answers", || cluster.client.request(&format!("{VIP}:80")).is_ok());
+    let machines = [0, 1].map(|index| Machine::new(&cluster.nodes[index], &keepalived[index]));
+    until("keepalived synchronises connections", || {
+        machines.iter().all(|machine| machine.sync_daemons().lines().count() == 2)
+    });
+    let former_daemons = machines.each_ref().map(Machine::sync_daemons);
     let load = Load::start(&cluster.client, &format!("{VIP}:80"), 20);
     let watcher = cluster.watch_arp();
 
@@ -90,17 +101,42 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     let witness = ["--witness", "litsha23=192.168.71.23"];
     let config = import(Path::new("/"), &[&["keepalived", &file(0), &file(1)], &witness[..]].concat());
     cluster.prepare(3, &config);
+
+    let backup = &machines[1];
+    backup.fail_next_start();
+    let error = backup.expect_exit(1, "lvsd migrate keepalived");
+    assert!(error.contains("keepalived runs again: lvsd does not start"), "{error}");
+    assert_eq!(backup.sync_daemons(), former_daemons[1], "after a failed migration");
+
+    cluster.directors[1].write(&format!("{config}\n[sync]\nenabled = false\n"));
+    backup.expect_exit(0, "lvsd migrate keepalived");
+    assert_eq!(backup.sync_daemons(), former_daemons[1], "lvsd needs no daemons of its own");
+    cluster.directors[1].write(&config);
+
+    let report = backup.expect_exit(0, "lvsd migrate keepalived");
+    assert_eq!(backup.sync_daemons(), "");
+    for advice in report.split('`').filter(|part| part.starts_with("lvsd ipvs")) {
+        backup.expect_exit(0, advice);
+    }
+    assert_eq!(backup.sync_daemons(), former_daemons[1], "{report}");
+
     // First the witness, then the backup, and the master last.
     cluster.directors[2].start_with(&["--node", NAMES[2]]);
     for index in [1, 0] {
-        kill_keepalived(&cluster.nodes[index], keepalived.pop().unwrap());
+        machines[index].expect_exit(0, "lvsd migrate keepalived");
+        keepalived.pop().unwrap().wait();
         cluster.directors[index].start_with(&["--adopt", "--node", NAMES[index]]);
         load.wait_for_requests(20);
     }
     until("the cluster owns the VIP", || {
         (0..3).all(|index| cluster.status(index).vips[0].owner.as_deref() == Some(NAMES[0]))
     });
-    load.wait_for_requests(20);
+    until("no director has a problem", || (0..2).all(|index| cluster.status(index).problems.is_empty()));
+    // The sessions that began under keepalived survive only if lvsd copies them.
+    for index in [1, 0] {
+        cluster.run(0, ["vip", "move", "web", NAMES[index]]);
+        load.wait_for_requests(20);
+    }
     watcher.assert_one_owner();
     let outcome = load.stop();
     outcome.assert_no_failures();
@@ -114,10 +150,16 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     fs::write(cluster.nodes[0].directory().join("keepalived.conf"), master).unwrap();
     for index in [0, 1] {
         cluster.stop(index, Signal::SIGTERM);
+        machines[index].expect_exit(0, "lvsd migrate --back keepalived");
         keepalived.push(start_keepalived(&cluster.nodes[index], "keepalived.conf", &[]));
         until("the first director is master", || cluster.owners() == [0]);
         probe.wait_for_answers(20);
     }
+    until("keepalived has its sync daemons again", || {
+        machines.each_ref().map(Machine::sync_daemons) == former_daemons
+    });
+    // A backup that hears no master takes over after 3.6 s.
+    throughout(Duration::from_secs(5), "only the first director is master", || cluster.owners() == [0]);
     let results = probe.stop();
     println!("{} requests answered, longest gap {:?}", results.answered(), results.longest_gap());
     results.assert_no_failures();

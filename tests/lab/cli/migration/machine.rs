@@ -1,0 +1,64 @@
+//! Runs `lvsd migrate` on a node. All nodes would share the guest's systemd, so `systemctl` is a mock.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Output};
+
+use harness::director::LVSD;
+use harness::network::{Node, Process};
+
+/// Sends signals to the real keepalived, and leaves all starts to the test. If the file `fails` exists, lvsd's next start and
+/// stop fail, as without its unit.
+const SYSTEMCTL: &str = r#"#!/bin/sh -e
+case "$*" in
+'show '*' keepalived') if [ -e group ]; then echo running; fi ;;
+'kill --signal SIGSTOP keepalived') kill -s STOP -- "-$(cat group)" ;;
+'kill --signal SIGKILL keepalived') kill -s KILL -- "-$(cat group)"; rm group ;;
+'enable --now lvsd') [ ! -e fails ] ;;
+'disable --now lvsd') if [ -e fails ]; then rm fails; exit 1; fi ;;
+esac
+"#;
+
+/// Gives a command the host name in `$0`, and the current directory as `/etc/lvsd`.
+const SURROUNDINGS: &str = r#"
+echo "$0" >/proc/sys/kernel/hostname
+mkdir -p /etc/lvsd /run/systemd
+mount --bind . /etc/lvsd
+mount -t tmpfs tmpfs /run/systemd
+export PATH="$PWD:$PATH"
+exec "$@"
+"#;
+
+pub(super) struct Machine(Node);
+
+impl Machine {
+    pub(super) fn new(node: &Node, keepalived: &Process) -> Self {
+        let systemctl = node.directory().join("systemctl");
+        fs::write(&systemctl, SYSTEMCTL).unwrap();
+        fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).unwrap();
+        fs::write(node.directory().join("group"), keepalived.id().to_string()).unwrap();
+        Self(node.clone())
+    }
+
+    pub(super) fn fail_next_start(&self) {
+        fs::write(self.0.directory().join("fails"), "").unwrap();
+    }
+
+    /// Runs a command line of lvsd, which must end with this exit status. Returns standard output, then standard error.
+    #[track_caller]
+    pub(super) fn expect_exit(&self, expected: i32, line: &str) -> String {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "--uts", "sh", "-ec", SURROUNDINGS, self.0.name(), LVSD]);
+        command.args(line.strip_prefix("lvsd ").unwrap().split(' '));
+        command.current_dir(self.0.directory());
+        let Output { status, stdout, stderr } = self.0.enter(|| command.output()).unwrap();
+        let text = String::from_utf8([stdout, stderr].concat()).unwrap();
+        assert_eq!(status.code(), Some(expected), "{line}: {text}");
+        text
+    }
+
+    /// The kernel's sync daemons with all their settings, one in each line.
+    pub(super) fn sync_daemons(&self) -> String {
+        self.0.run(["ipvsadm", "-L", "--daemon"])
+    }
+}
