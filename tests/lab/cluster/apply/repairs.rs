@@ -167,7 +167,6 @@ fn restore(machine: &mut Machine) {
         snapshot_path(machine),
         machine.node.directory().into(),
     ]);
-    machine.lvsd.use_new_boot_id();
 }
 
 #[test]
@@ -175,6 +174,7 @@ fn the_cluster_agrees_after_both_directors_return_to_snapshots() {
     let network = ThreeDirectors::with_realservers(2);
     let [mut first, mut second, mut witness] = pair(&network);
     let old = first.lvsd.file();
+    until_healthy(&network, [&first, &second, &witness]);
     take_snapshot(&first);
     take_snapshot(&second);
     until_healthy(&network, [&first, &second, &witness]);
