@@ -37,7 +37,7 @@ mod names;
 mod os;
 pub mod peers;
 mod proposer;
-pub(crate) mod received_file;
+pub mod received_file;
 mod report;
 mod settings;
 mod storage;

@@ -50,7 +50,8 @@ pub(crate) fn keys(state_directory: &Path, original: &KeyRing) -> (PathBuf, KeyR
 }
 
 /// All files that stand in for some `authkeys`.
-pub(crate) fn key_files(state_directory: &Path) -> Vec<PathBuf> {
+#[must_use]
+pub fn key_files(state_directory: &Path) -> Vec<PathBuf> {
     let Ok(files) = fs::read_dir(state_directory) else { return Vec::new() };
     let keys = files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(KEYS_PREFIX));
     keys.map(|file| file.path()).filter(|path| path.extension().is_none()).collect()
