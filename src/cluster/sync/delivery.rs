@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 
 use failover::BootTime;
 use ipvs::sync::{Fields, Messages, records};
@@ -44,6 +45,7 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
     let now = BootTime::now();
     let mut messages = Messages::default();
     let own_servers = OwnServers::new(&inputs);
+    let owned = context.settings.addresses(&context.owned());
     let mut targets = BTreeSet::new();
 
     for fields in connections {
@@ -77,12 +79,21 @@ fn store(context: &Context, connections: &[Fields<'_>], observed: BootTime, ende
             continue;
         }
         // Only an active record replaces a kernel entry that has another realserver. The second record then sets the true flags.
-        if is_rescheduled && (fields.is_open() || fields.is_half_open()) {
+        let has_moved = is_rescheduled && (fields.is_open() || fields.is_half_open());
+        if has_moved || is_flow_of_peer(fields, &owned) {
             messages.push(&fields.into_active());
         }
         messages.push(fields);
     }
     messages
+}
+
+/// Whether the record is an open UDP flow of another director. Such a record always replaces the kernel's entry.
+///
+/// The mirror cannot tell whether the kernel still has the flow with an earlier realserver: the kernel's entry can be older than the daemon,
+/// or can have escaped an expiry because it was unbound. At an `owned` address, the kernel's entry can be newer than the record.
+fn is_flow_of_peer(fields: &Fields<'_>, owned: &BTreeSet<IpAddr>) -> bool {
+    fields.is_udp() && fields.is_open() && !owned.contains(&fields.virtual_.ip())
 }
 
 /// Waits until the kernel has all delivered connections.
@@ -103,11 +114,20 @@ pub(super) async fn restore(
     let mut cursor = context.feed.mirror().cursor(|group| groups.contains(group));
     loop {
         let mut messages = Messages::default();
+        let owned = context.settings.addresses(&context.owned());
         let step = context.feed.visit(&mut cursor, |entry| {
             let is_due = entry.is_counted() && entry.observed() <= before && targets.contains(entry.target());
-            if is_due && !is_own_check(&context.inputs.borrow(), &entry.fields()) {
-                messages.push(&entry.fields());
+            if !is_due {
+                return;
             }
+            let fields = entry.fields();
+            if is_own_check(&context.inputs.borrow(), &fields) {
+                return;
+            }
+            if is_flow_of_peer(&fields, &owned) {
+                messages.push(&fields.into_active());
+            }
+            messages.push(&fields);
         });
         if !step.await {
             return drain(context).await;

@@ -160,6 +160,7 @@ impl Inventory {
         // The copies that the kernel still lacks have not survived.
         self.update_lacking(context).await?;
         for (target, count) in &self.lacking {
+            tracing::info!(count, realserver = %target.realserver, "the kernel has not accepted copies of connections");
             let survivors = self.survivors.entry(target.group.address).or_default();
             survivors.synced = survivors.synced.saturating_sub(target.group.tally((*count).into()).all);
         }

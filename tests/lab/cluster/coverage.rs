@@ -146,6 +146,42 @@ fn a_director_that_was_cut_off_has_the_udp_flows_before_its_vip_returns() {
     assert!(cluster.has_vip(1));
 }
 
+/// The standby's kernel still has the flow with its first realserver, of which the new daemon knows nothing.
+#[test]
+fn a_udp_flow_keeps_the_realserver_that_it_got_while_the_standby_was_down() {
+    const UDP: &str = "192.168.71.205:82";
+    let keys = format!(
+        "vip = 'web'\nport = 82\nprotocol = 'udp'\nforward = 'nat'\nmonitor = {{ type = 'tcp', {FAST} }}"
+    );
+    let realservers = [224, 225].map(|host| format!("'192.168.71.{host}:80'"));
+    let mut cluster = start(FAST, &service("udp", &keys, &realservers));
+    let realserver_at = |cluster: &ThreeDirectors, director: usize| {
+        let table = cluster.nodes[director].run(["ipvsadm", "-Lcn"]);
+        let entry = table.lines().find(|line| line.contains(UDP))?;
+        entry.split_whitespace().last().map(str::to_owned)
+    };
+    let flow = cluster.client.datagrams_to(UDP);
+    let first_answer = flow.request().unwrap();
+    until("the flow is copied", || realserver_at(&cluster, 1).is_some());
+    let first = realserver_at(&cluster, 1).unwrap();
+
+    cluster.stop(1, Signal::SIGKILL);
+    until("the realserver is disabled", || {
+        cluster.directors[0].lvsd(["realserver", "disable", &first]).status.success()
+    });
+    until("the flow has the other realserver", || flow.request().is_ok_and(|answer| answer != first_answer));
+    let second_answer = flow.request().unwrap();
+    cluster.run(0, ["realserver", "enable", &first]);
+    cluster.start_again(1);
+    cluster.until_settled();
+
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    cluster.until_owner(1);
+    until("the move is reported", || cluster.has_event(0, "connections_moved", ""));
+    assert!(cluster.has_event(0, "connections_moved", "1 of 1"), "{}", cluster.directors[0].log());
+    assert_eq!(flow.request().unwrap(), second_answer);
+}
+
 #[test]
 fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     let vip = "[[vip]]\nname = 'routed'\nrouted = true\naddresses = ['192.0.2.1']\n";
