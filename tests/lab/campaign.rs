@@ -10,6 +10,7 @@ mod coverage;
 mod filler;
 mod forwarders;
 mod members;
+mod mishaps;
 mod model;
 mod network;
 mod operator;
@@ -21,6 +22,7 @@ mod scenario;
 mod schedule;
 mod testbed;
 mod vlan;
+mod wrong_files;
 
 use std::env;
 use std::fmt::Write as _;

@@ -24,6 +24,35 @@ pub(super) enum Action {
     ChangeMembers,
     /// The other nodes lose power, and this director restarts without `[cluster]`, as docs/runbooks/no-quorum.md says.
     LoseMajority(usize),
+    Intervene(usize, Intervention),
+}
+
+/// What an operator or a tool does to a director. No client may notice that.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Intervention {
+    /// Makes a joined cluster, which all other interventions need.
+    Convert,
+    AddLink,
+    ApplyHarmfulFiles,
+    ApplyOldFile(OldFile),
+    /// Replaces the file of a stopped daemon.
+    InstallOldFile(OldFile),
+    CorrectOldFile(OldFile),
+    /// Applies a file without `[status]`.
+    RemoveStatusPage,
+    /// Undoes that change.
+    RollBack,
+    BackUpState,
+    RestoreState,
+    EraseState,
+    /// Follows the advice for a director that runs without its state.
+    Replace,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum OldFile {
+    BeforeJoin,
+    WithoutCluster,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,6 +153,7 @@ impl fmt::Display for Action {
             Self::End(fault) => write!(f, "end: {fault}"),
             Self::Command(node, command) => write!(f, "on {}: {command}", NAMES[node]),
             Self::Reload(edit) => write!(f, "reload: {edit}"),
+            Self::Intervene(node, intervention) => write!(f, "on {}: {intervention:?}", NAMES[node]),
             Self::ChangeMembers => f.write_str("change the witnesses and the key"),
             Self::LoseMajority(node) => {
                 write!(f, "only {} is left, and restarts without [cluster]", NAMES[node])

@@ -8,7 +8,7 @@ use harness::tokens;
 use lvsd::config::edit;
 
 use super::model::Model;
-use super::scenario::{Form, Monitor, NODES, Scenario, Vip};
+use super::scenario::{Form, Monitor, NODES, Scenario, Vip, second_link};
 use super::{filler, provider};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ pub(super) fn file(model: &Model) -> String {
     let scenario = &model.scenario;
     let mut lines = if model.is_standalone { Vec::new() } else { cluster(scenario) };
     lines.extend(host(scenario));
-    lines.push(tokens::STATUS.to_owned());
+    lines.extend(model.has_status_page.then(|| tokens::STATUS.to_owned()));
     lines.push(format!(
         "[[alert]]\non = ['down', 'up']\nwebhook = 'http://192.168.4.100:{WEBHOOK_PORT}/lvsd'"
     ));
@@ -46,7 +46,7 @@ pub(super) fn file(model: &Model) -> String {
 fn cluster(scenario: &Scenario) -> Vec<String> {
     let node = |index: usize| {
         let second =
-            if scenario.has_two_links { format!(", '192.168.68.{}'", 201 + index) } else { String::new() };
+            if scenario.has_two_links { format!(", '{}'", second_link(index)) } else { String::new() };
         let role = if index < scenario.directors { "director" } else { "witness" };
         format!(
             "  {{ name = '{}', links = ['192.168.71.{}'{second}], role = '{role}' }},",

@@ -143,6 +143,8 @@ fn the_fixed_seeds_have_each_key_and_each_step() {
         "TCP by Tunnel",
         "litsha is WithoutUplink",
         "a lost VLAN, with two links: true",
+        "on litsha: AddLink",
+        "on litsha: Replace",
     ] {
         assert!(all.contains(rare), "{rare} is not among {all:#?}");
     }

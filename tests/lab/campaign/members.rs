@@ -64,7 +64,8 @@ pub(super) fn change(
 
 /// Removes a director whose daemon has ended. The daemon starts in vain, and its machine then joins as a new member.
 pub(super) fn replace(cluster: &mut ThreeDirectors, model: &mut Model, node: usize) -> Result<(), String> {
-    let (at, name) = ((node + 1) % model.scenario.directors, NAMES[node]);
+    let at = model.scenario.next_director(node);
+    let name = NAMES[node];
     run(&cluster.directors[at], &format!("cluster remove {name} --force"), &[0])?;
     cluster.directors[node].launch(&["--node", name]);
     assert_eq!(cluster.directors[node].wait().code(), Some(78));
@@ -100,7 +101,7 @@ fn join_again(cluster: &mut ThreeDirectors, at: usize, node: usize, role: &str) 
     until_heard(cluster, at);
 }
 
-fn until_all_vote(cluster: &ThreeDirectors, at: usize) {
+pub(super) fn until_all_vote(cluster: &ThreeDirectors, at: usize) {
     until("all nodes vote", || cluster.status(at).cluster.unwrap().nodes.iter().all(|it| it.voter));
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lvsd::config::Node;
 
-use super::action::{Action, Command, Edit, Fault, Outage, Override, Target};
+use super::action::{Action, Command, Edit, Fault, Intervention, Outage, Override, Target};
 use super::scenario::{NODES, Scenario};
 
 #[derive(Clone)]
@@ -25,6 +25,9 @@ pub(super) struct Model {
     /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
     pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
+    pub(super) has_status_page: bool,
+    /// The directors with a backup of their state directory.
+    pub(super) backups: BTreeSet<usize>,
     /// The nodes with their ids and keys, once `lvsd cluster` has changed the members.
     pub(super) members: Option<Vec<Node>>,
     /// The nodes before the removal of the spare witness.
@@ -44,6 +47,8 @@ impl Model {
             changed_in_outage: BTreeSet::new(),
             early_failures: BTreeSet::new(),
             is_standalone: false,
+            has_status_page: true,
+            backups: BTreeSet::new(),
             members: None,
             former_members: None,
         }
@@ -78,7 +83,11 @@ impl Model {
                 self.edit(edit);
                 self.note_deletions(&before);
             }
-            Action::ChangeMembers => {}
+            Action::Intervene(_, Intervention::AddLink) => self.scenario.has_two_links = true,
+            Action::Intervene(_, Intervention::RemoveStatusPage) => self.has_status_page = false,
+            Action::Intervene(_, Intervention::RollBack) => self.has_status_page = true,
+            Action::Intervene(node, Intervention::BackUpState) => _ = self.backups.insert(node),
+            Action::ChangeMembers | Action::Intervene(..) => {}
             Action::LoseMajority(node) => {
                 self.is_standalone = true;
                 self.faults.extend(
@@ -164,8 +173,15 @@ impl Model {
                 | Edit::RenameService(it)
                 | Edit::Scheduler(it, _),
             ) => [it].into(),
-            Action::ChangeMembers => BTreeSet::new(),
-            Action::Command(..) | Action::LoseMajority(_) => return None,
+            Action::ChangeMembers
+            | Action::Intervene(
+                _,
+                Intervention::Convert
+                | Intervention::AddLink
+                | Intervention::ApplyHarmfulFiles
+                | Intervention::ApplyOldFile(_),
+            ) => BTreeSet::new(),
+            Action::Command(..) | Action::LoseMajority(_) | Action::Intervene(..) => return None,
         })
     }
 

@@ -142,8 +142,16 @@ impl Operator {
 }
 
 pub(super) fn run(director: &Director, command: &str, statuses: &[i32]) -> Result<(), String> {
+    output_of(director, command, statuses).map(drop)
+}
+
+/// Runs a command, which must end with one of these exit statuses. Returns standard output, then standard error.
+pub(super) fn output_of(director: &Director, command: &str, statuses: &[i32]) -> Result<String, String> {
     let output = director.lvsd(command.split(' '));
     let answer = format!("{command}: {output:?}");
     println!("{answer}");
-    if output.status.code().is_some_and(|it| statuses.contains(&it)) { Ok(()) } else { Err(answer) }
+    if output.status.code().is_none_or(|status| !statuses.contains(&status)) {
+        return Err(answer);
+    }
+    Ok(String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }

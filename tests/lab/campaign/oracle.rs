@@ -3,6 +3,7 @@
 pub(super) mod connections;
 pub(super) mod counts;
 pub(super) mod exemptions;
+pub(super) mod files;
 pub(super) mod gaps;
 pub(super) mod placement;
 pub(super) mod reports;
@@ -36,6 +37,7 @@ pub(super) enum Rule {
     Availability,
     Commands,
     Gaps,
+    Files,
 }
 
 #[derive(Clone)]
@@ -139,7 +141,12 @@ impl History {
     pub(super) fn shortest_wait(&self) -> Duration {
         match self.now().action {
             Some(Action::Begin(Fault::FullDisk(_), _)) => INTERVAL,
-            Some(Action::Command(..) | Action::Reload(_) | Action::End(Fault::FullDisk(_))) => DETECTION,
+            Some(
+                Action::Command(..)
+                | Action::Reload(_)
+                | Action::Intervene(..)
+                | Action::End(Fault::FullDisk(_)),
+            ) => DETECTION,
             _ => DETECTION + DEADTIME,
         }
     }
@@ -194,6 +201,7 @@ impl fmt::Display for Violation {
             Rule::Availability => "7 (answers)",
             Rule::Commands => "8 (commands)",
             Rule::Gaps => "9 (gaps)",
+            Rule::Files => "10 (files)",
         };
         write!(f, "rule {rule}: {}", self.what)?;
         if self.grace.is_zero() { Ok(()) } else { write!(f, ", after {:?}", self.grace) }

@@ -23,7 +23,7 @@ use super::oracle::counts::Counts;
 use super::oracle::exemptions::Exemptions;
 use super::oracle::gaps::Gaps;
 use super::oracle::reports::{self, Alerts};
-use super::oracle::{History, Phase, Rule, Violation, placement, requests};
+use super::oracle::{History, Phase, Rule, Violation, files, placement, requests};
 use super::scenario::address;
 use super::testbed::Testbed;
 use super::{provider, runs_release, schedule};
@@ -199,7 +199,7 @@ impl Run {
             let operator = if is_unhindered { self.operator.as_mut() } else { None };
             let result = operator
                 .and_then(|it| it.carry_out(number, &mut self.testbed.cluster, &mut self.model, action));
-            if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&self.model, action)) {
+            if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&mut self.model, action)) {
                 violations.push(Rule::Commands.violated(format!("lvsd has answered {answer}")));
             }
             self.forwarders.update(&self.model, &self.testbed.cluster);
@@ -254,6 +254,12 @@ impl Run {
             let status = self.testbed.status(director);
             found.extend(reports::status(history, director, &status));
             found.extend(reports::lost_vlan(history, director, &status));
+            found.extend(files::judge(
+                history,
+                director,
+                &self.testbed.cluster.directors[director].file(),
+                &status,
+            ));
             counts.note_status(director, &status);
             self.testbed.end_distrust(director, &status);
             is_changing |= self.has_unready_director(&status);

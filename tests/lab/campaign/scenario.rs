@@ -143,6 +143,10 @@ impl Scenario {
         }
     }
 
+    pub(super) const fn next_director(&self, director: usize) -> usize {
+        (director + 1) % self.directors
+    }
+
     pub(super) fn leader(&self, vip: usize) -> usize {
         self.vips[vip].with.unwrap_or(vip)
     }
@@ -247,4 +251,9 @@ pub(super) const fn host_number(host: usize) -> usize {
 /// An address in the service network.
 pub(super) fn address(number: usize, is_ipv6: bool) -> String {
     if is_ipv6 { format!("fd00:71::{number}") } else { format!("192.168.71.{number}") }
+}
+
+/// A node's address in the network that carries only heartbeats.
+pub(super) fn second_link(node: usize) -> String {
+    format!("192.168.68.{}", 201 + node)
 }

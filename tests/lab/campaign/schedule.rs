@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fixtures::random::Random;
 
-use super::action::{Action, Command, Edit, Fault, Outage, Override, Step, Target};
+use super::action::{Action, Command, Edit, Fault, Intervention, Outage, Override, Step, Target};
 use super::model::Model;
 use super::scenario::{NODES, SCHEDULERS};
 
@@ -127,6 +127,19 @@ pub(super) fn allows(model: &Model, action: Action) -> bool {
             !model.faults.iter().any(|it| matches!(it, Fault::Node(..) | Fault::FullDisk(_)))
         }
         Action::LoseMajority(_) => model.faults.is_empty(),
+        Action::Intervene(node, intervention) => allows_intervention(model, node, intervention),
+    }
+}
+
+fn allows_intervention(model: &Model, node: usize, intervention: Intervention) -> bool {
+    let is_joined = model.members.is_some();
+    let is_down = model.outage(node).is_some();
+    match intervention {
+        Intervention::Convert => model.faults.is_empty(),
+        Intervention::RollBack => !model.has_status_page && !is_down,
+        Intervention::RestoreState => model.backups.contains(&node) && is_down,
+        Intervention::InstallOldFile(_) | Intervention::EraseState => is_joined && is_down,
+        _ => is_joined && model.faults.is_empty(),
     }
 }
 

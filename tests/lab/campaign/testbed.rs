@@ -1,5 +1,7 @@
 //! The daemons, servers and disks of a run. Carries out actions on them.
 
+mod interventions;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -68,7 +70,7 @@ impl Testbed {
     }
 
     /// Carries out an action that the model already has. The error is the answer to a request that lvsd has refused.
-    pub(super) fn apply(&mut self, model: &Model, action: Action) -> Result<(), String> {
+    pub(super) fn apply(&mut self, model: &mut Model, action: Action) -> Result<(), String> {
         match action {
             Action::Begin(Fault::Node(node, outage), _) => self.begin_outage(node, outage),
             Action::End(Fault::Node(node, outage)) => self.end_outage(model, node, outage),
@@ -96,6 +98,7 @@ impl Testbed {
                     }
                 }
             }
+            Action::Intervene(node, intervention) => self.intervene(model, node, intervention)?,
             Action::ChangeMembers => return Err("this step needs `lvsd allow-apply`".to_owned()),
             Action::LoseMajority(node) => {
                 (0..NODES).filter(|it| *it != node).for_each(|it| self.begin_outage(it, Outage::PoweredOff));
