@@ -10,6 +10,7 @@
 mod end;
 mod page;
 mod signals;
+mod start;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,7 +37,6 @@ use crate::membership::founding::{Founder, Intent};
 use crate::membership::members::tie_break;
 use crate::realservers::checks::Checks;
 use crate::reconcile::state::{self, Found, Store};
-use crate::rollout::admit::{Admitted, Site};
 use crate::rollout::{Peers, Rollout};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
@@ -45,8 +45,9 @@ use crate::support::threads;
 use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 use page::PageServer;
 use signals::Signals;
+use start::Choice;
 
-pub use end::End;
+pub use end::{End, REJOIN_VARIABLE};
 
 /// The timeout for delivering the stop request to the director, and again for open API connections to finish.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,8 +77,8 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
-    let Admitted { candidate, is_stand_in } = admit(config, &store, &node)?;
-    let Candidate { config, cluster: settings } = candidate;
+    let (Candidate { config, cluster: settings }, choice) =
+        start::choose(config, &store, &node, &new_runtime()?)?;
     if let Some(removal) = Removal::check(store.directory(), &config, &node) {
         return Ok(End::Removed(removal));
     }
@@ -89,7 +90,8 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
-        settings.adopt = *adopt;
+        // The addresses that this director had without a cluster must not get a lease beside their owner.
+        settings.adopt = *adopt && !matches!(choice, Choice::MissingCluster(_));
         prepare_cluster(settings, &config, &store, &nat, &events, &watchdog)
     };
     let cluster = settings.map(prepare).transpose()?;
@@ -138,10 +140,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
             start_director(config, parts, inbox).await?;
         rollout.start(active_file);
         tokio::spawn(tie_break::run(rollout.clone()));
-        if is_stand_in {
-            // The refusal of this reload gives the file its event and its problem.
-            rollout.begin_reload();
-        }
+        choice.report(&rollout);
 
         let view = StatusApi::new(status, events.clone(), watchdog.clone())
             .with_updates(requests.clone())
@@ -165,6 +164,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         let ending = tokio::select! {
             shutdown = signals.until_stop(&requests, &rollout) => End::Stop(shutdown),
             () = founder.until_restart() => End::Restart,
+            () = choice.until_rejoin(&rollout) => End::Rejoin,
             Some(removal) = removal => End::Removed(removal),
         };
         stop_director(&ending, &requests, || watchdog.hung() == Some(Component::Director)).await;
@@ -194,12 +194,16 @@ async fn until_closed<T: Send + Sync>(mut channel: watch::Receiver<T>) {
 }
 
 const fn api_timeout(ending: &End) -> Duration {
-    if matches!(ending, End::Stop(Shutdown::Restart)) { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT }
+    if matches!(ending, End::Stop(Shutdown::Restart) | End::Rejoin) {
+        RESTART_TIMEOUT
+    } else {
+        SHUTDOWN_TIMEOUT
+    }
 }
 
 /// Waits until the director has ended or hangs. A handover can take as long as the configuration allows, but reports to the watchdog.
 async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>, is_hung: impl Fn() -> bool) {
-    if !matches!(ending, End::Restart) {
+    if !matches!(ending, End::Restart | End::Rejoin) {
         notify_manager(&[sd_notify::NotifyState::Stopping]);
     }
     if timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await.is_err() {
@@ -208,12 +212,6 @@ async fn stop_director(ending: &End, requests: &mpsc::Sender<Request>, is_hung: 
     while !requests.is_closed() && !is_hung() {
         drop(timeout(REPORT_INTERVAL, requests.closed()).await);
     }
-}
-
-fn admit(file: Config, store: &Store, node: &str) -> anyhow::Result<Admitted> {
-    let site = Site { node: node.to_owned(), state_directory: store.directory().to_owned() };
-    let is_founding = file.cluster.is_some() && Intent::read(store.directory())?.is_some();
-    Ok(site.admit_at_start(file, is_founding)?)
 }
 
 /// Prepares the cluster thread, after completing `lvsd cluster init` or `lvsd cluster recover`.

@@ -50,7 +50,8 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
     let mut was_ready = false;
     let error = match loaded.and_then(|config| daemon::run(config, store, options, || was_ready = true)) {
         Ok(End::Stop(_)) => return Ok(ExitCode::SUCCESS),
-        Ok(End::Restart) => execute_again(),
+        Ok(End::Restart) => execute_again(None),
+        Ok(End::Rejoin) => execute_again(Some(daemon::REJOIN_VARIABLE)),
         Ok(End::Removed(removal)) => return retire(&removal).inspect_err(|_| backoff.record_failure()),
         Err(error) => error,
     };
@@ -75,12 +76,17 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
 }
 
 /// Replaces this process with a new daemon, which keeps the PID that a service manager knows. Returns only after a failure.
-fn execute_again() -> anyhow::Error {
+fn execute_again(variable: Option<&str>) -> anyhow::Error {
     // An upgrade may have deleted the program. Executing the link itself would always work, but would rename the process to `exe`.
     let program = env::current_exe().ok().filter(|it| it.exists()).unwrap_or_else(|| "/proc/self/exe".into());
     let mut arguments = env::args_os();
+    let mut command = Command::new(program);
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    if let Some(name) = variable {
+        command.env(name, "1");
+    }
     log::flush();
-    let error = Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
+    let error = command.exec();
     anyhow!("cannot restart the daemon: {error}; start it again")
 }
 

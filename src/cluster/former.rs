@@ -2,10 +2,13 @@
 //!
 //! The CIB lists them in `extensions.former`. The members ignore their heartbeats, so a node asks each director that it does not hear
 //! (`inquiry`). At a signed `notice`, its daemon stores the `removal`, releases everything, and ends.
+//!
+//! A director whose file has lost `[cluster]` is still a member for the others, and looks for them by a `roll_call`.
 
 mod inquiry;
 mod notice;
 mod removal;
+mod roll_call;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +23,7 @@ use crate::config::Node;
 
 pub use inquiry::Inquiry;
 pub use removal::Removal;
+pub(crate) use roll_call::{RollCall, Standing};
 
 const KEY: &str = "former";
 const MAX_ENTRIES: usize = 16;

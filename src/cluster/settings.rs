@@ -74,7 +74,7 @@ pub enum SettingsError {
     Fixed(Vec<&'static str>),
     #[error(
         "the file has no [cluster], but this node is a member of the cluster {0}; `lvsd apply --keep-members FILE` on a director adds that table. \
-         Do not restart lvsd with this file: this node would take the VIPs beside their owner"
+         To dissolve the cluster, stop lvsd on all other nodes, and then restart it here"
     )]
     MissingCluster(String),
     #[error(
@@ -84,7 +84,7 @@ pub enum SettingsError {
     AddedCluster,
     /// An operator's file has other nodes than the active configuration.
     #[error(
-        "[cluster] nodes cannot change while lvsd runs, except with `lvsd cluster join` and `lvsd cluster remove`: \
+        "[cluster] nodes cannot change while lvsd runs, except with commands such as `lvsd cluster join` and `lvsd cluster add-link`: \
          keep the nodes of the active configuration, or restart lvsd if the other nodes already use this file"
     )]
     Nodes,
@@ -199,7 +199,7 @@ impl ClusterSettings {
     }
 
     /// Rejects a reload that changes a setting which must be the same on all running directors. In a version that the cluster has
-    /// distributed, nodes other than `node` may have joined or left.
+    /// distributed, nodes other than `node` may have joined or left, and all links may have changed.
     pub fn refuse_change(
         before: &Config,
         after: &Config,
@@ -247,7 +247,7 @@ fn core_settings(config: &Config, cluster: &Cluster, member: &Node) -> Settings 
     }
 }
 
-fn sync_settings(
+pub(super) fn sync_settings(
     config: &Config,
     cluster: &Cluster,
     member: &Node,
@@ -289,8 +289,8 @@ fn allows_nodes(before: &Cluster, after: &Cluster, node: &str, is_version: bool)
         return before.has_ids == after.has_ids && before.nodes == after.nodes;
     }
 
-    let me_before = before.node(node).map(|me| (me.id, me.role, &me.links));
-    let me_after = after.node(node).map(|me| (me.id, me.role, &me.links));
+    let me_before = before.node(node).map(|me| (me.id, me.role));
+    let me_after = after.node(node).map(|me| (me.id, me.role));
     let keeps_name = |new: &Node| before.nodes.iter().all(|old| old.id != new.id || old.name == new.name);
     me_before == me_after && after.nodes.iter().all(keeps_name)
 }

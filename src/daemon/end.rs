@@ -12,11 +12,17 @@ use crate::support::background::Pending;
 /// How long a former member waits for its disk before it releases its VIPs.
 const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Set for the process that follows [`End::Rejoin`]. That process must not ask again: the other director may be restarting for the same
+/// reason, and both would take the VIPs once more.
+pub const REJOIN_VARIABLE: &str = "LVSD_REJOIN";
+
 #[derive(Debug)]
 pub enum End {
     Stop(Shutdown),
     /// `lvsd cluster init` or `lvsd cluster recover` has written a file that needs a new process.
     Restart,
+    /// This director runs without `[cluster]`, and its last cluster has answered. A new process continues as a member.
+    Rejoin,
     /// This node is no longer a member of its cluster.
     Removed(Removal),
 }
@@ -26,7 +32,7 @@ impl End {
     pub(super) fn request(&self) -> Request {
         match self {
             Self::Stop(shutdown) => Request::Stop(*shutdown),
-            Self::Restart => Request::Stop(Shutdown::Restart),
+            Self::Restart | Self::Rejoin => Request::Stop(Shutdown::Restart),
             Self::Removed(_) => Request::Retire,
         }
     }

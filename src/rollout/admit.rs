@@ -3,13 +3,16 @@
 //! | step | start | reload, `lvsd plan` | version: apply, rollback, revert, file from a peer |
 //! |---|---|---|---|
 //! | the file | a witness prefers its received file | the same, except for a plan | the given text |
-//! | `check_cluster`: other members | the stored version stands in for outdated members | refused | other nodes may join or leave |
-//! | `check_cluster`: other `name`, `port` or `deadtime`; `[cluster]` added or removed | accepted | refused | refused |
+//! | `check_cluster`: other members | the stored version stands in for outdated members | refused | other nodes may join or leave, and links may change |
+//! | `check_cluster`: other `name`, `port` or `deadtime`; `[cluster]` added | accepted | refused | refused |
+//! | `[cluster]` removed | the file of the [`LastCluster`] stands in if that cluster answers | refused | refused |
 //! | `add_realservers`: a new DNS name or list fails | left out | refused | refused |
 //!
 //! Two kinds of rules need more than this node's files. The director's plan compares a configuration with the kernel, and `apply::checks`
 //! compares the plans of all nodes before a file becomes a version.
 
+mod former_links;
+mod last_cluster;
 mod outdated;
 
 use std::path::PathBuf;
@@ -22,6 +25,8 @@ use crate::config::{Config, Purpose, Role};
 use crate::director::{Admit, Candidate, RequestError, Running};
 use crate::realservers::discovery::{add_usable, look_up_all};
 use crate::reconcile::state::read_discovered;
+
+pub(crate) use last_cluster::LastCluster;
 
 /// How long a running daemon waits for the realservers of new DNS names and lists.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);

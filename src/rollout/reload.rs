@@ -52,6 +52,7 @@ async fn reload(context: Arc<RolloutContext>, removal: Removal, user: Option<Str
         Ok(activated) => activated,
         Err(refusal) => return Ok(Err(refusal)),
     };
+    context.state.set_file_without_cluster(None);
     let author = Author { user, ..context.author(Origin::Reload) };
     let _ = context.reloads.send(OperatorFile { text: activated.file.text, author });
     Ok(Ok(activated.applied))

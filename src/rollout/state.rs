@@ -1,6 +1,7 @@
 //! What this node knows about versions. The lock is private, so each change has a name here, and no task holds the lock while it waits.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,6 +31,10 @@ struct Inner {
     keys_path: Option<PathBuf>,
     /// The active file and the files of the revision. A return to the former file must not depend on a disk.
     texts: BTreeMap<Checksum, Text>,
+    /// The content of `lvsd.toml`, while that is the file without `[cluster]` that the start has refused.
+    file_without_cluster: Option<Checksum>,
+    /// Where this daemon answers the directors of its last cluster.
+    listeners: Vec<SocketAddr>,
 }
 
 /// Questions.
@@ -76,6 +81,14 @@ impl VersionState {
         lock(&self.0).keys_path.clone()
     }
 
+    pub(super) fn file_without_cluster(&self) -> Option<Checksum> {
+        lock(&self.0).file_without_cluster
+    }
+
+    pub(super) fn listeners(&self) -> Vec<SocketAddr> {
+        lock(&self.0).listeners.clone()
+    }
+
     pub(super) fn text(&self, checksum: Checksum) -> Option<Text> {
         lock(&self.0).texts.get(&checksum).cloned()
     }
@@ -112,6 +125,14 @@ impl VersionState {
     pub(super) fn note_version(&self, version: u64) {
         let mut inner = lock(&self.0);
         inner.highest_version = inner.highest_version.max(version);
+    }
+
+    pub(super) fn set_file_without_cluster(&self, file: Option<Checksum>) {
+        lock(&self.0).file_without_cluster = file;
+    }
+
+    pub(super) fn set_listeners(&self, listeners: Vec<SocketAddr>) {
+        lock(&self.0).listeners = listeners;
     }
 
     pub(super) fn set_keys_path(&self, path: Option<PathBuf>) {

@@ -189,7 +189,7 @@ pub(in crate::cluster) async fn connect(
     result
 }
 
-async fn connect_on(
+pub(in crate::cluster) async fn connect_on(
     settings: &Settings,
     peer: NodeId,
     local: IpAddr,

@@ -38,7 +38,9 @@ pub(super) fn stand_in(
     let Some((version, text)) = latest_stored(&storage, revision) else { return Ok(None) };
     let members = edit::nodes(&text).unwrap_or_default();
     let is_member = members.iter().any(|member| member.name.as_str().eq_ignore_ascii_case(node));
-    if !is_member || !is_outdated(&cluster.nodes, &members, voters.highest) {
+    let is_old = is_outdated(&cluster.nodes, &members, voters.highest)
+        || super::former_links::were_replaced(&storage, &cluster.nodes, &members);
+    if !is_member || !is_old {
         return Ok(None);
     }
     // Version 0.3.0 has made versions of outdated files. A restart with the right file repairs such a cluster.

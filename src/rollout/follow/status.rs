@@ -2,8 +2,10 @@
 
 use failover::rollout::{Origin, Progress, Revision, Stage};
 
+use crate::config::text::shell_word;
 use crate::director::{ConfigRequest, RolloutProblem, RolloutStatus};
-use crate::rollout::context::{NoCopy, RolloutContext};
+use crate::rollout::context::RolloutContext;
+use crate::rollout::storage::Storage;
 use crate::support::events::{Cause, Kind};
 
 pub(super) struct StatusReporter {
@@ -11,12 +13,14 @@ pub(super) struct StatusReporter {
     status: RolloutStatus,
     /// The last version whose revert has an event.
     reported_version: Option<u64>,
+    /// Whether the last step has failed because no running director has the file.
+    pub(super) lacks_copy: bool,
 }
 
 impl StatusReporter {
     /// The last daemon has reported `restored_version` already.
     pub(super) fn new(restored_version: Option<u64>) -> Self {
-        Self { status: RolloutStatus::default(), reported_version: restored_version }
+        Self { status: RolloutStatus::default(), reported_version: restored_version, lacks_copy: false }
     }
 
     pub(super) async fn report(&mut self, context: &RolloutContext) {
@@ -29,9 +33,15 @@ impl StatusReporter {
             context.record_event(Kind::Refused, what, Cause::Reload);
         }
 
+        let awaits_copy = self.lacks_copy && matches!(stage, Stage::Stuck(_));
+        let problem = if awaits_copy && !context.is_witness() {
+            Some(missing_copy(context, revision.version))
+        } else {
+            problem(&revision, &stage).or_else(|| missing_cluster(context))
+        };
         let status = RolloutStatus {
             is_behind: matches!(stage, Stage::Switching | Stage::Edited | Stage::Stuck(_)),
-            problem: problem(context, &revision, &stage),
+            problem,
         };
         if status != self.status {
             self.status = status.clone();
@@ -40,30 +50,42 @@ impl StatusReporter {
     }
 }
 
-fn problem(context: &RolloutContext, revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
+fn problem(revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
     let version = revision.version;
     match stage {
         Stage::Edited => Some(RolloutProblem {
             what: format!("version {version} is not active, since this node's file was edited by hand"),
-            command: "lvsd apply --overwrite FILE",
+            command: "lvsd apply --overwrite FILE".to_owned(),
         }),
-        Stage::Stuck(why) if *why == NoCopy.to_string() && !context.is_witness() => {
-            Some(missing_copy(context, version))
-        }
         Stage::Stuck(why) => Some(RolloutProblem {
             what: format!("version {version} is not complete on this node: {why}"),
-            command: "lvsd history",
+            command: "lvsd history".to_owned(),
         }),
         Stage::Withdrawn => Some(RolloutProblem {
             what: format!("version {version} was undone on this node, but not yet by the cluster"),
-            command: "lvsd history",
+            command: "lvsd history".to_owned(),
         }),
         _ if revision.confirm.is_some() => Some(RolloutProblem {
             what: format!("version {version} will be undone unless it is confirmed"),
-            command: "lvsd confirm",
+            command: "lvsd confirm".to_owned(),
         }),
         _ => None,
     }
+}
+
+/// The command needs neither a majority nor `lvsd allow-apply`, and changes nothing for clients. Applying the old file could.
+fn missing_cluster(context: &RolloutContext) -> Option<RolloutProblem> {
+    context.state.file_without_cluster()?;
+    let stored = Storage::in_state_directory(&context.site.state_directory).path(context.state.active());
+    let file = std::path::absolute(&context.path).unwrap_or_else(|_| context.path.clone());
+    Some(RolloutProblem {
+        what: "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version".to_owned(),
+        command: format!(
+            "cp -b {} {} && lvsd reload",
+            shell_word(&stored.to_string_lossy()),
+            shell_word(&file.to_string_lossy())
+        ),
+    })
 }
 
 fn missing_copy(context: &RolloutContext, version: u64) -> RolloutProblem {
@@ -77,5 +99,5 @@ fn missing_copy(context: &RolloutContext, version: u64) -> RolloutProblem {
             "no running director has version {version}, so this node serves its own file; start {absent}, or else supersede that version"
         )
     };
-    RolloutProblem { what, command: "lvsd apply --supersede FILE" }
+    RolloutProblem { what, command: "lvsd apply --supersede FILE".to_owned() }
 }

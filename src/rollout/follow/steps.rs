@@ -9,6 +9,7 @@ use super::Task;
 use crate::director::{ConfigRequest, FirstChecks, LoadKind};
 use crate::rollout::admit::Input;
 use crate::rollout::config_file::FormerFile;
+use crate::rollout::context::NoCopy;
 use crate::rollout::history::Version;
 use crate::rollout::text::{Text, checksum_of};
 use crate::support::events::{Cause, Kind};
@@ -26,7 +27,9 @@ impl Task {
             let target = self.context.state.follower().target();
             has_loaded |= matches!(step, Step::Load(_));
             self.reporter.report(&self.context).await;
-            let end = match self.take_step(step).await {
+            let result = self.take_step(step).await;
+            self.reporter.lacks_copy = result.as_ref().is_err_and(anyhow::Error::is::<NoCopy>);
+            let end = match result {
                 Ok(end) => end,
                 Err(error) => StepEnd::Postponed(format!("{error:#}")),
             };
@@ -38,7 +41,8 @@ impl Task {
         self.file_lock = None;
 
         let is_stuck = matches!(self.context.state.progress().stage, Stage::Stuck(_));
-        if has_loaded && !is_stuck && self.on_disk != self.context.state.active() {
+        let is_refused = self.context.state.file_without_cluster().is_some();
+        if has_loaded && !is_stuck && !is_refused && self.on_disk != self.context.state.active() {
             let what =
                 "was edited by hand, and stays; it is not active, but the next reload or start loads it";
             self.context.record_event(Kind::Warned, what.to_owned(), Cause::Reload);
@@ -51,12 +55,19 @@ impl Task {
         if self.context.state.follower().is_switching(now) {
             let read = self.context.disk.run(|storage| storage.config_file()?.checksum());
             if let Ok(Some(checksum)) = read.await {
-                self.on_disk = checksum;
+                self.note_on_disk(checksum);
             }
             // An operator can have reloaded during the wait for the disk.
             self.receive_reloads();
         }
         self.context.state.next_step(now, &self.context.name, self.on_disk)
+    }
+
+    fn note_on_disk(&mut self, checksum: Checksum) {
+        self.on_disk = checksum;
+        if self.context.state.file_without_cluster() != Some(checksum) {
+            self.context.state.set_file_without_cluster(None);
+        }
     }
 
     /// An error means that the step could not begin.
@@ -139,7 +150,7 @@ impl Task {
             Ok(checksum)
         });
         match now_on_disk.await {
-            Ok(on_disk) => self.on_disk = on_disk,
+            Ok(on_disk) => self.note_on_disk(on_disk),
             Err(error) => return Ok(self.failure(&format!("{error:#}"))),
         }
 

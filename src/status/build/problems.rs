@@ -4,6 +4,7 @@ mod checks;
 mod cluster;
 mod keys;
 mod local;
+mod lost_state;
 mod owners;
 mod routed_vips;
 mod vip_monitors;
@@ -35,6 +36,7 @@ enum Kind {
     Hung,
     Duplicate,
     Keys,
+    LostState,
     Storage,
     UnsharedOverrides,
     Sync,
@@ -68,6 +70,7 @@ enum Kind {
     Unserved,
     NotAdvertised,
     OnLink(IpAddr),
+    MissingLink(IpAddr),
     Overflow(Table),
     Shortage,
 }
@@ -79,6 +82,7 @@ impl Kind {
             Self::OtherFile | Self::OtherRealservers | Self::OtherDeadtime => Topic::FileDiffers,
             Self::NotReady | Self::Fault(_) => Topic::Takeover,
             Self::Voters => Topic::Voters,
+            Self::LostState => Topic::Quorum,
             Self::Unmanaged | Self::Reserved => Topic::Unmanaged,
             Self::Interface => Topic::Unowned,
             Self::RoutingProblem(..) | Self::BrokenPath => Topic::Path,
@@ -104,7 +108,7 @@ pub(super) fn find(
     // List cluster problems first, since they often cause the other problems.
     if let Some(cluster) = &snapshot.cluster {
         list.duplicates(cluster);
-        list.lost_keys(cluster);
+        list.lost_state(cluster);
         list.received_keys(cluster);
     }
     match &status.cluster {
@@ -112,6 +116,7 @@ pub(super) fn find(
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
     list.vip_monitors(snapshot, status);
+    list.missing_links(snapshot);
     list.overflows(snapshot);
     list.shortage(snapshot);
     list.routing_problems(snapshot.routing_problems);

@@ -39,7 +39,7 @@ pub(crate) struct Snapshot<'a> {
     /// Since when and why the status page is not served.
     pub(crate) page_error: Option<&'a (Timestamp, String)>,
     /// Since when and why a change of the configuration is not complete, and the command that helps.
-    pub(crate) rollout: Option<(Timestamp, &'a str, &'static str)>,
+    pub(crate) rollout: Option<(Timestamp, &'a str, &'a str)>,
     pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
     /// The warnings about health checks through VIPs for which no firewall mark was left.
     pub(crate) path_limits: &'a [Diagnostic],

@@ -33,6 +33,28 @@ impl ProblemList<'_> {
         }
     }
 
+    /// Reports the addresses of links that this director lacks, as after a restore on another machine.
+    pub(super) fn missing_links(&mut self, snapshot: &Snapshot<'_>) {
+        let Some(cluster) = &snapshot.cluster else { return };
+        let entry = snapshot.config.cluster.as_ref().and_then(|table| table.node(snapshot.node));
+        let Some(me) = entry else { return };
+        // With a peer, the link is reported as down. A witness does not read the kernel's addresses.
+        let hears_peer =
+            cluster.report.view.nodes().any(|(id, node)| id != cluster.me && node.state.is_heard());
+        if hears_peer || snapshot.config.is_witness {
+            return;
+        }
+        let present = snapshot.kernel.own_addresses();
+        for link in me.links.iter().filter(|link| !link.is_loopback() && !present.contains(link)) {
+            let mut what = format!("lacks the address {link} of its `links`; add that address");
+            if cluster.report.view.nodes.len() == 1 {
+                what = format!("{what}, or run `lvsd cluster change-address {link}=ADDRESS`");
+            }
+            let object = Object::Node(me.name.to_string());
+            self.degraded(Kind::MissingLink(*link), object, what, "ip address".to_owned());
+        }
+    }
+
     pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
         for vip in vips {
             let object = || Object::Vip(vip.name.clone());

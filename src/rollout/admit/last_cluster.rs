@@ -1,0 +1,109 @@
+//! Keeps a file without `[cluster]` from giving the VIPs a second owner, for example after a tool has restored the file from before
+//! `lvsd cluster init`.
+//!
+//! Such a file is also the documented way to continue when all other nodes are lost. Only the other nodes can tell the two cases apart,
+//! so the director asks them before it takes the VIPs, and for as long as it has them.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use failover::rollout::Origin;
+use tokio::time::timeout;
+
+use crate::cluster::former::{Removal, RollCall, Standing};
+use crate::cluster::stored_node;
+use crate::config::text::decode;
+use crate::config::{Config, Purpose, edit};
+use crate::rollout::history::Version;
+use crate::rollout::storage::{Storage, record_joined_file};
+
+/// The longest delay of a start. A lost SYN costs one second.
+const START_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The pauses between two roll calls, before and after the director has taken the VIPs.
+const START_PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The cluster with other directors in which this director has last run.
+pub(crate) struct LastCluster {
+    pub(crate) roll_call: RollCall,
+    standing: Standing,
+    state_directory: PathBuf,
+    version: Version,
+    text: Vec<u8>,
+}
+
+impl LastCluster {
+    /// `None` if `file` has a cluster, or if the state names no other director.
+    pub(crate) fn find(file: &Config, state_directory: &Path, node: &str) -> Option<Self> {
+        let is_member = stored_node(state_directory).is_some() && Removal::read(state_directory).is_none();
+        if file.cluster.is_some() || !is_member {
+            return None;
+        }
+        let storage = Storage::in_state_directory(state_directory);
+        let mut loaded = storage.history().ok()?.versions;
+        loaded.retain(|version| version.origin != Origin::Edit);
+        let (version, text) = newest_with_cluster(&storage, &loaded)?;
+        // A return to a version of the cluster adds no entry to the history.
+        let shares_versions = storage.saved().is_ok_and(|saved| saved.is_shared);
+        let has_served_alone = !shares_versions && loaded.first()?.checksum != version.checksum;
+
+        let stored = Config::parse_for(&file.purpose, &file.path, &text).ok();
+        let is_valid = stored.is_some();
+        let described = stored.or_else(|| describe(&text, file))?;
+        let roll_call = RollCall::new(&described, node, state_directory)?;
+        if has_served_alone && !roll_call.has_keys {
+            return None;
+        }
+        let standing = Standing { has_served_alone, can_rejoin: is_valid && roll_call.has_keys };
+        Some(Self { roll_call, standing, state_directory: state_directory.to_owned(), version, text })
+    }
+
+    /// Whether the starting director has to leave these addresses to the cluster.
+    pub(crate) async fn answers_at_start(&self, addresses: &BTreeSet<IpAddr>) -> bool {
+        let found = self.roll_call.until_found(addresses, self.standing, START_PAUSE);
+        timeout(START_TIMEOUT, found).await.is_ok()
+    }
+
+    /// Returns when the serving director has to leave these addresses to the cluster.
+    pub(crate) async fn until_it_answers(&self, addresses: &BTreeSet<IpAddr>) {
+        if addresses.is_empty() || !self.roll_call.has_keys {
+            return pending().await;
+        }
+        let standing = Standing { has_served_alone: true, ..self.standing };
+        self.roll_call.until_found(addresses, standing, PAUSE).await;
+    }
+
+    /// The stored configuration, which stands in for `file`.
+    pub(crate) fn stand_in(&self, file: &Config) -> anyhow::Result<Config> {
+        let path = Storage::in_state_directory(&self.state_directory).path(self.version.checksum);
+        let stored = Config::parse_for(&file.purpose, &file.path, &self.text)
+            .map_err(|report| anyhow!("\n{}", report.in_file(path)))?;
+        // A daemon without a cluster forgets the revision, so the stored version would count as edited by hand.
+        if self.version.shared
+            && self.standing.has_served_alone
+            && let Err(error) = record_joined_file(&self.state_directory, &self.text)
+        {
+            tracing::warn!("this director may not follow the versions that it has missed: {error:#}");
+        }
+        Ok(stored)
+    }
+}
+
+fn newest_with_cluster(storage: &Storage, versions: &[Version]) -> Option<(Version, Vec<u8>)> {
+    versions.iter().find_map(|version| {
+        let text = storage.text(version.checksum)?;
+        // The search for the word saves parsing up to 100 large files.
+        let has_cluster = decode(&text).contains("cluster") && edit::nodes(&text).is_some();
+        has_cluster.then(|| (version.clone(), text))
+    })
+}
+
+/// Reads a stored text whose keys, secrets or programs are gone. As a last resort, the VIPs of `file` count as those of the cluster.
+fn describe(stored: &[u8], file: &Config) -> Option<Config> {
+    let parse = |text: &[u8]| Config::parse_for(&Purpose::Description, &file.path, text).ok();
+    parse(stored).or_else(|| parse(&edit::with_cluster_of(file.text.expose(), stored).ok()?))
+}
