@@ -148,6 +148,14 @@ impl Channel {
         self.set_keys(ring);
     }
 
+    /// Changes the number of links. The sessions stay valid.
+    pub fn set_links(&mut self, links: u8) {
+        self.links = links;
+        for peer in self.peers.values_mut() {
+            peer.extend_links(links);
+        }
+    }
+
     /// Replaces the keys that authenticate cluster datagrams. The sessions with peers and their tokens stay valid.
     pub fn set_keys(&mut self, ring: &KeyRing) {
         let me = self.peers.get(&self.me).map(|me| me.member);

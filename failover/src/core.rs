@@ -19,8 +19,9 @@
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
 //! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions). Majorities count only
-//! the voters, which `voting` changes.
+//! the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state out of all majorities.
 
+mod abstention;
 mod coordinator;
 mod election;
 mod env;
@@ -61,6 +62,7 @@ pub use replica::StoredDocuments;
 pub use settings::Settings;
 pub use view::{LeaseState, LinkView, NodeView, View, VipView};
 
+use abstention::Abstention;
 use coordinator::{Coordinator, Nodes};
 use election::{Election, ElectionContext, Leadership};
 use env::Env;
@@ -81,6 +83,8 @@ pub struct Core {
     status: LocalStatus,
     /// Set when this node is about to stop.
     leaving: Option<Shutdown>,
+    /// Set until a node that has started without its stored state has caught up.
+    abstention: Option<Abstention>,
     /// The VIPs in this node's configuration.
     configured: BTreeSet<VipId>,
     /// The placement rules of the committed CIB document, with the names of nodes and VIPs resolved to ids.
@@ -121,6 +125,7 @@ impl Core {
             _ => settings.initdead.max(longest_grant(settings.deadtime)),
         };
 
+        let lacks_state = stored.is_none() || documents.accepted.is_none();
         let replica = Replica::new(documents);
         let mut stored = stored.unwrap_or_default();
         // The accepted CIB document may have reached the disk before its election term did.
@@ -133,6 +138,7 @@ impl Core {
         let mut core = Self {
             status: LocalStatus::default(),
             leaving: None,
+            abstention: None,
             configured: configured(&env.settings),
             constraints: constraints(&replica, &env.settings),
             placements: LatestPlacements::default(),
@@ -150,6 +156,10 @@ impl Core {
             timeout: Some(now),
             env,
         };
+        if lacks_state && abstention::is_required(&core.env) {
+            core.abstention = Some(Abstention::Learning);
+            core.election.suspend_storing();
+        }
         core.election.store_lease(core.env.settings.deadtime, &mut core.out);
         core
     }
@@ -224,6 +234,7 @@ impl Core {
         }
 
         self.update_membership();
+        self.update_abstention();
         self.update_election();
         self.update_replica();
         self.notify_faults();
@@ -331,7 +342,7 @@ impl Core {
             recently_heard: self.membership.heard_within(&self.env, leader_lease),
             alive: self.env.voters.among(self.membership.alive(&self.env)),
             majority: self.quorum().acquire,
-            may_vote: self.grantor.may_grant(self.env.now),
+            may_vote: self.abstention.is_none() && self.grantor.may_grant(self.env.now),
             document: self.replica.accepted(),
             may_stand: self.leaving.is_none()
                 && (self.env.voters.nodes.contains(settings.me) || self.replica.has_uncommitted()),
@@ -362,7 +373,7 @@ impl Core {
         }
 
         // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement that it carries counts.
-        if heartbeat.wants_ack {
+        if heartbeat.wants_ack && self.abstention.is_none() {
             // Delay the acknowledgement if the sender is a cluster leader (DC) without VIPs that is answering this node and has a majority
             // without it. The acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
             let can_wait = heartbeat.ack.is_some()
@@ -394,10 +405,12 @@ impl Core {
             self.election.step_down(&self.env, &context);
             self.out.urgent = true;
         }
-        let leadership = self.leadership();
-        let has_committed = self.replica.observe(&self.env, from, &heartbeat, leadership, &mut self.out);
-        if has_committed {
-            self.on_committed();
+        if self.abstention != Some(Abstention::Learning) {
+            let leadership = self.leadership();
+            let has_committed = self.replica.observe(&self.env, from, &heartbeat, leadership, &mut self.out);
+            if has_committed {
+                self.on_committed();
+            }
         }
         self.membership.record(from, heartbeat);
         arrival
@@ -439,6 +452,7 @@ impl Core {
     }
 
     fn on_reconfigured(&mut self, settings: Settings) {
+        self.membership.set_links(settings.links);
         let old_settings = std::mem::replace(&mut self.env.settings, settings);
         self.adopt_voters();
         for node in old_settings.others().chain(self.env.settings.others()) {
@@ -676,6 +690,9 @@ impl Core {
 
     /// The requested VIPs on which this node can grant a lease.
     fn grantable(&self, to: NodeId, requested: &[VipId]) -> Vec<VipId> {
+        if self.abstention.is_some() {
+            return Vec::new();
+        }
         let mut vips = self.grantor.grantable(&self.env, to, requested, &self.placements);
         vips.retain(|vip| self.replica.allows(&self.env, *vip, to) && !self.is_fenced(to));
         if to != self.env.settings.me && self.replica.accepted_cib().voters.is_some() {

@@ -67,6 +67,9 @@ pub enum Guard {
     CommittedVoters,
     /// Prevents new voters from granting a VIP on which former voters have granted a lease that has not ended. In `core/voting.rs`.
     FormerLeases,
+    /// Prevents a node that has lost its stored state from forming a majority with nodes that have missed a change. In
+    /// `core/abstention.rs`.
+    Abstention,
 }
 
 impl Guard {

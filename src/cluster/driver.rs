@@ -488,6 +488,8 @@ impl Driver {
 
     fn reconfigure(&mut self, settings: ClusterSettings) {
         self.channel.set_members(&settings.core.members().collect::<Vec<_>>(), &settings.keys);
+        self.channel.set_links(u8::try_from(settings.core.links).unwrap_or(u8::MAX));
+        self.links.set_own(&settings.own);
         self.links.set_peers(now(), &settings.peers);
         // A slot that has passed to another member is no longer foreign.
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));

@@ -95,6 +95,12 @@ impl PeerSessions {
         Self { member, outgoing: None, offered: None, incoming: None, epoch, links }
     }
 
+    /// A removed link keeps its anti-replay window, since the link can return within the same session.
+    pub(super) fn extend_links(&mut self, links: u8) {
+        let count = self.links.len().max(links.into());
+        self.links.resize_with(count, Link::default);
+    }
+
     /// The anti-replay token that this node's messages to the peer must carry. `None` until a handshake has supplied one.
     pub(super) fn token(&self) -> Option<u64> {
         self.outgoing.as_ref().map(|outgoing| outgoing.token)

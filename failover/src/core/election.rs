@@ -36,6 +36,8 @@ pub(super) struct Election {
     hard_state: HardState,
     /// The persistent election state (term, vote and lease length) that is known to be on disk, which may lag behind `hard_state`.
     stored: HardState,
+    /// `false` while a write would hide the loss of the stored state from the next start.
+    may_store: bool,
     state: State,
     /// The cluster leader (DC) of this term, if it is another node.
     leader: Option<Leader>,
@@ -128,7 +130,7 @@ pub(super) struct ElectionContext {
     pub(super) alive: usize,
     /// Number of votes that elect a cluster leader (DC).
     pub(super) majority: usize,
-    /// Whether this node may vote: the leases that it granted before a restart have expired.
+    /// Whether this node may vote: it does not abstain, and the leases that it granted before a restart have expired.
     pub(super) may_vote: bool,
     /// The term and version of the CIB document on this node's disk. Candidates with an older one get no vote from this node.
     pub(super) document: DocumentId,
@@ -152,6 +154,7 @@ impl Election {
         Self {
             hard_state: stored,
             stored,
+            may_store: true,
             state: State::Follower,
             leader: None,
             timeout: now,
@@ -209,7 +212,30 @@ impl Election {
     }
 
     fn store(&self, out: &mut Outbox) {
-        out.push(Output::StoreHardState(self.hard_state));
+        if self.may_store {
+            out.push(Output::StoreHardState(self.hard_state));
+        }
+    }
+
+    pub(super) const fn suspend_storing(&mut self) {
+        self.may_store = false;
+    }
+
+    pub(super) fn resume_storing(&mut self, out: &mut Outbox) {
+        self.may_store = true;
+        self.store(out);
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.stored == self.hard_state
+    }
+
+    /// Gives up the vote in all terms up to `term`. A follower's vote for itself elects nobody.
+    pub(super) fn forfeit_vote(&mut self, env: &Env, term: Term, context: &ElectionContext) {
+        if term > self.term() {
+            self.begin_term(env, term, context);
+        }
+        self.hard_state.vote.get_or_insert(env.settings.me);
     }
 
     /// Records that the election term and vote are on disk. Returns the vote that may now be sent, with its recipient.

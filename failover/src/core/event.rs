@@ -38,7 +38,7 @@ pub enum Event {
     Released(VipId),
     /// A VIP's addresses cannot be added, and none of them is on the interface.
     AcquireFailed(VipId),
-    /// The cluster's configuration was reloaded. Other nodes may have joined or left; this node's id and the number of links are unchanged.
+    /// The cluster's configuration was reloaded. Other nodes and the last links may have come or gone; this node's id is unchanged.
     Reconfigured(Box<Settings>),
 }
 

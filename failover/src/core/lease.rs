@@ -304,6 +304,10 @@ impl Grantor {
         Self { grants: BTreeMap::new(), hold_off }
     }
 
+    pub(super) const fn hold_off(&self) -> BootTime {
+        self.hold_off
+    }
+
     /// Whether all leases that this node granted before its restart have ended.
     pub(super) fn may_grant(&self, now: BootTime) -> bool {
         now >= self.hold_off

@@ -131,6 +131,13 @@ impl Membership {
         }
     }
 
+    /// Adds or removes links at the end.
+    pub(super) fn set_links(&mut self, count: usize) {
+        for peer in &mut self.peers {
+            peer.links.resize_with(count, Link::default);
+        }
+    }
+
     /// Clears the slot of a former member.
     pub(super) fn forget(&mut self, env: &Env, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node.index()) {

@@ -32,6 +32,8 @@ pub(super) struct Replica {
     committed: Document,
     /// The last CIB document that a majority had committed before this node had it on disk.
     unstored: Option<Document>,
+    /// A peer's document that this node has read while it abstains.
+    inspected: Option<Document>,
     download: Option<Download>,
     pub(super) proposals: Proposals,
     /// On the cluster leader (DC): the author and digest of the proposed CIB change being replicated, kept to send the outcome.
@@ -48,6 +50,7 @@ impl Replica {
             writing: None,
             committed,
             unstored: None,
+            inspected: None,
             download: None,
             proposals: Proposals::default(),
             proposer: None,
@@ -118,7 +121,7 @@ impl Replica {
         }
     }
 
-    /// As the cluster leader (DC), starts to replicate a new CIB document.
+    /// Starts to store a CIB document under `term`. The cluster leader (DC) then replicates it.
     pub(super) fn write(&mut self, env: &Env, document: &Document, term: Term, out: &mut Outbox) {
         self.store(env, document.with_term(term), out);
     }
@@ -130,6 +133,35 @@ impl Replica {
         }
         self.writing = Some(document.clone());
         out.push(Output::StoreDocument(document));
+    }
+
+    pub(super) const fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Returns the later of this node's document and the one that a peer announces. `None` until the peer's document is downloaded.
+    pub(super) fn inspect(
+        &mut self,
+        env: &Env,
+        from: NodeId,
+        announced: ReplicaStatus,
+        out: &mut Outbox,
+    ) -> Option<Document> {
+        if self.accepted.id() >= announced.id {
+            return Some(self.accepted.clone());
+        }
+        if self.inspected.as_ref().is_some_and(|document| document.id() == announced.id) {
+            return self.inspected.clone();
+        }
+        if self.rejected != Some(announced.id) {
+            self.fetch(env, from, announced.digest, Purpose::Inspect(announced.id), out);
+        }
+        None
+    }
+
+    pub(super) fn end_inspection(&mut self) {
+        self.inspected = None;
+        self.download = None;
     }
 
     /// Marks a CIB document as accepted once it is on disk.
@@ -243,6 +275,10 @@ impl Replica {
                     Purpose::Replicate(id) => {
                         return self.on_replicated(env, id, &text, leadership.term, out);
                     }
+                    Purpose::Inspect(id) => {
+                        self.inspected = self.read(id, &text, out);
+                        return;
+                    }
                     Purpose::Propose(base) => base,
                 };
                 let outcome = match Document::read(leadership.term, &text) {
@@ -286,13 +322,21 @@ impl Replica {
         if !is_current(env, id, term) || id <= self.latest().id() {
             return;
         }
+        if let Some(document) = self.read(id, text, out) {
+            self.store(env, document, out);
+        }
+    }
+
+    /// Parses a downloaded CIB document, or reports why it is invalid.
+    fn read(&mut self, id: DocumentId, text: &[u8], out: &mut Outbox) -> Option<Document> {
         let error = match Document::read(id.term, text) {
-            Ok(document) if document.id() == id => return self.store(env, document, out),
+            Ok(document) if document.id() == id => return Some(document),
             Ok(document) => format!("it says that it is {}", document.version()),
             Err(problems) => problems.to_string(),
         };
         self.rejected = Some(id);
         out.notify(Notice::DocumentRejected(id, error));
+        None
     }
 
     /// The cluster leader's answer to a proposed CIB change, if its digest and base version decide it: already committed, or in conflict.
@@ -361,6 +405,7 @@ impl Replica {
         let is_obsolete = self.download.as_ref().is_some_and(|download| match download.purpose {
             Purpose::Replicate(id) => leadership.is_dc || !is_current(env, id, leadership.term),
             Purpose::Propose(_) => !leadership.is_dc || env.now >= download.started + env.settings.deadtime,
+            Purpose::Inspect(_) => false,
         });
         if is_obsolete {
             self.download = None;

@@ -1,5 +1,6 @@
 //! Clusters without network faults. The simulation covers faults.
 
+mod abstention;
 mod documents;
 mod faults;
 mod heartbeats;

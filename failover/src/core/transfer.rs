@@ -31,6 +31,8 @@ pub(super) enum Purpose {
     Replicate(DocumentId),
     /// A peer proposes the CIB document to this cluster leader (DC), to replace the given version.
     Propose(Version),
+    /// This node abstains, and reads a peer's document without accepting it.
+    Inspect(DocumentId),
 }
 
 impl Download {

@@ -7,7 +7,7 @@ use super::election::Leadership;
 use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
-use crate::cib::{Cib, Document, MONITORS_LEVEL};
+use crate::cib::{Cib, Document, DocumentId, MONITORS_LEVEL};
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
 use crate::reachability::Reachabilities;
@@ -60,10 +60,18 @@ impl View {
         self.unstored.as_ref().unwrap_or(&self.document)
     }
 
-    /// Whether this node hears more than half of the voters. A quorum by `tie_break` or by the policy `ignore` needs fewer voters.
+    /// Whether this node hears more than half of the voters, not counting those that abstain. A quorum by `tie_break` or by the policy
+    /// `ignore` needs fewer voters.
     #[must_use]
     pub fn hears_majority(&self) -> bool {
-        self.nodes.iter().filter(|node| node.is_voter && node.state.is_heard()).count() * 2 > self.voters
+        let heard = self.nodes.iter().filter(|node| node.is_voter && node.state.is_heard());
+        heard.filter(|node| !self.abstains(node)).count() * 2 > self.voters
+    }
+
+    /// Whether a node is a voter of a joined cluster that has lost its stored state, and has not caught up.
+    #[must_use]
+    pub fn abstains(&self, node: &NodeView) -> bool {
+        node.is_voter && node.lacks_document() && self.document.cib().voters.is_some()
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
@@ -110,13 +118,19 @@ pub struct NodeView {
     pub status: NodeStatus,
     /// The node's `deadtime`, which is the duration of the leases that it requests.
     pub lease: Option<Duration>,
-    /// The CIB document that the node has on disk.
+    /// The CIB document that the node has on disk. Empty while the node abstains.
     pub document: Option<ReplicaStatus>,
     /// The state of each link to the peer. Empty for the local node.
     pub links: Vec<LinkView>,
 }
 
 impl NodeView {
+    /// Whether the node is heard, and announces no document.
+    #[must_use]
+    pub fn lacks_document(&self) -> bool {
+        self.state.is_heard() && self.document.is_some_and(|document| document.id == DocumentId::default())
+    }
+
     /// The hash of the node's configuration, if the node was ever heard.
     #[must_use]
     pub fn config_digest(&self) -> Option<u64> {
@@ -190,7 +204,7 @@ impl Core {
         let is_me = node == settings.me;
         let peer = if is_me { None } else { self.membership.peer(node) };
         let (status, lease, document) = if is_me {
-            (Some(self.node_status()), Some(settings.deadtime), Some(self.replica.status()))
+            (Some(self.node_status()), Some(settings.deadtime), Some(self.announced_document()))
         } else if let Some(heartbeat) = self.membership.last_heartbeat(node) {
             (Some(heartbeat.status.clone()), Some(heartbeat.lease), Some(heartbeat.document))
         } else {
@@ -270,7 +284,7 @@ impl Core {
             placements: self.placements.clone(),
             lease_requests: self.leases.requests(),
             election: None,
-            document: self.replica.status(),
+            document: self.announced_document(),
             fail_count: self.fail_counts.report(&self.env, &self.constraints),
             wants_ack: false,
             ack: None,

@@ -104,7 +104,7 @@ pub(super) struct Net {
     nodes: Vec<Option<Core>>,
     sessions: Vec<u64>,
     statuses: Vec<LocalStatus>,
-    hard_states: Vec<Option<HardState>>,
+    pub(super) hard_states: Vec<Option<HardState>>,
     pub(super) documents: Vec<StoredDocuments>,
     /// The nodes whose disks are full.
     pub(super) full_disks: BTreeSet<usize>,

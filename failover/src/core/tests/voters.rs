@@ -12,11 +12,11 @@ fn id(id: u16) -> MemberId {
 }
 
 /// A cluster that began with node 1, and now has these members.
-fn grown(ids: &[u16]) -> Net {
+pub(super) fn grown(ids: &[u16]) -> Net {
     grown_from(&with_ids(&[1]), ids)
 }
 
-fn grown_from(settings: &Settings, ids: &[u16]) -> Net {
+pub(super) fn grown_from(settings: &Settings, ids: &[u16]) -> Net {
     let mut net = Net::new(settings);
     net.run(LONG);
     let since = net.held_since(0);
@@ -30,7 +30,7 @@ fn voters(net: &Net, at: usize) -> Vec<u16> {
     net.view(at).document.cib().voters.iter().flat_map(|it| it.nodes.keys()).map(|id| id.get()).collect()
 }
 
-fn retire(net: &mut Net, member: u16) {
+pub(super) fn retire(net: &mut Net, member: u16) {
     net.edit(0, |cib| cib.voters.as_mut().unwrap().retiring.extend([id(member)]));
 }
 
