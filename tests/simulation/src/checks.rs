@@ -66,7 +66,7 @@ fn voters_heard(view: &View, node: &NodeView) -> usize {
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Checks {
-    /// The configuration permits two owners.
+    /// The configuration permits decisions without a majority.
     unsafe_policy: bool,
     /// The majority in a document without voters.
     needed: usize,
@@ -76,9 +76,12 @@ pub(crate) struct Checks {
     dampen: Duration,
     /// The leader of each term.
     leaders: BTreeMap<Term, NodeId>,
-    /// A disk was lost, and votes with it.
+    /// A node has at some time forgotten its promises without noticing that.
     pub(crate) lost_disk: bool,
-    /// All committed documents.
+    /// The nodes have not agreed since that loss, so a term can have two DCs, and a commit can be lost.
+    pub(crate) is_suspended: bool,
+    ever_committed: BTreeSet<Digest>,
+    /// The documents that were committed since the checks last resumed.
     committed: BTreeMap<DocumentId, Digest>,
     /// All proposed documents, with their base versions. Two proposals can have the same content.
     proposed: BTreeMap<Digest, BTreeSet<Version>>,
@@ -128,6 +131,8 @@ struct NodeHistory {
     term: Term,
     /// The latest term in which it was a candidate or voted.
     voted: Term,
+    /// The document on the disk that it has lost. Its acknowledgement can still be on the way.
+    forgotten: Option<DocumentId>,
     /// For each sender: when the latest accepted message was sent.
     heard: Vec<Option<Duration>>,
     /// By sender.
@@ -158,13 +163,15 @@ impl Checks {
             ..NodeHistory::default()
         };
         Self {
-            unsafe_policy: config.declaration.policy != NoQuorumPolicy::Stop || config.tie_break,
+            unsafe_policy: config.declaration.policy == NoQuorumPolicy::Ignore || config.tie_break,
             keeps_leases: false,
             needed: config.count() / 2 + 1,
             lease: config.deadtime,
             dampen: config.dampen,
             leaders: BTreeMap::new(),
             lost_disk: false,
+            is_suspended: false,
+            ever_committed: BTreeSet::new(),
             committed: BTreeMap::new(),
             proposed: BTreeMap::new(),
             tickets: BTreeMap::new(),
@@ -213,9 +220,26 @@ impl Checks {
         self.history(id).voted = Term(0);
     }
 
-    pub(crate) fn loses_disk(&mut self, id: NodeId) {
+    /// A node is about to lose its stored state, or a part of it.
+    pub(crate) fn forgets(&mut self, nodes: &[Node], id: NodeId) {
+        let accepted = nodes.get(id.index()).and_then(|node| node.disk.documents.accepted.as_ref());
+        let history = self.history(id);
+        history.voted = Term(0);
+        history.forgotten = accepted.map(Document::id);
+    }
+
+    pub(crate) const fn suspend(&mut self) {
         self.lost_disk = true;
-        self.history(id).voted = Term(0);
+        self.is_suspended = true;
+    }
+
+    /// Begins the history again with the DC and the document on which all nodes agree.
+    pub(crate) fn resume(&mut self, dc: NodeId, document: &Document) {
+        self.is_suspended = false;
+        self.leaders = [(document.id().term, dc)].into();
+        self.committed = [(document.id(), document.digest())].into();
+        // The new history lacks the base of this document.
+        self.proposed.remove(&document.digest());
     }
 
     /// Checks I1, I11 and I13 after a change of an interface.
@@ -228,8 +252,9 @@ impl Checks {
     ) -> Result<(), Violation> {
         let answering: Vec<NodeId> =
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
+        let with_lease = nodes.iter().filter(|node| node.answers(vip, now) && !node.has_frozen(vip, now));
         ensure!(
-            answering.len() < 2 || self.unsafe_policy && !self.keeps_leases,
+            with_lease.count() < 2 || self.unsafe_policy && !self.keeps_leases,
             "I1",
             "{vip:?} is at {answering:?}"
         );
@@ -270,7 +295,8 @@ impl Checks {
             .map_or(self.needed, |(size, _)| *size);
         let others = history.heard.iter().flatten().filter(lately).count();
         let held = node.interface.iter().filter(|(_, address)| !address.is_unmanaged());
-        let held = held.map(|(vip, _)| vip).find(|vip| node.answers(**vip, now));
+        let held =
+            held.map(|(vip, _)| vip).find(|vip| node.answers(**vip, now) && !node.has_frozen(**vip, now));
         let Some(vip) = held.filter(|_| others + 1 < needed) else { return Ok(()) };
         ensure!(false, "I6", "{id} has {vip:?} and heard {others} others within a lease");
         Ok(())
@@ -317,7 +343,7 @@ impl Checks {
 
     fn leads(&mut self, id: NodeId, term: Term) -> Result<(), Violation> {
         let known = *self.leaders.entry(term).or_insert(id);
-        if self.lost_disk || self.unsafe_policy {
+        if self.is_suspended || self.unsafe_policy {
             self.leaders.insert(term, id);
             return Ok(());
         }
@@ -482,7 +508,8 @@ impl Checks {
     ) -> Result<(), Violation> {
         let (stamp, digest) = (document.id(), document.digest());
         let known = self.committed.insert(stamp, digest);
-        if self.lost_disk || self.unsafe_policy {
+        self.ever_committed.insert(digest);
+        if self.is_suspended || self.unsafe_policy {
             return Ok(());
         }
         ensure!(known.is_none_or(|it| it == digest), "I5", "{id} commits {stamp}, which was something else");
@@ -506,7 +533,10 @@ impl Checks {
             "I5",
             "{id} commits {document:?}, made from {bases:?}, in place of {replaced}"
         );
-        let has = |node: &&Node| node.disk.documents.accepted.as_ref().is_some_and(|it| it.id() >= stamp);
+        let has = |node: &&Node| {
+            let forgotten = self.nodes.get(node.settings.me.index()).and_then(|history| history.forgotten);
+            node.disk.documents.accepted.as_ref().map(Document::id).max(forgotten) >= Some(stamp)
+        };
         let (count, needed) = match &document.cib().voters {
             None => (nodes.iter().filter(has).count(), self.needed),
             Some(voters) => {
@@ -534,7 +564,8 @@ impl Checks {
         };
         *self.answers.entry(name).or_default() += 1;
         let digest = self.tickets.get(&ticket);
-        let is_correct = outcome.is_err() || self.committed.values().any(|it| Some(it) == digest);
+        let is_correct =
+            outcome.is_err() || digest.is_some_and(|digest| self.ever_committed.contains(digest));
         ensure!(is_correct, "I5", "{ticket} is reported as committed: {outcome:?}");
         Ok(())
     }
@@ -542,7 +573,7 @@ impl Checks {
     /// Checks I5: the final document is not older than any committed one.
     pub(crate) fn keeps(&self, stamp: DocumentId) -> Result<(), String> {
         let latest = self.committed.keys().next_back().copied().unwrap_or_default();
-        let kept = stamp >= latest || self.lost_disk || self.unsafe_policy;
+        let kept = stamp >= latest || self.is_suspended || self.unsafe_policy;
         if kept { Ok(()) } else { Err(format!("{latest} was committed, and all have {stamp}")) }
     }
 

@@ -1,5 +1,6 @@
 //! Faults: how they begin and end.
 
+pub(crate) mod disks;
 mod network;
 mod services;
 pub(crate) mod voters;
@@ -26,6 +27,9 @@ pub(crate) enum Fault {
     Restart,
     PowerLoss(NodeId),
     LostDisk(NodeId),
+    RestoredState(NodeId),
+    OldFile(NodeId),
+    NarrowCommit { node: NodeId, dc: NodeId },
     Stop(NodeId),
     Network(&'static str, u64),
     SlowDisk(NodeId),
@@ -57,6 +61,9 @@ impl Fault {
             Self::Restart => "kill and restart",
             Self::PowerLoss(_) => "power loss",
             Self::LostDisk(_) => "lost disk",
+            Self::RestoredState(_) => "restored state",
+            Self::OldFile(_) => "old file",
+            Self::NarrowCommit { .. } => "narrow commit",
             Self::Stop(_) => "stopped process",
             Self::Network(name, _) => name,
             Self::SlowDisk(_) => "slow disk",
@@ -134,6 +141,7 @@ fn any_vip_name(world: &mut World) -> String {
 fn any_fault(world: &mut World, id: u64) -> Fault {
     let node = any(world);
     world.ids().for_each(|node| monitors::change(world, node));
+    world.ids().for_each(|node| disks::take_snapshot(world, node));
     match world.random.below(34) {
         0 | 1 => {
             world.crash(node, false);
@@ -143,19 +151,8 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
             world.crash(node, true);
             Fault::PowerLoss(node)
         }
-        // A lost disk can undo a committed change of the voters.
-        3 if !world.kind.changes_members() && world.random.once_in(2) => {
-            world.crash(node, true);
-            let what = world.random.below(3);
-            let disk = &mut world.node_mut(node).disk;
-            match what {
-                0 => disk.durable = None,
-                1 => disk.documents.accepted = None,
-                _ => disk.documents.accepted = disk.stale.take(),
-            }
-            world.checks.loses_disk(node);
-            Fault::LostDisk(node)
-        }
+        3 | 25 | 26 if world.kind.changes_members() => disks::mishap_of_member(world, node),
+        3 if world.random.once_in(2) => disks::forget_unnoticed(world, node),
         4 | 5 => {
             world.stop(node);
             Fault::Stop(node)
@@ -398,9 +395,14 @@ fn is_leaving(world: &World, node: NodeId) -> bool {
 /// Ends a fault.
 pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
     match *fault {
-        Fault::Kill(node) | Fault::PowerLoss(node) | Fault::LostDisk(node) => {
+        Fault::Kill(node) | Fault::PowerLoss(node) | Fault::LostDisk(node) | Fault::RestoredState(node) => {
             world.after(Duration::ZERO, Occurrence::Start(node));
         }
+        Fault::OldFile(node) => {
+            world.after(Duration::ZERO, Occurrence::Start(node));
+            world.after(world.config.deadtime * 4, Occurrence::Reload(node));
+        }
+        Fault::NarrowCommit { node, dc } => disks::end_narrow_commit(world, node, dc),
         Fault::Leave(node) => {
             if is_leaving(world, node) {
                 world.crash(node, false);

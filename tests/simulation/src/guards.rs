@@ -16,7 +16,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Order => 138,
         Guard::SendTime => 61,
         Guard::ClockRate => 6,
-        Guard::Expiry => 2,
+        Guard::Expiry => 6,
         Guard::ExclusiveGrant => 2,
         Guard::ReadBack => 1,
         Guard::LeaseEpoch => 3772,
@@ -28,7 +28,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::PreVote => 5,
         Guard::LeaderStickiness => 1,
         Guard::Dampening => 13,
-        Guard::LostConnectivity => 2,
+        Guard::LostConnectivity => 11,
         Guard::Coverage => 1,
         Guard::Monitors => 15,
         Guard::Majority => 2688,
@@ -37,8 +37,9 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::DurableDocument => 0,
         Guard::CurrentTerm => 512,
         Guard::CompareAndSwap => 2,
-        Guard::CommittedVoters => FIRST_OF_MEMBERS + 21,
-        Guard::FormerLeases => FIRST_OF_MEMBERS + 4,
+        Guard::CommittedVoters => FIRST_OF_MEMBERS + 99,
+        Guard::FormerLeases => FIRST_OF_MEMBERS + 38,
+        Guard::Abstention => FIRST_OF_MEMBERS + 31,
     }
 }
 

@@ -92,6 +92,9 @@ fn join(world: &mut World, node: NodeId, voters: &Voters) {
 /// Adds a member with a role, or removes it.
 fn change_file(world: &mut World, id: MemberId, role: Option<Role>) {
     trace!(world, "member {id} in the slot of {} becomes {role:?}", id.slot());
+    for node in world.ids() {
+        world.node_mut(node).former_file = File::of(&world.config, node);
+    }
     let others =
         world.config.members().zip(world.config.declaration.nodes.clone()).filter(|(it, _)| *it != id);
     let new = role.map(|role| (id, (setup::name(id.slot().index()), role)));

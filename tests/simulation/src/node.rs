@@ -6,7 +6,7 @@ use std::time::Duration;
 use failover::channel::Channel;
 use failover::cib::Document;
 use failover::core::{Core, HardState, LocalStatus, Settings, StoredDocuments};
-use failover::{BootTime, NodeId, NotReady, VipId};
+use failover::{BootTime, NoQuorumPolicy, NodeId, NotReady, VipId};
 
 use crate::clock::Clock;
 use crate::members::File;
@@ -19,6 +19,8 @@ pub(crate) struct Node {
     pub(crate) settings: Settings,
     /// `None` until the node first joins.
     pub(crate) file: Option<File>,
+    /// The file from before the last change of the members.
+    pub(crate) former_file: Option<File>,
     pub(crate) clock: Clock,
     pub(crate) process: Option<Process>,
     /// The number of processes until now.
@@ -65,12 +67,28 @@ pub(crate) struct Disk {
     pub(crate) writing_documents: VecDeque<Document>,
     /// The previously accepted document.
     pub(crate) stale: Option<Document>,
+    pub(crate) snapshot: Option<Snapshot>,
     /// The longest duration of a write.
     pub(crate) latency: Duration,
     /// The node loses power during its next write.
     pub(crate) power_loss_on_write: bool,
     /// Its next write fails.
     pub(crate) next_write_fails: bool,
+}
+
+impl Disk {
+    pub(crate) const fn has_state(&self) -> bool {
+        self.durable.is_some() && self.documents.accepted.is_some()
+    }
+}
+
+/// A copy of the state directory.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    /// The generation of the voters in `documents`.
+    pub(crate) generation: u32,
+    pub(crate) hard_state: Option<HardState>,
+    pub(crate) documents: StoredDocuments,
 }
 
 /// The state of a VIP on the interface.
@@ -104,6 +122,13 @@ impl Node {
     pub(crate) fn answers(&self, vip: VipId, real: Duration) -> bool {
         let address = self.interface.get(&vip).filter(|address| address.on);
         address.is_some_and(|address| self.runs() || !self.enforces_leases || real < address.until)
+    }
+
+    /// Whether the policy `freeze` lets the node answer for a VIP whose lease has ended.
+    pub(crate) fn has_frozen(&self, vip: VipId, real: Duration) -> bool {
+        let has_ended = |address: &Address| address.is_unmanaged() || address.until <= real;
+        self.settings.declaration.policy == NoQuorumPolicy::Freeze
+            && self.interface.get(&vip).is_some_and(has_ended)
     }
 
     /// Removes addresses whose leases have ended, as a process does when it starts or continues. Until then, the kernel

@@ -37,6 +37,10 @@ pub(crate) fn sweep() -> bool {
             let victims = || shape.ids().take(3).map(Some).chain([None]);
             let faults = FAULTS.iter().flat_map(|fault| victims().map(|victim| (*fault, victim)));
             for (fault, victim) in faults {
+                // The register would not survive a mishap on all nodes, and an old file on all of them is an operator's change.
+                if fault.mishap.is_some() && victim.is_none() {
+                    continue;
+                }
                 if !(0..=steps)
                     .all(|steps| check(shape, change, Some(Injection { steps, fault, victim })).is_some())
                 {

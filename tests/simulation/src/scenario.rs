@@ -29,7 +29,7 @@ pub(crate) enum Kind {
     Election,
     /// No faults: operators move VIPs, and all nodes lose the same connectivity (I11, I13).
     NoFaults,
-    /// Nodes join and are removed during all faults but the loss of a disk.
+    /// Nodes join and are removed during all faults.
     Members,
     /// Nodes join and are removed, and operators move VIPs. No lease expires (I22).
     MembersWithoutFaults,
@@ -132,6 +132,7 @@ impl Scenario {
         match what {
             Step::Check => {
                 world.copy_connections();
+                faults::disks::resume_checks(world);
                 if self.kind.changes_members() {
                     members::operate(world, !world.faults_ended);
                 }
@@ -228,6 +229,7 @@ impl Scenario {
 
     /// Ends a phase in which nothing changed.
     fn finish_phase(&mut self, world: &mut World, settled: &Settled, sent: u64) -> Result<(), Violation> {
+        ensure!(!world.checks.is_suspended, "I12", "the checks have not resumed after a lost disk");
         let pairs = number(world.nodes.len() * (world.nodes.len() - 1));
         let keepalives = (world.config.deadtime * 2).div_duration_f64(world.config.keepalive);
         self.message_rate = number(world.checks.sent - sent) / pairs / keepalives;

@@ -34,7 +34,10 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
         3 => Kind::Election,
         _ => Kind::AllFaults,
     };
-    let config = settings(random, kind);
+    let mut config = settings(random, kind);
+    if config.declaration.policy == NoQuorumPolicy::Ignore && seed % 5 < 2 {
+        config.declaration.policy = NoQuorumPolicy::Freeze;
+    }
     let machines = if changes_members { MACHINES } else { config.count() };
     let nodes = (0..machines).filter_map(NodeId::new).map(|id| node(random, id, &config)).collect();
     let network = network(random, kind, &config);
@@ -132,6 +135,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
     Node {
         settings: Settings { me: id, ..config.clone() },
         file: File::of(config, id),
+        former_file: None,
         clock: Clock::new(origin, rate),
         process: None,
         incarnation: 0,

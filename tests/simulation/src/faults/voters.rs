@@ -47,7 +47,7 @@ pub(crate) fn on_store(world: &mut World, dc: NodeId, document: &Document) {
 }
 
 /// Separates `side` from all other nodes but `bridge`, after a delay.
-fn cut(world: &mut World, delay: Duration, side: NodeSet, bridge: Option<NodeId>) {
+pub(super) fn cut(world: &mut World, delay: Duration, side: NodeSet, bridge: Option<NodeId>) {
     let is_cut =
         |from, to| side.contains(from) != side.contains(to) && bridge.is_none_or(|it| it != from && it != to);
     let affected = world.ids().map(|from| world.ids().filter(|to| is_cut(from, *to)).collect()).collect();

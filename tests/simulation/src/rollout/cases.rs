@@ -139,6 +139,19 @@ pub(super) const REPAIRS: &[Change] = &[
     ),
 ];
 
+/// What happens to the disk of a node that has crashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mishap {
+    /// A tool writes [`OLD`] to `lvsd.toml`.
+    OldFile,
+    /// The state directory returns to the time before the change.
+    RestoredState,
+    /// The state directory and `lvsd.toml` return to that time.
+    Snapshot,
+    /// The state directory is empty, and `lvsd.toml` is [`OLD`] from a backup.
+    LostDisk,
+}
+
 /// For how long a node has each defect.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
@@ -148,9 +161,11 @@ pub(super) struct Fault {
     pub(super) full_disk: u64,
     /// The node sends heartbeats, but takes no step.
     pub(super) stalled: u64,
+    pub(super) mishap: Option<Mishap>,
 }
 
-pub(super) const NO_FAULT: Fault = Fault { down: (0, 0), isolated: 0, full_disk: 0, stalled: 0 };
+pub(super) const NO_FAULT: Fault =
+    Fault { down: (0, 0), isolated: 0, full_disk: 0, stalled: 0, mishap: None };
 /// Longer than all deadlines.
 const LONG: u64 = 200;
 
@@ -163,4 +178,8 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault { stalled: LONG, ..NO_FAULT },
     Fault { down: (0, 30), isolated: LONG, ..NO_FAULT },
     Fault { down: (100, LONG), isolated: LONG, full_disk: LONG, ..NO_FAULT },
+    Fault { down: (0, 1), mishap: Some(Mishap::OldFile), ..NO_FAULT },
+    Fault { down: (0, 1), mishap: Some(Mishap::RestoredState), ..NO_FAULT },
+    Fault { down: (0, 1), mishap: Some(Mishap::Snapshot), ..NO_FAULT },
+    Fault { down: (0, 30), mishap: Some(Mishap::LostDisk), ..NO_FAULT },
 ];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use failover::rollout::{Author, Checksum, Files, Follower, GUARD_TIMEOUT, Revision, Step, Target};
 use failover::{BootTime, NodeId};
 
-use super::cases::{Change, Command, Fault, NO_FAULT, OLD, Shape};
+use super::cases::{Change, Command, EDITED, Fault, Mishap, NO_FAULT, OLD, Shape};
 use crate::setup;
 use crate::trace::Trace;
 
@@ -26,6 +26,7 @@ pub(super) struct Daemon {
     pub(super) applying: Option<(Revision, Vec<NodeId>)>,
 }
 
+#[derive(Clone)]
 pub(super) struct Disk {
     /// The content of `lvsd.toml`.
     pub(super) file: Checksum,
@@ -44,6 +45,8 @@ pub(super) struct Node {
     pub(super) loaded: BTreeMap<Checksum, BootTime>,
     /// The version that the node had when an operator replaced `lvsd.toml`, and the operator's file.
     pub(super) edited: Option<(u64, Checksum)>,
+    /// The file that a mishap has left in `lvsd.toml`, and that lvsd cannot tell from an operator's edit.
+    pub(super) leftover: Option<Checksum>,
     pub(super) off_until: BootTime,
     fault: Fault,
 }
@@ -51,6 +54,15 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn version(&self) -> u64 {
         self.daemon.follower.revision().map_or(0, |it| it.version)
+    }
+
+    /// Whether the node runs the file that a mishap has left, and tells the others that this file differs.
+    pub(super) fn reports_leftover(&self) -> bool {
+        self.leftover.is_some() && self.daemon.follower.progress().reloaded == self.leftover
+    }
+
+    pub(super) const fn had_mishap(&self) -> bool {
+        self.fault.mishap.is_some()
     }
 
     pub(super) fn has(&self, file: Checksum) -> bool {
@@ -70,6 +82,8 @@ pub(super) struct Cluster {
     pub(super) proposals: Vec<(NodeId, BootTime, Revision)>,
     commands: Vec<(u64, usize, Command)>,
     nodes: Vec<Node>,
+    /// The disk of each node before the change.
+    snapshot: Disk,
     fault_began: BootTime,
     last_step: BootTime,
 }
@@ -83,13 +97,15 @@ impl Cluster {
             follower.learn(now, first);
             follower.step(now, "", Files { active: OLD, on_disk: OLD });
         }
+        let snapshot = Disk { file: OLD, former: None, texts: [OLD].into(), follower: follower.clone() };
         let node = |index| Node {
             name: setup::name(index),
             runs: true,
             daemon: Daemon { follower: follower.clone(), active: OLD, ..Daemon::default() },
-            disk: Disk { file: OLD, former: None, texts: [OLD].into(), follower: follower.clone() },
+            disk: snapshot.clone(),
             loaded: BTreeMap::new(),
             edited: None,
+            leftover: None,
             off_until: now,
             fault: NO_FAULT,
         };
@@ -103,6 +119,7 @@ impl Cluster {
             proposals: Vec::new(),
             commands: change.commands.to_vec(),
             nodes: (0..shape.nodes).map(node).collect(),
+            snapshot,
             fault_began: now,
             last_step: now,
         }
@@ -121,7 +138,33 @@ impl Cluster {
         for id in self.shape.ids().filter(|id| victim.is_none_or(|it| it == *id)) {
             self.node_mut(id).fault = fault;
             self.node_mut(id).runs &= !self.is_down(id);
+            if let Some(mishap) = fault.mishap {
+                self.damage(id, mishap);
+            }
             self.record(id, format_args!("has {fault:?}"));
+        }
+    }
+
+    fn damage(&mut self, id: NodeId, mishap: Mishap) {
+        let snapshot = self.snapshot.clone();
+        let node = self.node_mut(id);
+        node.disk = match mishap {
+            Mishap::OldFile => Disk { file: OLD, ..node.disk.clone() },
+            Mishap::RestoredState => Disk { file: node.disk.file, ..snapshot },
+            Mishap::Snapshot => snapshot,
+            Mishap::LostDisk => Disk { texts: BTreeSet::new(), follower: Follower::default(), ..snapshot },
+        };
+        if mishap != Mishap::Snapshot {
+            node.leftover = Some(node.disk.file);
+        }
+        if mishap != Mishap::OldFile {
+            // The deadline is lost with the state, and begins again.
+            node.loaded.clear();
+            // The node learns the later versions again, and these may overwrite an edit.
+            node.edited = node.edited.map(|(version, file)| (version.min(1), file));
+        }
+        if node.disk.file != EDITED {
+            node.edited.take_if(|(_, file)| *file == EDITED);
         }
     }
 

@@ -1,9 +1,9 @@
 //! What must hold for each change of the configuration.
 //!
 //! - R1: Nodes that hear a majority have the committed file, unless their kernel refuses it or an operator has replaced it. While no
-//!   running director has that file, each node keeps its own.
+//!   running director has that file, each node keeps its own. A node can also keep the file that a mishap has left, if it reports that file.
 //! - R2: Only a change that awaits its first checks or its confirmation is reverted, and to the file before it. So no confirmed change,
-//!   forced change, rollback or revert is ever undone.
+//!   forced change, rollback or revert is ever undone, not even by the old file or the old state of one node.
 //! - R3: Each node undoes an unconfirmed change by its deadline, even alone.
 //! - R4: Each revision has one successor at most.
 //! - R5: A file that was edited by hand is replaced only by a later version that may overwrite it.
@@ -74,7 +74,11 @@ impl Cluster {
             };
             let agrees = is_right(daemon.active) && (is_right(disk.file) || self.is_full(id));
             ensure!(
-                agrees || is_refused || !self.is_quorate(id) || !self.can_get(id, last.checksum),
+                agrees
+                    || self.node(id).reports_leftover()
+                    || is_refused
+                    || !self.is_quorate(id)
+                    || !self.can_get(id, last.checksum),
                 "R1",
                 "{id} runs {:?} and has {:?} on its disk, after {last:?}",
                 daemon.active,
@@ -114,9 +118,17 @@ impl Cluster {
         let is_expected = |it: &Revision| has_fault || (it.version, it.checksum) == self.change.outcome;
         ensure!(last.is_some_and(|it| !it.is_provisional() && is_expected(it)), "R7", "the end is {last:?}");
         // An operator's file may differ from the committed one only on a minority.
-        let directors = self.shape.ids().take(self.shape.directors).map(|id| self.node(id).daemon.active);
-        let differing = directors.filter(|file| last.is_some_and(|it| it.checksum != *file)).count();
-        ensure!(differing <= self.shape.directors / 2, "R1", "most directors differ from {last:?}");
+        let directors = || self.shape.ids().take(self.shape.directors).map(|id| self.node(id));
+        let file = last.map(|revision| revision.checksum).unwrap_or_default();
+        let differing =
+            directors().filter(|node| node.daemon.active != file && !node.reports_leftover()).count();
+        // Only an operator can supersede a version whose single copy is lost.
+        let is_lost = directors().any(Node::had_mishap) && !directors().any(|node| node.has(file));
+        ensure!(
+            is_lost || differing <= self.shape.directors / 2,
+            "R1",
+            "most directors differ from {last:?}"
+        );
         Ok(())
     }
 }

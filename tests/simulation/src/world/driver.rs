@@ -8,7 +8,7 @@ use failover::channel::{Channel, Received};
 use failover::cib::Document;
 use failover::core::{Core, Event, HardState, Output};
 use failover::message::{DocumentMessage, Message, Origin};
-use failover::{BootTime, LinkId, NodeId, VipId};
+use failover::{BootTime, LinkId, NoQuorumPolicy, NodeId, VipId};
 
 use super::{ADD_LIMIT, Datagram, Occurrence, World};
 use crate::checks::Violation;
@@ -398,7 +398,8 @@ impl World {
     pub(crate) fn resume(&mut self, id: NodeId) -> Result<(), Violation> {
         let now = self.now;
         let node = self.node_mut(id);
-        if node.enforces_leases {
+        // With `freeze`, the process keeps its addresses, and renews the kernel's leases.
+        if node.enforces_leases && node.settings.declaration.policy != NoQuorumPolicy::Freeze {
             node.remove_expired(now);
         }
         let Some(backlog) = node.process.as_mut().and_then(|process| process.backlog.take()) else {
