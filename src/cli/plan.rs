@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{self, Path};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
@@ -24,6 +24,9 @@ use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::{self, Found, State, Store};
 use crate::reconcile::{self, Observed};
 use crate::{cluster, daemon};
+
+/// The daemon can take 30 s to read the file, and a reload before it can take as long and then wait for its disk.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -50,7 +53,7 @@ pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyh
     let rule_notes = exposure::rule_effects(&config, config.tracks_connections());
 
     let mut planned: Planned = client::block_on(async {
-        match client::Daemon::at(socket)?.post("/v1/plan", &query, config.text.expose().clone()).await {
+        match ask_daemon(socket, &query, &config).await {
             Err(error) if client::is_absent(&error) => {
                 let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
                 let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
@@ -74,6 +77,15 @@ pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyh
         bail!(planned.message);
     }
     Ok(exit_code(&planned))
+}
+
+async fn ask_daemon(socket: &Path, query: &PlanQuery, config: &Config) -> anyhow::Result<Planned> {
+    let mut timeout = PLAN_TIMEOUT;
+    if query.try_checks {
+        timeout = timeout.saturating_add(Trial::new(config, &Config::default()).time_limit());
+    }
+    let daemon = client::Daemon::at(socket)?;
+    client::within(timeout, daemon.post("/v1/plan", query, config.text.expose().clone())).await
 }
 
 fn exit_code(planned: &Planned) -> ExitCode {
@@ -169,4 +181,24 @@ fn nat_changes(rule_set: &RuleSet) -> anyhow::Result<Vec<Change>> {
     };
     let owned_vips = rule_set.installed_vips(&installed);
     Ok(nat::changes(&rule_set.rules(&owned_vips), &installed))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_plan_of_a_frozen_daemon_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("lvsd.sock");
+        let _listener = UnixListener::bind(&socket).unwrap();
+        let query = PlanQuery { file: "lvsd.toml".into(), try_checks: true };
+        let config = Config::default();
+
+        let answer =
+            tokio::time::timeout(2 * PLAN_TIMEOUT, ask_daemon(&socket, &query, &config)).await.unwrap();
+        assert_eq!(answer.map(drop).unwrap_err().to_string(), "the daemon does not answer");
+    }
 }

@@ -103,14 +103,19 @@ impl Trial {
         self.targets.into_keys().collect()
     }
 
+    #[must_use]
+    pub fn time_limit(&self) -> Duration {
+        let timeouts = self.targets.values().flatten().map(|probe| probe.monitor.timeout);
+        TIMEOUT.saturating_add(timeouts.max().unwrap_or_default())
+    }
+
     /// Runs the checks. Dropping the future ends them.
     pub async fn run(self, state_directory: &Path) -> Vec<Tried> {
         let mut outcomes = HashMap::new();
         let all_probes: Vec<_> = self.targets.values().flatten().collect();
-        let longest_timeout = all_probes.iter().map(|probe| probe.monitor.timeout).max().unwrap_or_default();
         let checks = run_all(all_probes, &mut outcomes, state_directory);
         // After a timeout, `outcomes` has the results so far.
-        let _ = tokio::time::timeout(TIMEOUT.saturating_add(longest_timeout), checks).await;
+        let _ = tokio::time::timeout(self.time_limit(), checks).await;
 
         let mut tried: Vec<Tried> = Vec::new();
         for (key, probes) in &self.targets {
