@@ -47,6 +47,8 @@ use crate::status::{Diagnosis, Finding, Service, Status};
 use crate::support::object::Object;
 use crate::support::threads;
 
+pub(crate) use paths::change::{ChangedPath, PathTest, PathVerdict, test_paths};
+
 /// Whether a diagnosed problem may cost clients their connections while a VIP moves.
 #[must_use]
 pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {

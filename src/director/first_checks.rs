@@ -7,6 +7,8 @@ mod changed_services;
 mod changed_vip;
 mod forecast;
 mod forwarded_service;
+mod lost_addresses;
+mod path_tests;
 mod reload_checks;
 mod verdict;
 
@@ -27,6 +29,7 @@ use crate::status::usage::ForwardingRole;
 use changed_services::{FormerPaths, ServiceRisks, changed_services, needs_examination};
 use changed_vip::{ChangedVip, Surroundings};
 use forwarded_service::ForwardedService;
+use path_tests::PathTests;
 
 pub use forecast::Forecast;
 pub(super) use forecast::PendingForecast;
@@ -66,8 +69,9 @@ impl Watches {
 
 /// What a load has changed of the services and VIPs that were served.
 pub(super) struct Watch {
-    services: BTreeMap<Name, ServiceRisks>,
-    /// The services that lose their automatic checks through the VIP by changing to NAT. They get the checks of `lvsd doctor`.
+    services: BTreeMap<Name, Vec<ServiceRisks>>,
+    path_tests: PathTests,
+    /// The services with new paths by NAT, which has no automatic checks through the VIP. They get the checks of `lvsd doctor`.
     examined: BTreeSet<Name>,
     vips: Vec<ChangedVip>,
     /// After a reload: the targets with new or changed checks.
@@ -116,12 +120,14 @@ impl Director {
     pub(super) fn watch_change(&self, new: &Config, targets: Vec<Key>) -> Watch {
         let services = changed_services(new, &self.config, self.realservers.health());
         let examined = new.services.iter().filter(|service| {
-            services.get(&service.name).is_some_and(|risks| risks.paths == FormerPaths::Replaced)
+            let mut risks = services.get(&service.name).into_iter().flatten();
+            risks.any(|risks| matches!(risks.paths, FormerPaths::Replaced | FormerPaths::UnprovenAndReplaced))
                 && needs_examination(service)
         });
         let mut watch = Watch {
             examined: examined.map(|service| service.name.clone()).collect(),
             services,
+            path_tests: PathTests::default(),
             vips: Vec::new(),
             targets: targets.into(),
             has_new_text: new.text != self.config.text,
@@ -200,19 +206,32 @@ impl Director {
             verdict = verdict.and(FirstChecks::Running);
         }
 
+        // A move interrupts the checks through the VIP.
+        if is_moving {
+            watch.path_tests = PathTests::default();
+        }
+        watch.path_tests.receive_verdicts();
         let mut forwarded_services = Vec::new();
         for service in &self.config.services {
-            let Some(risks) = watch.services.get(&service.name) else { continue };
-            if service.ids.iter().all(|id| self.forwarding_role(*id) == ForwardingRole::Standby) {
-                continue;
+            for risks in watch.services.get(&service.name).into_iter().flatten() {
+                let mut ids =
+                    service.ids.iter().filter(|id| risks.family.is_none_or(|family| id.family() == family));
+                if ids.all(|id| self.forwarding_role(*id) == ForwardingRole::Standby) {
+                    continue;
+                }
+                let mut forwarded = ForwardedService::new(service, risks.clone(), health, watch.since);
+                if !is_moving {
+                    forwarded.include_paths(
+                        service,
+                        health,
+                        self.realservers.path_monitors(),
+                        &mut watch.path_tests,
+                    );
+                }
+                forwarded_services.push(forwarded);
             }
-            let mut forwarded = ForwardedService::new(service, risks.clone(), health, watch.since);
-            // A move interrupts the checks through the VIP.
-            if !is_moving {
-                forwarded.include_paths(service, health, self.realservers.path_monitors());
-            }
-            forwarded_services.push(forwarded);
         }
+        watch.path_tests.start_requested(Arc::clone(self.reconciler.observed()));
 
         let checker = self.realservers.checks().checker.clone();
         async move {

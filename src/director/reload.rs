@@ -55,10 +55,13 @@ impl Director {
         let removal = job.removal();
         match job {
             Job::Load { kind, reply } => {
-                let watch = loaded.as_mut().ok().map(|loaded| {
-                    let targets = std::mem::take(&mut loaded.changed_targets);
-                    self.watch_change(&loaded.config, targets)
-                });
+                let watch = match &mut loaded {
+                    Ok(loaded) if kind != LoadKind::Keys => {
+                        let targets = std::mem::take(&mut loaded.changed_targets);
+                        Some(self.watch_change(&loaded.config, targets))
+                    }
+                    _ => None,
+                };
                 let result = self.reload(loaded, removal, Cause::Reload).await;
                 if result.is_ok() {
                     let watch = watch.map(Watch::started);

@@ -1,5 +1,7 @@
 //! Tests the path from the VIP to each realserver.
 
+pub(super) mod change;
+mod handshakes;
 mod probe;
 
 use std::collections::{BTreeMap, BTreeSet};

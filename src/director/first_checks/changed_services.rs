@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
 use healthcheck::{PathHealth, Status};
-use ipvs::{Forward, Protocol};
+use ipvs::{Family, Forward, Protocol};
 
 use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::realservers::health::{HealthTracker, Key};
@@ -15,6 +15,8 @@ use crate::realservers::health::{HealthTracker, Key};
 /// What the first checks have to find out about a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServiceRisks {
+    /// As in [`Successor`].
+    pub(super) family: Option<Family>,
     /// No realserver that was up stays with the same monitors.
     pub(super) may_lose_realservers: bool,
     /// The routes of this director change, so that earlier results of unchanged checks prove nothing.
@@ -27,6 +29,8 @@ pub(super) struct ServiceRisks {
 pub(super) enum FormerPaths {
     /// None has passed. A failure can then be due to this director's firewall, and need not affect clients.
     Unproven,
+    /// None has passed, and all clients take new paths. Only their connections can show an outage.
+    UnprovenAndReplaced,
     /// The change replaces or removes all paths that have worked.
     Replaced,
     /// A path that has worked stays. The best realserver with such a path has this `priority`.
@@ -37,6 +41,8 @@ pub(super) enum FormerPaths {
 pub(super) struct Successor<'a> {
     pub(super) old: &'a VirtualService,
     pub(super) new: &'a VirtualService,
+    /// A service with IPv4 and IPv6 is judged once for each family that was served. `None` for other services.
+    pub(super) family: Option<Family>,
 }
 
 /// A service continues the active service with its name, or with one of its addresses.
@@ -45,19 +51,29 @@ pub(super) fn successors<'a>(
     active: &'a Config,
     health: &HealthTracker,
 ) -> Vec<Successor<'a>> {
+    let is_served =
+        |service, family| candidates(service, family, health).any(|(_, status)| status == Status::Up);
     let mut by_name = BTreeMap::new();
     let mut by_id = BTreeMap::new();
     for service in &active.services {
-        if candidates(service, health).any(|(_, status)| status == Status::Up) {
+        if is_served(service, None) {
             by_name.insert(&service.name, service);
             by_id.extend(service.ids.iter().map(|id| (id, service)));
         }
     }
-    let successors = config.services.iter().filter_map(|new| {
-        let old = by_name.get(&new.name).or_else(|| new.ids.iter().find_map(|id| by_id.get(id)))?;
-        Some(Successor { old, new })
-    });
-    successors.collect()
+    let mut successors = Vec::new();
+    for new in &config.services {
+        let old = by_name.get(&new.name).or_else(|| new.ids.iter().find_map(|id| by_id.get(id)));
+        let Some(&old) = old else { continue };
+        let families = families(new);
+        if families.len() < 2 {
+            successors.push(Successor { old, new, family: None });
+            continue;
+        }
+        let served = families.into_iter().map(Some).filter(|family| is_served(old, *family));
+        successors.extend(served.map(|family| Successor { old, new, family }));
+    }
+    successors
 }
 
 /// The served services that differ in `config`, or whose packets may take another way.
@@ -65,7 +81,7 @@ pub(super) fn changed_services(
     config: &Config,
     active: &Config,
     health: &HealthTracker,
-) -> BTreeMap<Name, ServiceRisks> {
+) -> BTreeMap<Name, Vec<ServiceRisks>> {
     let routing = |config: &Config| {
         let routes: BTreeSet<_> = config.vips.iter().flat_map(|vip| &vip.routes).cloned().collect();
         let rules: BTreeSet<_> = config.vips.iter().flat_map(|vip| &vip.rules).cloned().collect();
@@ -75,22 +91,21 @@ pub(super) fn changed_services(
     let addresses: BTreeSet<_> = config.vip_addresses().collect();
     let may_lose_gateway = active.vip_addresses().any(|address| !addresses.contains(&address));
 
-    let mut changed = BTreeMap::new();
+    let mut changed: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for successor in successors(config, active, health) {
-        let Successor { old, new } = successor;
+        let Successor { old, new, family } = successor;
         let is_rerouted =
             has_other_routes || (may_lose_gateway && needs_gateway(new) && new.checks_via_vip());
-        if is_rerouted {
-            let paths = match successor.former_paths(health) {
-                FormerPaths::Unproven => FormerPaths::Unproven,
-                FormerPaths::Replaced | FormerPaths::Kept(_) => FormerPaths::Replaced,
-            };
-            changed.insert(new.name.clone(), ServiceRisks { may_lose_realservers: true, is_rerouted, paths });
-        } else if old != new {
-            let may_lose_realservers = !successor.keeps_realserver(health);
-            let paths = successor.former_paths(health);
-            changed.insert(new.name.clone(), ServiceRisks { may_lose_realservers, is_rerouted, paths });
+        if old == new && !is_rerouted {
+            continue;
         }
+        let paths = match successor.former_paths(health) {
+            FormerPaths::Kept(_) if is_rerouted => FormerPaths::Replaced,
+            paths => paths,
+        };
+        let may_lose_realservers = is_rerouted || !successor.keeps_realserver(health);
+        let risks = ServiceRisks { family, may_lose_realservers, is_rerouted, paths };
+        changed.entry(new.name.clone()).or_default().push(risks);
     }
     changed
 }
@@ -98,7 +113,7 @@ pub(super) fn changed_services(
 impl Successor<'_> {
     /// Whether a realserver that is up stays with the same checks.
     fn keeps_realserver(&self, health: &HealthTracker) -> bool {
-        let Self { old, new } = self;
+        let Self { old, new, family } = *self;
         let checks_via_vip = new.checks_via_vip();
         let has_same_entry = old.first_ids == new.first_ids
             && old.source_nat == new.source_nat
@@ -109,9 +124,9 @@ impl Successor<'_> {
 
         // A monitor can contain the addresses of all its realservers, and is therefore compared only once.
         let has_same_monitors = old.monitors == new.monitors;
-        let up = candidates(old, health).filter(|(_, status)| *status == Status::Up);
+        let up = candidates(old, family, health).filter(|(_, status)| *status == Status::Up);
         let up: HashMap<_, _> = up.map(|(realserver, _)| (realserver.endpoint, realserver)).collect();
-        weighted(new).any(|realserver| {
+        weighted(new, family).any(|realserver| {
             up.get(&realserver.endpoint).is_some_and(|former| {
                 former.monitors == realserver.monitors
                     && (has_same_monitors || realserver.monitors.is_some())
@@ -121,37 +136,71 @@ impl Successor<'_> {
     }
 
     pub(super) fn former_paths(&self, health: &HealthTracker) -> FormerPaths {
-        let Self { old, new } = self;
+        let Self { old, new, family } = *self;
         let mut working = HashSet::new();
-        for (realserver, _) in candidates(old, health) {
+        for (realserver, _) in candidates(old, family, health) {
             let key = Key::Realserver(old.name.clone(), realserver.name.clone());
             if health.get(&key).is_some_and(|record| record.path == Some(PathHealth::Works)) {
                 working.insert(path_to(realserver));
             }
         }
         if working.is_empty() {
-            return FormerPaths::Unproven;
+            return if self.needs_preparation() {
+                FormerPaths::UnprovenAndReplaced
+            } else {
+                FormerPaths::Unproven
+            };
         }
 
-        let keeps_entry = addresses(old).any(|address| new.has_address(address))
+        let keeps_entry = addresses(old, family).any(|address| new.has_address(address))
             && new.ports.ranges.iter().any(|ports| ports.contains(&old.ports.first()))
             && old.ports.protocols.iter().any(|protocol| new.ports.protocols.contains(protocol))
             && old.source_nat == new.source_nat;
-        let kept = weighted(new).filter(|realserver| working.contains(&path_to(realserver)));
+        let kept = weighted(new, family).filter(|realserver| working.contains(&path_to(realserver)));
         match kept.map(|realserver| realserver.priority).min() {
             Some(priority) if keeps_entry => FormerPaths::Kept(priority),
             _ => FormerPaths::Replaced,
         }
     }
+
+    /// Whether all clients take new paths that need something of the realservers, and that no monitor tests. Source NAT needs nothing.
+    pub(super) fn needs_preparation(&self) -> bool {
+        let Self { old, new, family } = *self;
+        if new.ids.is_empty() || new.source_nat || new.checks_via_vip() {
+            return false;
+        }
+        let former: HashSet<_> = realservers(old, family).map(path_to).collect();
+        old.source_nat || !realservers(new, family).any(|realserver| former.contains(&path_to(realserver)))
+    }
 }
 
-pub(super) fn path_to(realserver: &Realserver) -> (IpAddr, Forward) {
+pub(super) fn families(service: &VirtualService) -> BTreeSet<Family> {
+    service.first_ids.iter().map(|id| id.family()).collect()
+}
+
+pub(super) const fn family_name(family: Family) -> &'static str {
+    match family {
+        Family::V4 => "IPv4",
+        Family::V6 => "IPv6",
+    }
+}
+
+/// How messages name a service, or one of its two families.
+pub(super) fn label(service: &Name, family: Option<Family>) -> String {
+    match family {
+        Some(family) => format!("{service} ({})", family_name(family)),
+        None => service.to_string(),
+    }
+}
+
+fn path_to(realserver: &Realserver) -> (IpAddr, Forward) {
     (realserver.endpoint.address(), realserver.destination.forward)
 }
 
 /// Empty for a service with `fwmark`.
-pub(super) fn addresses(service: &VirtualService) -> impl Iterator<Item = IpAddr> {
-    service.first_ids.iter().filter_map(|id| Some(id.endpoint()?.address()))
+pub(super) fn addresses(service: &VirtualService, family: Option<Family>) -> impl Iterator<Item = IpAddr> {
+    let ids = service.first_ids.iter().filter(move |id| family.is_none_or(|family| id.family() == family));
+    ids.filter_map(|id| Some(id.endpoint()?.address()))
 }
 
 /// Whether only the checks of `lvsd doctor` can test the paths of a service. They use TCP, or the monitor of a UDP service.
@@ -165,19 +214,27 @@ pub(super) fn needs_examination(service: &VirtualService) -> bool {
 /// Whether realservers must have the director as their gateway.
 fn needs_gateway(service: &VirtualService) -> bool {
     !service.source_nat
-        && weighted(service).any(|realserver| realserver.destination.forward == Forward::Masquerade)
+        && weighted(service, None).any(|realserver| realserver.destination.forward == Forward::Masquerade)
 }
 
-fn weighted(service: &VirtualService) -> impl Iterator<Item = &Realserver> {
-    service.realservers.iter().filter(|realserver| realserver.destination.weight.get() > 0)
+fn realservers(service: &VirtualService, family: Option<Family>) -> impl Iterator<Item = &Realserver> {
+    let id = service.first_ids.iter().find(|id| Some(id.family()) == family);
+    let serves =
+        move |realserver: &&Realserver| family.is_none() || id.is_some_and(|id| realserver.serves(*id));
+    service.realservers.iter().filter(serves)
+}
+
+fn weighted(service: &VirtualService, family: Option<Family>) -> impl Iterator<Item = &Realserver> {
+    realservers(service, family).filter(|realserver| realserver.destination.weight.get() > 0)
 }
 
 /// The realservers that get clients if their checks pass.
 pub(super) fn candidates<'a>(
     service: &'a VirtualService,
+    family: Option<Family>,
     health: &HealthTracker,
 ) -> impl Iterator<Item = (&'a Realserver, Status)> {
-    service.realservers.iter().filter_map(|realserver| {
+    realservers(service, family).filter_map(|realserver| {
         let (status, weight) = match health.realserver(&service.name, &realserver.name) {
             Some(member) => (member.status, member.full_weight),
             None => (Status::Up, realserver.destination.weight.get()),

@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 
 use failover::core::{LeaseState, View};
 use failover::{NodeId, Verdicts, VipFault, VipId};
+use ipnet::IpNet;
+use ipvs::Family;
 
+use super::changed_services::family_name;
 use super::verdict::FirstChecks;
 use crate::config::{Config, Vip};
 use crate::kernel::KernelState;
@@ -104,13 +107,25 @@ impl ChangedVip {
             }
         }
         let has_lease = matches!(now.view.vip(self.id())?.lease, LeaseState::Held { .. });
-        let has_address = now
-            .kernel
-            .addresses
-            .iter()
-            .any(|own| own.interface == new.interface && new.addresses.contains(&own.net));
-        (has_lease && !has_address)
-            .then(|| "its new addresses cannot be added; `lvsd events` shows why".to_owned())
+        if !has_lease {
+            return None;
+        }
+        let family = [Family::V4, Family::V6]
+            .into_iter()
+            .find(|family| self.lacks_new_addresses(*family, now.kernel))?;
+        Some(format!("its new {} addresses cannot be added; `lvsd events` shows why", family_name(family)))
+    }
+
+    /// Whether the change replaces or moves the addresses of a family, and the interface has none of them.
+    fn lacks_new_addresses(&self, family: Family, kernel: &KernelState) -> bool {
+        let Self { old, new, .. } = self;
+        let of_family = |vip: &Vip| -> Vec<IpNet> {
+            vip.addresses.iter().copied().filter(|net| Family::from(net.addr()) == family).collect()
+        };
+        let wanted = of_family(new);
+        let is_changed = old.interface != new.interface || of_family(old) != wanted;
+        let mut present = kernel.addresses.iter().filter(|own| own.interface == new.interface);
+        is_changed && !wanted.is_empty() && !present.any(|own| wanted.contains(&own.net))
     }
 
     /// The name of a monitor in a set of the verdicts that the former file did not require.

@@ -1,10 +1,12 @@
 //! What the trial of a configuration says about its services and VIPs, before anything changes.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use healthcheck::Health;
+use ipvs::Family;
 
-use super::changed_services::{FormerPaths, Successor, addresses, candidates, fails, path_to, successors};
+use super::changed_services::{FormerPaths, Successor, candidates, fails, label, successors};
+use super::lost_addresses::{LostAddresses, LostGateway};
 use crate::config::{Config, Name, Vip, VirtualService};
 use crate::kernel::KernelState;
 use crate::realservers::checks::trial::{TrialVerdict, Tried};
@@ -26,8 +28,8 @@ pub struct Forecast {
 /// A forecast that lacks the results of the trial.
 pub(in crate::director) struct PendingForecast {
     forecast: Forecast,
-    /// The services that differ from the served services that they continue.
-    changed: BTreeSet<Name>,
+    /// The services that differ from the served services that they continue, with the families that are judged separately.
+    changed: BTreeMap<Name, Vec<Family>>,
     added: BTreeSet<Name>,
 }
 
@@ -39,37 +41,36 @@ impl PendingForecast {
         kernel: &KernelState,
     ) -> Self {
         let mut forecast = Forecast::default();
-        let mut changed = BTreeSet::new();
+        let mut changed: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut added: BTreeSet<_> = config.services.iter().map(|service| service.name.clone()).collect();
         for service in &active.services {
             added.remove(&service.name);
         }
 
-        let former_vips: BTreeSet<_> = active.vip_addresses().collect();
-        let vips: BTreeSet<_> = config.vip_addresses().collect();
-        let is_absent = |address| {
-            !vips.contains(&address) && (former_vips.contains(&address) || !kernel.is_local(address))
-        };
+        let lost = LostAddresses::new(config, active);
+        forecast.outages.extend(lost.of_vips());
         for successor in successors(config, active, health) {
-            let Successor { old, new } = successor;
-            let name = &new.name;
-            added.remove(name);
-            if let Some(address) = addresses(new).next()
-                && addresses(old).any(|address| former_vips.contains(&address))
-                && addresses(new).all(is_absent)
-            {
-                forecast
-                    .outages
-                    .push(format!("service {name} would be unreachable: no vip has its address {address}"));
+            let Successor { old, new, family } = successor;
+            let name = label(&new.name, family);
+            added.remove(&new.name);
+            forecast.outages.extend(lost.of_service(&successor, health, kernel));
+            match lost.gateway_of(&successor, health) {
+                Some(LostGateway { address, is_only_one: true }) => forecast.outages.push(format!(
+                    "the NAT realservers of service {name} would lose their likely gateway {address}, which no vip has any more"
+                )),
+                Some(LostGateway { address, is_only_one: false }) => forecast.warnings.push(format!(
+                    "no vip has {address} any more; service {name} will stop if that is the gateway of its realservers"
+                )),
+                None => {}
             }
             if old == new {
                 continue;
             }
-            changed.insert(name.clone());
+            changed.entry(new.name.clone()).or_default().extend(family);
             if has_untested_paths(&successor, health) {
                 forecast.warnings.push(format!(
                     "service {name} reaches its realservers in a new way, and no check through the vip compares both ways, \
-                     so lvsd cannot tell whether its clients are served; test that with `lvsd doctor`"
+                     so lvsd cannot always tell whether its clients are served; test that with `lvsd doctor`"
                 ));
             }
         }
@@ -100,8 +101,8 @@ impl PendingForecast {
     ) -> Forecast {
         let Self { mut forecast, changed, added } = self;
         let verdicts: BTreeMap<_, _> = tried.iter().flat_map(Tried::verdicts).collect();
-        let have_all_failed = |service: &VirtualService| {
-            candidates(service, planned).all(|(realserver, status)| {
+        let have_all_failed = |service: &VirtualService, family| {
+            candidates(service, family, planned).all(|(realserver, status)| {
                 match verdicts.get(&Key::Realserver(service.name.clone(), realserver.name.clone())) {
                     Some(verdict) => *verdict == TrialVerdict::Fail,
                     None => fails(status),
@@ -110,9 +111,17 @@ impl PendingForecast {
         };
         for service in &config.services {
             let name = &service.name;
-            if changed.contains(name) && have_all_failed(service) {
-                forecast.emptied.push(name.to_string());
-            } else if added.contains(name) && have_all_failed(service) {
+            if let Some(families) = changed.get(name) {
+                if have_all_failed(service, None) {
+                    forecast.emptied.push(name.to_string());
+                } else if let Some(family) =
+                    families.iter().find(|family| have_all_failed(service, Some(**family)))
+                {
+                    forecast
+                        .outages
+                        .push(format!("service {} would have no realserver", label(name, Some(*family))));
+                }
+            } else if added.contains(name) && have_all_failed(service, None) {
                 forecast
                     .warnings
                     .push(format!("the new service {name} has no realserver that passes its checks"));
@@ -130,18 +139,13 @@ impl PendingForecast {
     }
 }
 
-/// Whether all clients take new paths that the first checks cannot judge. Source NAT needs nothing of a realserver.
+/// Whether all clients take new paths that no check can judge by itself.
 fn has_untested_paths(successor: &Successor<'_>, health: &HealthTracker) -> bool {
-    let Successor { old, new } = successor;
-    if new.ids.is_empty() || new.source_nat || new.checks_via_vip() {
-        return false;
-    }
-    let former: HashSet<_> = old.realservers.iter().map(path_to).collect();
-    let keeps_path =
-        !old.source_nat && new.realservers.iter().any(|realserver| former.contains(&path_to(realserver)));
+    let new = successor.new;
     let has_automatic_checks =
         new.all_monitors().next().is_some() && new.all_monitors().all(|monitor| monitor.origin.via.is_none());
-    !keeps_path && (!has_automatic_checks || successor.former_paths(health) == FormerPaths::Unproven)
+    successor.needs_preparation()
+        && (!has_automatic_checks || successor.former_paths(health) == FormerPaths::UnprovenAndReplaced)
 }
 
 fn failing_required_monitor(
@@ -156,3 +160,6 @@ fn failing_required_monitor(
     let (_, monitor) = vip_monitors(vip).find(|(key, monitor)| monitor.required && is_failing(key))?;
     Some(monitor.name())
 }
+
+#[cfg(test)]
+mod tests;

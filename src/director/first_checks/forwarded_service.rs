@@ -1,13 +1,16 @@
 //! Judges a changed service by the results of its checks, on a director that forwards its clients.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use healthcheck::{Check, CheckerHandle, LastCheck, Status, TableEntry, TargetHealth, Via};
 
-use super::changed_services::{FormerPaths, ServiceRisks, candidates, fails};
+use super::changed_services::{FormerPaths, ServiceRisks, candidates, fails, label};
+use super::path_tests::{PathTests, TestId};
 use super::verdict::{FirstChecks, is_after};
-use crate::config::{Name, VirtualService};
+use crate::config::{Realserver, VirtualService};
+use crate::doctor::{ChangedPath, PathTest, PathVerdict};
 use crate::realservers::health::{HealthTracker, Key, PathMonitors};
 
 /// A new automatic check through the VIP starts within this time.
@@ -16,12 +19,13 @@ const FIRST_PATH_CHECK: Duration = Duration::from_millis(1200);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct ForwardedService {
-    name: Name,
+    label: String,
     risks: ServiceRisks,
     changed_at: Instant,
     candidates: Vec<(Key, Status)>,
     /// The realservers that get all clients, if only their automatic checks through the VIP can show that clients are served.
     unproven: Vec<Key>,
+    path_verdict: Option<PathVerdict>,
 }
 
 impl ForwardedService {
@@ -31,40 +35,45 @@ impl ForwardedService {
         health: &HealthTracker,
         changed_at: Instant,
     ) -> Self {
-        let name = service.name.clone();
-        let candidates = candidates(service, health)
+        let name = &service.name;
+        let candidates = candidates(service, risks.family, health)
             .map(|(realserver, status)| (Key::Realserver(name.clone(), realserver.name.clone()), status))
             .collect();
-        Self { name, risks, changed_at, candidates, unproven: Vec::new() }
+        Self {
+            label: label(name, risks.family),
+            risks,
+            changed_at,
+            candidates,
+            unproven: Vec::new(),
+            path_verdict: None,
+        }
     }
 
-    /// Lets the automatic checks through the VIP count too, unless some clients take a path that is proven or has no check.
+    /// Lets the paths through the VIP count too, unless some clients take a path that is proven or has no check.
     pub(super) fn include_paths(
         &mut self,
         service: &VirtualService,
         health: &HealthTracker,
-        paths: &PathMonitors,
+        monitors: &PathMonitors,
+        tests: &mut PathTests,
     ) {
-        let working = || candidates(service, health).filter(|(_, status)| !fails(*status));
+        let family = self.risks.family;
+        let working = || candidates(service, family, health).filter(|(_, status)| !fails(*status));
         let Some(best_priority) = working().map(|(realserver, _)| realserver.priority).min() else { return };
         match self.risks.paths {
             FormerPaths::Unproven => return,
             FormerPaths::Kept(priority) if priority <= best_priority => return,
-            FormerPaths::Kept(_) | FormerPaths::Replaced => {}
+            FormerPaths::Kept(_) | FormerPaths::Replaced | FormerPaths::UnprovenAndReplaced => {}
         }
 
         // A backup that serves only until the first results of the other realservers proves nothing.
         let are_backups_final = health.is_known(&service.name);
-        let has_automatic_check = |key: &Key| {
-            health.get(key).is_some()
-                && paths
-                    .get(key)
-                    .is_some_and(|monitors| monitors.iter().all(|monitor| monitor.origin.via.is_none()))
-        };
+        let mut paths = Vec::new();
+        let mut is_any_up = false;
         let mut unproven = Vec::new();
         let mut checked_methods = HashSet::new();
         let mut unchecked_methods = HashSet::new();
-        for (realserver, _) in working() {
+        for (realserver, status) in working() {
             let member = health.realserver(&service.name, &realserver.name);
             let serves = member.is_some_and(|member| matches!(member.entry, TableEntry::Serving { .. }));
             let gets_clients = realserver.priority == best_priority || (serves && are_backups_final);
@@ -72,7 +81,10 @@ impl ForwardedService {
                 continue;
             }
             let key = Key::Realserver(service.name.clone(), realserver.name.clone());
-            if has_automatic_check(&key) {
+            let own_paths = self.paths_to(realserver, &key, monitors);
+            if !own_paths.is_empty() {
+                paths.extend(own_paths);
+                is_any_up |= status == Status::Up;
                 unproven.push(key);
                 checked_methods.insert(realserver.destination.forward);
             } else if realserver.monitors.is_some()
@@ -84,9 +96,37 @@ impl ForwardedService {
             }
         }
         // A large pool has marks only for some realservers, which stand for the others.
-        if unchecked_methods.is_subset(&checked_methods) {
-            self.unproven = unproven;
+        if !unchecked_methods.is_subset(&checked_methods) {
+            return;
         }
+
+        let id = TestId { family, realservers: unproven.clone() };
+        self.unproven = unproven;
+        self.path_verdict = tests.verdict(&id);
+        // The test also watches the clients, which a new realserver gets only after its first checks.
+        if self.path_verdict.is_none() && is_any_up {
+            let was_proven = self.risks.paths != FormerPaths::UnprovenAndReplaced;
+            tests.request(id, PathTest { paths, ports: service.ports.clone(), was_proven });
+        }
+    }
+
+    /// The paths that have an automatic check through the VIP.
+    fn paths_to(&self, realserver: &Realserver, key: &Key, monitors: &PathMonitors) -> Vec<ChangedPath> {
+        let mut paths = Vec::new();
+        for monitor in monitors.get(key).into_iter().flatten() {
+            if monitor.origin.via.is_none()
+                && let Some((vip, _)) = monitor.origin.through()
+                && self.risks.family.is_none_or(|family| family == vip.ip().into())
+            {
+                paths.push(ChangedPath {
+                    vip,
+                    realserver: realserver.endpoint.into(),
+                    forward: realserver.destination.forward,
+                    monitor: Arc::clone(monitor),
+                });
+            }
+        }
+        paths
     }
 
     pub(super) async fn first_checks(&self, checker: &CheckerHandle<Key>) -> FirstChecks {
@@ -115,7 +155,7 @@ impl ForwardedService {
             return FirstChecks::Running;
         }
 
-        let service = &self.name;
+        let service = &self.label;
         let why = match first_failure {
             Some(check) => format!("service {service} lost its last realserver: {}", check.outcome.detail),
             None => format!("service {service} has no realserver left"),
@@ -128,18 +168,31 @@ impl ForwardedService {
         if self.unproven.is_empty() {
             return FirstChecks::Passed;
         }
+        match self.path_verdict {
+            None => FirstChecks::Running,
+            Some(PathVerdict::Passed) => FirstChecks::Passed,
+            Some(PathVerdict::Broken(evidence)) => self.lost_paths(evidence),
+            Some(PathVerdict::Down) => self.judge_regular_checks(checker).await,
+        }
+    }
+
+    /// Only their monitors can tell dead realservers from those that keep the service's port closed at their own addresses.
+    async fn judge_regular_checks(&self, checker: &CheckerHandle<Key>) -> FirstChecks {
         let targets = checker.health_of(self.unproven.clone()).await.unwrap_or_default();
-        if targets.iter().any(|(_, target)| self.has_passed(target.path_check.as_ref())) {
+        if targets.is_empty() || targets.iter().any(|(_, target)| self.has_passed(target.path_check.as_ref()))
+        {
             return FirstChecks::Passed;
         }
         let failures: Option<Vec<_>> = targets.iter().map(|(_, target)| self.broken_path(target)).collect();
         let Some([first, ..]) = failures.as_deref() else { return FirstChecks::Running };
+        self.lost_paths(&first.outcome.detail)
+    }
 
-        let service = &self.name;
+    fn lost_paths(&self, evidence: &str) -> FirstChecks {
+        let service = &self.label;
         FirstChecks::Failed(format!(
-            "no realserver of service {service} answers through the vip any more: {}; correct the file, \
-             or prepare the realservers with `lvsd realserver setup`. If only the checks fail, `lvsd apply --force` keeps the file",
-            first.outcome.detail
+            "no realserver of service {service} answers through the vip any more: {evidence}; correct the file, \
+             or prepare the realservers with `lvsd realserver setup`. If only the checks fail, `lvsd apply --force` keeps the file"
         ))
     }
 

@@ -1,5 +1,6 @@
 //! Judges the trials of the nodes, and refuses a file that would stop a service or a VIP.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::ensure;
@@ -9,7 +10,7 @@ use failover::{Role, VipFault, VipId};
 use super::Proposal;
 use crate::cluster::ClusterReport;
 use crate::cluster::cib::{ClusterState, ConnectivityChecks, PredictedPlacement};
-use crate::config::{Config, Vip};
+use crate::config::{Config, Name, Vip};
 use crate::rollout::message::NodePlan;
 use crate::support::format::listed;
 
@@ -39,58 +40,62 @@ impl Proposal<'_> {
 
     /// Refuses a file after which no director would have an address that clients use now.
     pub(super) async fn check_owners(&self) -> anyhow::Result<()> {
-        self.check_interfaces().await?;
-        // A rollback is the repair during an incident, and a forecast must not take that away.
-        if self.options.force || self.change.origin == Origin::Rollback {
+        if self.options.force {
             return Ok(());
         }
-
-        let mut outages: Vec<_> = self.report.nodes.iter().flat_map(|plan| &plan.outages).cloned().collect();
-        if let Some(peers) = &self.context.peers {
-            let former = self.context.text(self.former).await?;
-            let (before, after) =
-                tokio::try_join!(self.describe(former), self.describe(Arc::clone(&self.text)))?;
-            let report = Arc::clone(&peers.report.borrow());
-            outages.extend(lost_vips(report, &before, &after, &self.report.nodes));
+        let mut outages = self.ownerless_vips().await?;
+        if self.heeds_forecasts() {
+            outages.extend(self.report.nodes.iter().flat_map(|plan| &plan.outages).cloned());
         }
         outages.truncate(MAX_LISTED);
         ensure!(outages.is_empty(), "{}\ncorrect the file, or use --force", outages.join("\n"));
         Ok(())
     }
 
-    /// Refuses an interface that no director has, also for a new VIP.
-    async fn check_interfaces(&self) -> anyhow::Result<()> {
-        let Some((own, others)) = self.report.nodes.split_first() else { return Ok(()) };
-        let mut ownerless = own.without_interface.clone();
-        for (peer, plan) in self.peers.iter().zip(others) {
-            if peer.is_director {
-                ownerless.retain(|vip| plan.without_interface.contains(vip));
-            }
-        }
-        if ownerless.is_empty() || self.options.force {
-            return Ok(());
-        }
+    /// A rollback is the repair during an incident, and a forecast must not take that away.
+    fn heeds_forecasts(&self) -> bool {
+        self.change.origin != Origin::Rollback
+    }
 
-        // An interface that has failed must not block other changes.
-        let before = self.describe(self.context.text(self.former).await?).await?.vips;
-        let after = self.describe(Arc::clone(&self.text)).await?.vips;
-        let is_unchanged = |vip: &Vip| {
-            before.iter().any(|known| known.name == vip.name && known.selects_same_interface(vip))
-        };
-        ownerless.retain(|name| after.iter().any(|vip| vip.name.as_str() == name && !is_unchanged(vip)));
-        ensure!(
-            ownerless.is_empty(),
-            "vip {} would have no owner: no running director has its interface; correct `interface`, or use --force",
-            listed(&ownerless, MAX_LISTED)
-        );
-        Ok(())
+    /// Describes each VIP that would have no owner because of the file. A single director refuses a missing interface in its plan.
+    async fn ownerless_vips(&self) -> anyhow::Result<Vec<String>> {
+        let Some(peers) = &self.context.peers else { return Ok(Vec::new()) };
+        let plans = &self.report.nodes;
+        if !self.heeds_forecasts() && plans.iter().all(|plan| plan.without_interface.is_empty()) {
+            return Ok(Vec::new());
+        }
+        let former = self.context.text(self.former).await?;
+        let (before, after) = tokio::try_join!(self.describe(former), self.describe(Arc::clone(&self.text)))?;
+
+        let mut causes = BTreeMap::new();
+        if self.heeds_forecasts() {
+            let report = Arc::clone(&peers.report.borrow());
+            causes = unplaced_vips(report, &before, &after, plans);
+        }
+        for vip in after.vips.iter().filter(|vip| self.lacks_new_interface(vip, &before)) {
+            causes.insert(vip.name.clone(), "no running director has its `interface`".to_owned());
+        }
+        Ok(causes.iter().map(|(vip, cause)| format!("vip {vip} would have no owner ({cause})")).collect())
+    }
+
+    /// Also holds for a new VIP. An unchanged interface has failed, which must not block other changes.
+    fn lacks_new_interface(&self, vip: &Vip, before: &Config) -> bool {
+        let is_witness = |node: &str| self.peers.iter().any(|peer| peer.name == node && !peer.is_director);
+        let mut directors = self.report.nodes.iter().filter(|plan| !is_witness(&plan.node));
+        directors.all(|plan| plan.without_interface.iter().any(|name| name == vip.name.as_str()))
+            && !before.vips.iter().any(|old| old.name == vip.name && old.selects_same_interface(vip))
     }
 }
 
-/// Describes the VIPs that the DC places with the former file, but would not place with the new one. Both placements use the same
-/// report, so that a fault of the cluster is not held against the file.
-fn lost_vips(report: Arc<ClusterReport>, before: &Config, after: &Config, plans: &[NodePlan]) -> Vec<String> {
-    let Some(cluster) = &after.cluster else { return Vec::new() };
+/// The VIPs that the DC places with the former file, but would not place with the new one, with the obstacles. Both placements use the
+/// same report, so that a fault of the cluster is not held against the file.
+fn unplaced_vips(
+    report: Arc<ClusterReport>,
+    before: &Config,
+    after: &Config,
+    plans: &[NodePlan],
+) -> BTreeMap<Name, String> {
+    let Some(cluster) = &after.cluster else { return BTreeMap::new() };
     let mut state = ClusterState { report, checks: ConnectivityChecks::of(before), without: None };
     let mut owned = state.predict(state.committed());
     owned.retain(|placement| placement.now.is_some() && placement.then.is_some());
@@ -105,15 +110,11 @@ fn lost_vips(report: Arc<ClusterReport>, before: &Config, after: &Config, plans:
     let mut cib = state.committed().clone();
     cib.declare(declaration);
 
-    let mut lost = Vec::new();
+    let mut lost = BTreeMap::new();
     for (vip, placement) in after.vips.iter().zip(state.predict(&cib)) {
         let Some(old) = vip.predecessor(&before.vips) else { continue };
         if placement.then.is_none() && owned.iter().any(|former| former.vip == old.name.as_str()) {
-            lost.push(format!(
-                "vip {} would have no owner ({})",
-                vip.name,
-                obstacles(&state, &placement, plans)
-            ));
+            lost.insert(vip.name.clone(), obstacles(&state, &placement, plans));
         }
     }
     lost

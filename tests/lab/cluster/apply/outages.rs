@@ -2,13 +2,15 @@
 
 use std::process::Command;
 use std::thread;
+use std::time::Duration;
 
+use harness::client::Load;
 use harness::director::{Director, LVSD};
 use harness::network::Node;
 use harness::realserver::{Forward, Realserver};
 use harness::responder::Responder;
 use harness::three_directors::{ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
-use harness::topology::{Topology, config};
+use harness::topology::{Topology, VIP6, config};
 use harness::wait::until;
 use lvsd::status::Status;
 use lvsd::status::cluster::NodeState;
@@ -85,8 +87,11 @@ fn a_vip_keeps_an_owner() {
     ] {
         director.fail_to_apply(mistake, &[REFUSED, "vip web would have no owner", cause]);
     }
-    // No trial can show these mistakes. The station has the second address.
-    for mistake in [page("/once"), good.replace(VIP, "192.168.71.99")] {
+    let at_station = good.replace(VIP, "192.168.71.99");
+    director.fail_to_apply(&at_station, &[REFUSED, "would lose their likely gateway"]);
+    // No trial can show these mistakes.
+    let (without_service, _) = at_station.split_once("[[service]]").unwrap();
+    for mistake in [page("/once"), without_service.to_owned()] {
         director.fail_to_apply(&mistake, &[REVERTED, "vip web has stopped"]);
         cluster.until_owner(0);
         until_answered(&cluster.client);
@@ -178,7 +183,72 @@ fn a_single_director_undoes_only_the_outages_that_the_file_causes() {
     drop_packets(&topology.director, "input", &format!("ip saddr {VIP}"));
     until("the check through the VIP fails", || !status(&director).services[0].has_working_path());
     let text = director.expect_exit(0, &director.apply_command(&config(&service(102)), ""));
-    assert!(text.contains("cannot tell whether its clients are served"), "{text}");
+    assert!(text.contains("cannot always tell whether its clients are served"), "{text}");
+    until_answered(&topology.client);
+}
+
+#[test]
+fn clients_decide_about_a_path_and_wait_only_seconds_for_a_revert() {
+    let topology = Topology::new();
+    let [_first, second]: [Realserver; 2] = topology.realservers(Forward::Dr);
+    let good = config(&service(101));
+    let director = Director::start(&topology.director, &good);
+    let start_load = || Load::probes(&topology.client, &format!("{VIP}:80"), Duration::from_millis(200));
+    let return_to_first = || {
+        director.apply(&good, "");
+        until_served(&director, &topology.client);
+    };
+    until_served(&director, &topology.client);
+
+    // No client connects, and the director drops the answers to its own checks.
+    drop_packets(&topology.director, "input", &format!("ip saddr {VIP}"));
+    director.apply(&config(&service(102)), "");
+    accept_all(&topology.director);
+    return_to_first();
+
+    // The new realserver answers only clients from the VIP.
+    drop_packets(second.node(), "input", &format!("ip saddr 192.168.71.21 ip daddr {VIP}"));
+    let load = start_load();
+    director.apply(&config(&service(102)), "");
+    return_to_first();
+    load.stop().assert_no_failures();
+
+    let load = start_load();
+    director.fail_to_apply(&good.replace("'dr'", "'tun'"), &[REVERTED, NO_PATH]);
+    until_answered(&topology.client);
+    let report = load.stop();
+    assert!(report.longest_gap() < Duration::from_secs(7), "{report}");
+}
+
+#[test]
+fn the_loss_of_one_family_or_of_source_nat_is_refused_or_reverted() {
+    let topology = Topology::new();
+    let _prepared = topology.realserver(Forward::Dr);
+    let (unprepared, ..) = topology.realserver_node(Forward::Dr);
+    let _responder = Responder::start(&unprepared, ["192.168.71.102:80", "[fd00:71::102]:80"]);
+    let vip = format!("[[vip]]\nname = 'web'\naddresses = ['{VIP}/24', '{VIP6}/64']\ninterface = 'eth0'\n");
+    let at_both = service(101).replace(&format!("address = '{VIP}'"), "vip = 'web'");
+    let good = vip + &at_both.replace("101'", "101', 'fd00:71::101'");
+    let director = Director::start(&topology.director, &good);
+    until("both families pass their checks through the VIP", || {
+        let realservers = &status(&director).services[0].realservers;
+        realservers.iter().all(|realserver| realserver.path.as_ref().is_some_and(|path| path.works))
+    });
+
+    director
+        .fail_to_apply(&good.replace("::101", "::109"), &[REFUSED, "http (IPv6) would have no realserver"]);
+    director
+        .fail_to_apply(&good.replace("::101", "::102"), &[REVERTED, "http (IPv6) answers through the vip"]);
+    until("the client is served by IPv6", || topology.client.request(&format!("[{VIP6}]:80")).is_ok());
+
+    // Source NAT has no check through the VIP that could have passed before.
+    let plain_nat = good.replace("101", "102").replace("'dr'", "'nat'");
+    director.apply(&format!("{plain_nat}source_nat = true\n"), "");
+    until("source NAT serves", || {
+        topology.client.request(&format!("{VIP}:80")).is_ok_and(|name| name == "rs2")
+    });
+    let _load = Load::probes(&topology.client, &format!("{VIP}:80"), Duration::from_millis(200));
+    director.fail_to_apply(&plain_nat, &[REVERTED, "new clients get no answer"]);
     until_answered(&topology.client);
 }
 

@@ -1,0 +1,124 @@
+//! Tests the paths that a change has given a service, for the first checks. The regular checks through the VIP need 12 s to fail, and
+//! cannot tell a broken path from one that only this director cannot use.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
+use healthcheck::Monitor;
+use ipvs::Forward;
+use tokio::time::{Instant, sleep};
+
+use super::handshakes::{Clients, Handshakes};
+use super::probe::{Probe, Shared, Verdict};
+use crate::config::Ports;
+use crate::kernel::KernelState;
+
+/// How long all paths must fail. A silent realserver gets four SYNs in this time, and an unanswered ARP request is repeated twice.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The pause after probes that were refused at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Each running test has sockets of its own, so that a large service cannot take all captures.
+const MAX_RUNNING: usize = 4;
+/// The interface index with which a packet socket captures everywhere. A firewall can drop answers because of their interface.
+const ALL_INTERFACES: u32 = 0;
+
+pub(crate) struct ChangedPath {
+    pub(crate) vip: SocketAddr,
+    pub(crate) realserver: SocketAddr,
+    pub(crate) forward: Forward,
+    /// The automatic check through the VIP.
+    pub(crate) monitor: Arc<Monitor>,
+}
+
+/// All paths that the clients of a service take, in one address family.
+pub(crate) struct PathTest {
+    pub(crate) paths: Vec<ChangedPath>,
+    pub(crate) ports: Ports,
+    /// Whether a check through the VIP has passed before the change. Otherwise only clients can show an outage.
+    pub(crate) was_proven: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PathVerdict {
+    /// Clients are served, or nothing shows that they are not.
+    Passed,
+    /// No client is served, with the evidence.
+    Broken(&'static str),
+    /// The realservers do not answer at their own addresses either, and may just have died.
+    Down,
+}
+
+/// Ends at the first broken service, so that other tests cannot prolong its outage.
+pub(crate) async fn test_paths<K>(tests: Vec<(K, PathTest)>, kernel: &KernelState) -> Vec<(K, PathVerdict)> {
+    let first = &Handshakes::first(kernel);
+    let runs = tests.into_iter().map(|(key, test)| async move { (key, test.run(first, kernel).await) });
+    let mut running = stream::iter(runs).buffer_unordered(MAX_RUNNING);
+    let mut verdicts = Vec::new();
+    while let Some((key, verdict)) = running.next().await {
+        verdicts.push((key, verdict));
+        if matches!(verdict, PathVerdict::Broken(_)) {
+            break;
+        }
+    }
+    verdicts
+}
+
+impl PathTest {
+    async fn run(&self, first: &Handshakes, kernel: &KernelState) -> PathVerdict {
+        let Some(failures) = self.lasting_failures().await else { return PathVerdict::Passed };
+        let vips: BTreeSet<_> = self.paths.iter().map(|path| path.vip.ip()).collect();
+        let is_service = |vip: SocketAddr| {
+            vips.contains(&vip.ip()) && self.ports.ranges.iter().any(|ports| ports.contains(&vip.port()))
+        };
+        let realservers = self.paths.iter().map(|path| path.realserver.ip()).collect();
+        let clients = Handshakes::later(kernel).since(first, is_service, &realservers);
+
+        let are_all_down = failures.iter().all(|failure| *failure == Verdict::Down);
+        let do_probes_count = self.was_proven && !failures.contains(&Verdict::Dropped);
+        match clients {
+            Clients::Served => PathVerdict::Passed,
+            Clients::Lost if !are_all_down => PathVerdict::Broken("new clients get no answer"),
+            _ if !do_probes_count => PathVerdict::Passed,
+            _ if are_all_down => PathVerdict::Down,
+            _ => PathVerdict::Broken("they answer only at their own addresses"),
+        }
+    }
+
+    /// The last result of each path. `None` as soon as a path works.
+    async fn lasting_failures(&self) -> Option<Vec<Verdict>> {
+        let shared = Shared::new();
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let mut probes: FuturesUnordered<_> =
+                self.paths.iter().map(|path| path.probe().run(&shared)).collect();
+            let mut failures = Vec::new();
+            while let Some(verdict) = probes.next().await {
+                if matches!(verdict, Verdict::Works { .. }) {
+                    return None;
+                }
+                failures.push(verdict);
+            }
+            if Instant::now() >= deadline {
+                return Some(failures);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+impl ChangedPath {
+    fn probe(&self) -> Probe {
+        let sender = if self.forward == Forward::Masquerade { self.realserver } else { self.vip };
+        Probe {
+            address: self.monitor.address_for(self.realserver),
+            monitor: Monitor::clone(&self.monitor),
+            has_protocol: true,
+            answers_from: sender.ip(),
+            interface: ALL_INTERFACES,
+            largest_packet: None,
+        }
+    }
+}
