@@ -1,14 +1,17 @@
-//! A cluster without a thread, for tests of the director.
+//! A cluster without a thread, for tests of the director and of rollouts.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use failover::keys::KeyRing;
 use tokio::sync::{mpsc, watch};
 
-use super::cib::sample::{TEXT, cluster_state};
+use super::cib::sample::{TEXT, cluster_state, id};
 use super::os::Waker;
-use super::peers::Calls;
+use super::peers::{Calls, Peer, Settings, node_key, pin_keys_of};
 use super::sync::SyncThread;
 use super::{ClusterEvent, ClusterReport, Handle, Names};
+use crate::config::Config;
 use crate::support::events::Events;
 
 /// A cluster in which other nodes own all VIPs. Dropping the returned sender ends the cluster.
@@ -29,4 +32,33 @@ pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
         thread: Mutex::default(),
     };
     (handle, sender)
+}
+
+/// The calls of node `a` after `lvsd allow-apply`. They reach no node. All nodes share one key, so that a test can sign for each.
+pub(crate) fn calls_with_trust(state_directory: &Path) -> Calls {
+    let text = "[cluster]\nname = 'web'\nnodes = [{ name = 'a', links = ['192.0.2.1'] }, { name = 'b', links = ['192.0.2.2'] }, \
+                { name = 'c', links = ['192.0.2.3'], role = 'witness' }]\n\
+                [[vip]]\nname = 'web'\naddresses = ['192.0.2.5/24']\ninterface = 'eth0'";
+    let mut cluster = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().cluster.unwrap();
+    let key = Some(node_key(state_directory).unwrap());
+    let mut nodes = Vec::new();
+    for (index, node) in cluster.nodes.iter_mut().enumerate() {
+        node.key = key;
+        let peer =
+            Peer { id: id(index), member: node.id, key, name: node.name.to_string(), links: Vec::new() };
+        nodes.push((peer, node.role));
+    }
+    pin_keys_of(state_directory, &cluster).unwrap();
+    let settings = Settings {
+        cluster: cluster.name.to_string(),
+        me: id(0),
+        keys: KeyRing::parse("auth 1\n1 sha256 0123456789abcdef0123456789abcdef\n").unwrap(),
+        port: cluster.port,
+        own: Vec::new(),
+        peers: Vec::new(),
+        nodes,
+        vips: Vec::new(),
+        connections: false,
+    };
+    Calls::load(state_directory, &settings)
 }

@@ -248,7 +248,7 @@ impl Task {
 
 /// Whether a reloaded file would replace a version that no running director has. That needs `lvsd apply --supersede`, if an absent
 /// director may have that version, or if that version may have other members.
-async fn would_supersede(context: &RolloutContext, proposal: &Revision) -> bool {
+pub(super) async fn would_supersede(context: &RolloutContext, proposal: &Revision) -> bool {
     let Some((peers, _)) = context.cluster() else { return false };
     let Some(former) = proposal.former else { return false };
     if proposal.author.origin == Origin::Revert || context.others().is_empty() {

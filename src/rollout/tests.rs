@@ -1,5 +1,6 @@
 //! The real tasks and files of one node, with a fake director. The simulation covers the decisions of several nodes.
 
+mod absence;
 mod fake_director;
 
 use std::fs;

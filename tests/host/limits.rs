@@ -80,6 +80,10 @@ fn values_expressions_and_pipes_exhaust_nothing() {
         services(1000, 1, &format!("monitor = {{ type = 'http', matches = '{it}' }}\n{}", realservers(1)))
     };
     assert_refused(CHECK, &matching(r"\w{1,32} NUMBER"), "limit of 512 MiB");
+    let vips = lines(1000, |number| {
+        format!("[[vip]]\nmonitor = {{ type = 'http', matches = '\\w{{1,32}} {number}' }}")
+    });
+    assert_refused(CHECK, &vips, "limit of 512 MiB");
     for affordable in [r"\w{1,32}", r"(?-u)\w{1,32} NUMBER"] {
         assert_eq!(run(CHECK, &matching(affordable)).0, Some(0), "{affordable}");
     }
