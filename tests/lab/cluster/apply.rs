@@ -2,6 +2,7 @@
 
 mod confirmation;
 mod outages;
+mod recipes;
 mod repairs;
 mod trust;
 

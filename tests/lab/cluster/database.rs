@@ -13,12 +13,12 @@ use nix::sys::signal::Signal;
 
 use super::vip_monitors::until_printed;
 
-const NOBODY: u32 = 65_534;
+pub(super) const NOBODY: u32 = 65_534;
 const MONITOR: &str = "monitor = { type = 'postgresql', address = '127.0.0.1', port = 5432, user = 'postgres', role = 'primary', \
                        required = true, interval = '1s', fall = 2 }";
 
 /// A shell command of a user other than root, as the server demands.
-fn command(directory: &Path, line: &str) -> Command {
+pub(super) fn command(directory: &Path, line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", line]).current_dir(directory).uid(NOBODY).gid(NOBODY).env_clear();
     command.envs([
