@@ -89,7 +89,7 @@ pub struct RolloutStatus {
 pub struct RolloutProblem {
     pub what: String,
     /// The command that helps.
-    pub command: &'static str,
+    pub command: String,
 }
 
 /// How far the loading of a configuration has got.

@@ -238,7 +238,7 @@ impl Director {
                 .rollout
                 .problem
                 .as_ref()
-                .map(|problem| (loader.rollout_changed_at, problem.what.as_str(), problem.command)),
+                .map(|problem| (loader.rollout_changed_at, problem.what.as_str(), problem.command.as_str())),
             lookup_problems: loader.lookups.problems(),
             path_limits: realservers.path_limits(),
             overrides: realservers.overrides(),

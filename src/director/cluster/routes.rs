@@ -37,7 +37,8 @@ impl ClusterRoutes {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
         let document = report.view.latest_document();
         let heard_nodes = || report.view.nodes.iter().filter(|node| node.state.is_heard());
-        let hears_majority = heard_nodes().filter(|node| node.is_voter).count() >= report.view.needed;
+        let voters = heard_nodes().filter(|node| node.is_voter && !report.view.abstains(node));
+        let hears_majority = voters.count() >= report.view.needed;
         let has_highest_version = heard_nodes()
             .filter_map(|node| node.document)
             .all(|other| other.id.version <= document.version());
