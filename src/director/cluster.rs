@@ -184,6 +184,10 @@ impl ClusterMember {
             self.restarts.remove(&node.id.slot());
             self.events.record(Kind::NodeRemoved, object(node), "is no longer a member", CLUSTER);
         }
+        let link_count = before.first().map_or(0, |node| node.links.len());
+        for node in &self.members {
+            self.history.on_links_added(node.id.slot(), link_count..node.links.len(), Timestamp::now());
+        }
         for node in self.members.iter().filter(|node| lacks(before, node)) {
             self.history.on_joined(node.id.slot(), node.links.len(), Timestamp::now());
             let text = format!("is a new {} with the id {}", node.role.name(), node.id);
