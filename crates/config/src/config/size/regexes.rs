@@ -20,7 +20,7 @@ pub(super) fn check(root: &Section<'_>) -> Result<(), Reported> {
     let mut seen = FxHashSet::default();
     let mut total = 0;
     let mut values: Vec<_> =
-        ["service", "pool", "cluster"].into_iter().filter_map(|key| root.get(key)).collect();
+        ["service", "pool", "cluster", "vip"].into_iter().filter_map(|key| root.get(key)).collect();
     while let Some(value) = values.pop() {
         match value.get_ref() {
             // Push in reverse, so that `pop` visits an array's elements in file order.
