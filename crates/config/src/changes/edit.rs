@@ -8,6 +8,7 @@ mod tie_break;
 mod tokens;
 
 use std::fmt;
+use std::net::IpAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use failover::Role;
@@ -84,8 +85,8 @@ pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Result<Vec<u8>, Ed
     expected::verify(text::encode_like(bytes, &edited), &expected::with_text(bytes, &cluster))
 }
 
-/// Gives a file these nodes, with their ids and keys. A node that the file has keeps its place, links and role. The preferences of VIPs
-/// for other nodes are removed.
+/// Gives a file these nodes. A node that the file has keeps its place and its comments. The preferences of VIPs for other nodes are
+/// removed.
 pub fn with_nodes(bytes: &[u8], nodes: &[Node]) -> Result<Vec<u8>, EditError> {
     let edited = edit_nodes(&text::decode(bytes), nodes).ok_or(EditError::NoNodes)?;
     expected::verify(text::encode_like(bytes, &edited), &expected::with_nodes(bytes, nodes))
@@ -108,7 +109,7 @@ fn edit_nodes(text: &str, nodes: &[Node]) -> Option<String> {
     for table in tables {
         let name = table.get_ref().get("name")?.get_ref().as_str()?;
         if let Some(node) = find(nodes, name) {
-            set_identity(&mut tokens, table, node);
+            set_values(&mut tokens, table, node);
             new_nodes.retain(|other| other.name != node.name);
             kept_tables.push(table);
         } else {
@@ -140,9 +141,14 @@ fn remove_preferences(tokens: &mut Tokens<'_>, vip: &Value<'_>, nodes: &[Node]) 
     }
 }
 
-fn set_identity(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
+fn set_values(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
     let mut missing = Vec::new();
-    for pair in identity(node) {
+    match table.get_ref().get("links") {
+        Some(list) => set_links(tokens, list, node),
+        None => missing.push(links(node)),
+    }
+    let listed_role = table.get_ref().get("role").and_then(|role| role.get_ref().as_str());
+    for pair in changed_role(listed_role, node).into_iter().chain(identity(node)) {
         match table.get_ref().get(pair.key) {
             Some(value) => tokens.replace(value, &pair.value.to_string()),
             None => missing.push(pair),
@@ -152,6 +158,32 @@ fn set_identity(tokens: &mut Tokens<'_>, table: &Value<'_>, node: &Node) {
     for pair in missing {
         tokens.add_pair(table, &pair.to_string());
     }
+}
+
+/// An address that stays keeps its spelling.
+fn set_links(tokens: &mut Tokens<'_>, list: &Value<'_>, node: &Node) {
+    let Some(elements) = list.get_ref().as_array() else {
+        tokens.replace(list, &links(node).value.to_string());
+        return;
+    };
+    let quoted = |link: &IpAddr| format!("\"{link}\"");
+    for (element, link) in elements.iter().zip(&node.links) {
+        if !element.get_ref().as_str().is_some_and(|text| text.parse() == Ok(*link)) {
+            tokens.replace(element, &quoted(link));
+        }
+    }
+    let added: Vec<_> = node.links.iter().skip(elements.len()).map(quoted).collect();
+    tokens.replace_tail(list, node.links.len(), &added);
+}
+
+fn links(node: &Node) -> Pair {
+    Pair { key: "links", value: node.links.iter().map(ToString::to_string).collect() }
+}
+
+/// `None` if the role that the file has `listed`, or else the default, is right.
+fn changed_role(listed: Option<&str>, node: &Node) -> Option<Pair> {
+    let is_right = listed.unwrap_or(Role::Director.name()) == node.role.name();
+    if is_right { None } else { Some(Pair { key: "role", value: node.role.name().into() }) }
 }
 
 fn find<'a>(nodes: &'a [Node], name: &str) -> Option<&'a Node> {
@@ -168,13 +200,8 @@ fn identity(node: &Node) -> Vec<Pair> {
 
 /// Each `key = value` of a new node.
 fn pairs(node: &Node) -> Vec<String> {
-    let mut pairs = vec![
-        Pair { key: "name", value: node.name.as_str().into() },
-        Pair { key: "links", value: node.links.iter().map(ToString::to_string).collect() },
-    ];
-    if node.role == Role::Witness {
-        pairs.push(Pair { key: "role", value: node.role.name().into() });
-    }
+    let mut pairs = vec![Pair { key: "name", value: node.name.as_str().into() }, links(node)];
+    pairs.extend(changed_role(None, node));
     pairs.extend(identity(node));
     pairs.iter().map(ToString::to_string).collect()
 }

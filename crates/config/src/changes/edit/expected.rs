@@ -2,7 +2,7 @@
 
 use toml::de::DeTable;
 
-use super::{EditError, find, identity, pairs};
+use super::{EditError, changed_role, find, identity, pairs};
 use crate::changes::value::Value;
 use crate::tables::node::Node;
 use crate::text;
@@ -57,7 +57,11 @@ fn set_nodes(tables: &mut Vec<Value>, nodes: &[Node]) {
         let Some(Value::Text(name)) = table.get("name") else { continue };
         let Some(node) = find(nodes, name) else { continue };
         new_nodes.retain(|other| other.name != node.name);
-        for pair in identity(node) {
+        let listed_role =
+            if let Some(Value::Text(role)) = table.get("role") { Some(role.as_str()) } else { None };
+        let role = changed_role(listed_role, node);
+        set_links(&mut table, node);
+        for pair in role.into_iter().chain(identity(node)) {
             merge(&mut table, &pair.to_string());
         }
         tables.push(table);
@@ -65,6 +69,16 @@ fn set_nodes(tables: &mut Vec<Value>, nodes: &[Node]) {
     for node in new_nodes {
         tables.push(Value::parse(pairs(node).join("\n").as_bytes()));
     }
+}
+
+fn set_links(table: &mut Value, node: &Node) {
+    let listed = if let Some(Value::List(links)) = table.get("links") { links.as_slice() } else { &[] };
+    let spellings = node.links.iter().enumerate().map(|(index, link)| match listed.get(index) {
+        Some(Value::Text(text)) if text.parse() == Ok(*link) => text.clone(),
+        _ => link.to_string(),
+    });
+    let links: toml_edit::Value = spellings.collect();
+    merge(table, &format!("links = {links}"));
 }
 
 /// Keeps only the preferences of a VIP for `nodes`.

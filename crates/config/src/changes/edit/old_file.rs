@@ -4,8 +4,7 @@ use toml::de::DeTable;
 use toml_edit::{DocumentMut, Item};
 
 use super::tokens::{Tokens, usual_newline};
-use super::{EditError, expected, find, nodes, with_nodes};
-use crate::reading::section::one_or_many;
+use super::{EditError, expected, nodes, with_nodes};
 use crate::tables::node::Node;
 use crate::text;
 
@@ -34,38 +33,29 @@ fn cluster_table(bytes: &[u8]) -> Option<String> {
     Some(alone.to_string())
 }
 
-/// Like [`with_nodes`], but also sets the links and the roles, and accepts a `[cluster]` without `nodes`. A text with errors stays as it
-/// is, so that loading that text reports their places.
+/// Like [`with_nodes`], but accepts a `[cluster]` without `nodes`. A text with errors stays as it is, so that loading that text reports
+/// their places.
 pub fn with_members(bytes: &[u8], members: &[Node]) -> Result<Vec<u8>, EditError> {
-    match without_moved_nodes(bytes, members) {
-        Some(prepared) => with_nodes(&text::encode_like(bytes, &prepared), members),
+    if nodes(bytes).is_some() {
+        return with_nodes(bytes, members);
+    }
+    match with_empty_list(bytes) {
+        Some(prepared) => with_nodes(&prepared, members),
         None => Ok(bytes.to_vec()),
     }
 }
 
-/// Erases the name of each node with outdated links or an outdated role. [`with_nodes`] then writes that node anew, and keeps its `prefer`.
-fn without_moved_nodes(bytes: &[u8], members: &[Node]) -> Option<String> {
+/// Adds `nodes = []` to a `[cluster]` without that key. `None` for any other text.
+fn with_empty_list(bytes: &[u8]) -> Option<Vec<u8>> {
     let original = text::decode(bytes);
     let file = DeTable::parse(&original).ok()?.into_inner();
     let cluster = file.get("cluster")?.get_ref();
-    let mut tokens = Tokens::new(&original);
-    let Some(tables) = cluster.get("nodes") else {
-        tokens.add_line_below(cluster.get("name")?, "nodes = []");
-        return Some(tokens.into_text());
-    };
-
-    let listed = nodes(bytes)?;
-    for table in one_or_many(tables) {
-        let name_value = table.get_ref().get("name")?;
-        let name = name_value.get_ref().as_str()?;
-        if let Some(old) = find(&listed, name)
-            && let Some(member) = find(members, name)
-            && (old.links != member.links || old.role != member.role)
-        {
-            tokens.replace(name_value, "\"\"");
-        }
+    if cluster.get("nodes").is_some() {
+        return None;
     }
-    Some(tokens.into_text())
+    let mut tokens = Tokens::new(&original);
+    tokens.add_line_below(cluster.get("name")?, "nodes = []");
+    Some(text::encode_like(bytes, &tokens.into_text()))
 }
 
 #[cfg(test)]

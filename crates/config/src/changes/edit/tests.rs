@@ -48,6 +48,21 @@ fn nodes_change_in_each_notation_and_comments_stay() {
 }
 
 #[test]
+fn links_and_roles_change_in_place() {
+    let file = "[[cluster.nodes]] # a\nname = 'lb1'\nid = 1\nlinks = [\n '2001:DB8::1', # b\n]\n";
+    let edit = |text: &str, links: &[&str], role| {
+        let links = links.iter().map(|link| link.parse().unwrap()).collect();
+        let edited = with_members(text.as_bytes(), &[Node { links, role, key: None, ..node(1) }]);
+        String::from_utf8(edited.unwrap()).unwrap()
+    };
+    let added = edit(file, &["2001:db8::1", "192.0.2.1"], Role::Director);
+    assert_eq!(added, file.replace(", # b", ", \"192.0.2.1\", # b"));
+    assert_eq!(edit(&added, &["2001:db8::1", "192.0.2.7"], Role::Director), added.replace("2.1", "2.7"));
+    assert_eq!(edit(&added, &["2001:db8::1"], Role::Director), file);
+    assert_eq!(edit(file, &["2001:db8::1"], Role::Witness), format!("{file}role = \"witness\"\n"));
+}
+
+#[test]
 fn a_single_director_becomes_a_cluster_once() {
     let file = with_cluster(VIP.trim_end().as_bytes(), "web", &node(1)).unwrap();
     assert_valid(&file, &[node(1)]);
@@ -88,8 +103,8 @@ fn edited(file: &str, numbers: &[u8]) -> String {
 #[test]
 fn only_the_comments_of_a_removed_node_leave() {
     let files = [
-        "[[cluster.nodes]] # a\nname = 'lb1'\n# b\nid  = 1 # c\n# d\n\n<# e\n[[cluster.nodes]]\nname = 'lb2' # f\n># g\n",
-        "cluster.nodes = [ # a\n\t# b\n\n<\t# c\n\t{name='lb2'}, # d\n>\t{name='lb1', # e\n id=1}, # f\n\t# g\n] # h",
+        "[[cluster.nodes]] # a\nname = 'lb1'\nlinks = ['192.0.2.1']\n# b\nid  = 1 # c\n# d\n\n<# e\n[[cluster.nodes]]\nname = 'lb2' # f\n># g\n",
+        "cluster.nodes = [ # a\n\t# b\n\n<\t# c\n\t{name='lb2'}, # d\n>\t{name='lb1', # e\n links=['192.0.2.1'], id=1}, # f\n\t# g\n] # h",
     ];
     for file in files {
         let (before, rest) = file.split_once('<').unwrap();

@@ -56,6 +56,20 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    /// Keeps at most `count` elements of an array, and appends the `new` elements in the line of the last kept element.
+    pub(super) fn replace_tail(&mut self, array: &Value<'_>, count: usize, new: &[String]) {
+        let Some(elements) = array.get_ref().as_array() else { return };
+        let last_kept = elements.iter().take(count).next_back();
+        let end = last_kept.map_or_else(|| self.first(array), |element| self.last(element));
+        if let Some(last) = elements.last() {
+            self.clear(end + 1..self.last(last) + 1);
+        }
+        if last_kept.is_some() && !new.is_empty() {
+            self.append(end, ", ");
+        }
+        self.append(end, &new.join(", "));
+    }
+
     /// Adds `key = value` at the end of a table that is not empty.
     pub(super) fn add_pair(&mut self, table: &Value<'_>, pair: &str) {
         let last = self.last_within(table);
