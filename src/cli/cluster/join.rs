@@ -1,8 +1,7 @@
 //! `lvsd cluster join`.
 //!
-//! Until the cluster adds this machine, the command stores only the node key, by which the cluster recognises a repetition. It writes
-//! `lvsd.toml` last, so a machine with that file lacks nothing but its start. The successor of a retired node first sets aside
-//! what its machine has of that node.
+//! Before the cluster adds this machine, the command sets aside the state of an earlier membership, and stores the node key, by which the
+//! cluster recognises a repetition. It writes `lvsd.toml` last, so a machine with that file lacks nothing but its start.
 
 mod checks;
 mod files;
@@ -174,19 +173,19 @@ fn enter(
         .parse(&draft)
         .and_then(|(config, cluster)| checks::fitness(machine, config, &cluster, &applicant.links))
         .and_then(|()| pair::check(applicant, &draft));
-    fitness.map_err(|error| {
-        anyhow!("{error:#}\nThe cluster is unchanged. Correct this, and repeat the command.")
-    })?;
+    fitness.map_err(|error| unchanged(&error))?;
 
+    // Once the cluster lists this machine, a repetition would take a copied state for the machine's own. A member that has lost only its
+    // file must keep its votes.
+    if past != Past::LostFile {
+        machine
+            .states()
+            .try_for_each(StateDirectory::set_cluster_aside)
+            .map_err(|error| unchanged(&error))?;
+    }
     let (keys, text) = block_on(joiner.enter(applicant))?;
     let install = || {
         let (_, cluster) = machine.parse(&text)?;
-        // A member that has lost only its file must keep its votes.
-        if past != Past::LostFile {
-            for state in machine.states() {
-                state.set_cluster_aside()?;
-            }
-        }
         machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
         machine.state.access(|directory| record_joined_file(directory, &text))?;
         files::write_keys(&cluster.keys, keys.to_text().as_bytes(), machine.state.owner)?;
@@ -196,6 +195,10 @@ fn enter(
         Ok(cluster)
     };
     install().map_err(|error| unfinished(&machine.name, &error))
+}
+
+fn unchanged(error: &anyhow::Error) -> anyhow::Error {
+    anyhow!("{error:#}\nThe cluster is unchanged. Correct this, and repeat the command.")
 }
 
 fn unfinished(name: &str, error: &anyhow::Error) -> anyhow::Error {

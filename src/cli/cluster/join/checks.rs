@@ -65,8 +65,10 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
         Some(_) if lists_token_issuer => Ok(Past::Nothing),
         // The machine is reinstalled, or is a copy without the node key. The director refuses a name that is in use.
         None if lists_token_issuer && welcome.member.is_none() => Ok(Past::Nothing),
-        // The join of a successor has ended before it could replace the file of its predecessor.
-        None if is_own_file && welcome.member.is_some() && !machine.state.has_cluster() => Ok(Past::Nothing),
+        // The join of a successor or of a copy has ended before it could replace the file.
+        None if is_of_cluster && welcome.member.is_some() && !machine.state.has_cluster() => {
+            Ok(Past::Nothing)
+        }
         _ => bail!(
             "{file} exists, and a join would replace it; if this machine no longer needs it, run `lvsd release`, move the file away, and \
              repeat this command"
@@ -117,7 +119,8 @@ pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<
     ensure!(
         given.is_empty()
             || nodes.iter().any(|node| node.name.as_str() == machine.name && node.links == given),
-        "{0} is a member with other links; to change them, run `lvsd cluster replace {1}` on another director first",
+        "{0} is a member with other links; to change them, run `lvsd cluster replace {1}` on another director first. With several \
+         links, `lvsd cluster change-address OLD=NEW` needs no join",
         machine.name,
         operand(&machine.name)
     );

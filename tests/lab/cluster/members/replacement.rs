@@ -11,6 +11,7 @@ use lvsd::config::{Node, edit};
 use nix::sys::signal::Signal;
 
 use super::advice::{command_for, lose_state, pair_with_witness, printed_join, quoted, shell, until_healthy};
+use super::joining::machines;
 
 const LOST_KEY: &str = "has lost the node key";
 const PREFERENCE: &str = "prefer = { lb1 = 200, lb2 = 100 }";
@@ -108,6 +109,33 @@ fn a_witness_gets_another_address_and_a_clone_replaces_a_running_director() {
     clone.start();
     assert_eq!(first.lvsd.wait().code(), Some(78));
     until_healthy(&network, [&clone, &second, &witness]);
+}
+
+#[test]
+fn the_cluster_lists_a_clone_only_without_the_copied_state() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, clone, _] = machines(&network);
+    let path = |name: &str| clone.node.directory().join(name);
+    let token = first.lvsd.token("");
+    for name in ["lvsd.toml", "authkeys", "vote.json", "cib-accepted.toml"] {
+        fs::copy(first.node.directory().join(name), path(name)).unwrap();
+    }
+
+    // The vote cannot be set aside while each name for its backup is taken, or too long.
+    let mut backup = "vote.json.old".to_owned();
+    while fs::write(path(&backup), "").is_ok() {
+        backup.push_str(".old");
+    }
+    assert!(clone.try_join(1, &token).contains("cannot rename"));
+    assert!(!first.lvsd.file().contains("lb2"));
+    fs::remove_file(path("vote.json.old")).unwrap();
+
+    fs::create_dir(path("node-pins.json.new")).unwrap();
+    assert!(clone.try_join(1, &token).contains("The cluster lists lb2 now"));
+    fs::remove_dir(path("node-pins.json.new")).unwrap();
+    clone.try_join(0, &token);
+    assert_eq!(clone.lvsd.file(), first.lvsd.file());
+    assert!(!path("vote.json").exists() && !path("cib-accepted.toml").exists());
 }
 
 #[test]
