@@ -24,6 +24,7 @@ mod doctor;
 mod forms;
 mod founding;
 mod host;
+mod links;
 mod log;
 mod membership;
 mod openapi;
@@ -75,6 +76,7 @@ pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use founding::{FoundingReply, InitQuery, RecoverQuery};
+pub use links::{AddressesQuery, RemoveLinkQuery};
 pub use log::LogLevelQuery;
 pub use membership::{ReplaceNodeQuery, TokenQuery, TokenReply};
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
@@ -251,6 +253,7 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .with_state(Control { director, xml });
     let changes = rollout::router().merge(allow_apply::router()).with_state(rollout.clone());
     let changes = changes.merge(membership::router(rollout.clone())).merge(founding::router());
+    let changes = changes.merge(links::router(rollout.clone()));
     let reloads = reload::router().with_state(rollout);
     reloads.merge(commands).merge(actions).merge(changes).merge(read_only(status, LOCAL))
 }

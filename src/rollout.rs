@@ -11,6 +11,8 @@
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
 //! | `confirm`, `rollback` | `lvsd confirm`; `lvsd rollback` and `lvsd history` |
 //! | `rotation`, `restart` | a new key for the heartbeats; files that only a restart can load |
+//! | `link_test` | asks all nodes whether they can use new addresses, and on which links they hear each other |
+//! | `standalone` | a director whose file has lost `[cluster]` |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
 //! | `context`, `state` | what the tasks share: their surroundings, and what this node knows about versions |
@@ -28,6 +30,7 @@ mod context;
 mod document;
 mod follow;
 mod history;
+pub(crate) mod link_test;
 mod message;
 mod outcome;
 mod peers;
@@ -35,6 +38,7 @@ mod reload;
 mod restart;
 mod rollback;
 pub(crate) mod rotation;
+mod standalone;
 mod state;
 mod storage;
 #[cfg(test)]

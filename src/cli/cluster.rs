@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::apply::print_reply;
 use super::client::converse;
 use super::output::Format;
-use crate::api::{RemoveQuery, ReplaceNodeQuery};
+use crate::api::{AddressesQuery, RemoveLinkQuery, RemoveQuery, ReplaceNodeQuery};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -46,7 +46,7 @@ pub(super) enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Replace a dead or reinstalled node under its name, or give a node other addresses.
+    /// Replace a dead or reinstalled node under its name.
     ///
     /// Run this on another director. The node loses its VIPs and its vote. The printed command lets its successor join, with the same
     /// name, role and preferences, but with a new id and key.
@@ -57,6 +57,28 @@ pub(super) enum Command {
         /// Also replace a working node if only two voters remain until its successor joins.
         #[arg(long)]
         force: bool,
+    },
+    /// Give all nodes a further link for heartbeats, while they serve.
+    ///
+    /// Each machine must have its address already. The command succeeds once all nodes hear each other on the new link.
+    AddLink {
+        /// The address of each node in the new network.
+        #[arg(value_name = "NODE=ADDRESS", required = true)]
+        addresses: Vec<String>,
+    },
+    /// Remove the last link of all nodes, while they serve.
+    RemoveLink {
+        /// The number of that link. The first link has the number 1.
+        #[arg(value_name = "NUMBER")]
+        link: usize,
+    },
+    /// Give running nodes other addresses for heartbeats.
+    ///
+    /// The machines must have the new addresses already, and another link must work. With a single link, use `lvsd cluster replace`.
+    ChangeAddress {
+        /// An address in the links of a node, and the address that replaces it.
+        #[arg(value_name = "OLD=NEW", required = true)]
+        addresses: Vec<String>,
     },
     /// Turn a cluster from copied files into a joined one, while it serves.
     ///
@@ -91,6 +113,18 @@ pub(super) fn cluster(
         Command::Replace { name, force } => {
             token::replace(socket, &ReplaceNodeQuery { node: name, force }, format)
         }
+        Command::AddLink { addresses } => {
+            post(socket, "/v1/cluster/add-link", &AddressesQuery { addresses: addresses.join(",") }, format)
+        }
+        Command::RemoveLink { link } => {
+            post(socket, "/v1/cluster/remove-link", &RemoveLinkQuery { link }, format)
+        }
+        Command::ChangeAddress { addresses } => post(
+            socket,
+            "/v1/cluster/change-address",
+            &AddressesQuery { addresses: addresses.join(",") },
+            format,
+        ),
         Command::Convert => post(socket, "/v1/cluster/convert", &(), format),
         Command::RotateKey => post(socket, "/v1/cluster/rotate-key", &(), format),
     }

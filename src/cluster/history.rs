@@ -1,6 +1,7 @@
 //! Records when parts of the cluster last changed, and which addresses other hosts have claimed.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 use failover::core::{Notice, View};
@@ -84,9 +85,13 @@ impl History {
     /// Starts the history of a new member, whose slot may have belonged to a former member.
     pub(crate) fn on_joined(&mut self, node: NodeId, link_count: usize, now: Timestamp) {
         self.previous_owners.retain(|_, owner| *owner != node);
-        let links = (0..).take(link_count).map(|link| Subject::Link(node, LinkId(link)));
-        for subject in links.chain([Subject::Node(node)]) {
-            self.changes.insert(subject, Changes { count: 0, last: now });
+        self.changes.insert(Subject::Node(node), Changes { count: 0, last: now });
+        self.on_links_added(node, 0..link_count, now);
+    }
+
+    pub(crate) fn on_links_added(&mut self, node: NodeId, indices: Range<usize>, now: Timestamp) {
+        for link in indices.filter_map(|index| u8::try_from(index).ok()) {
+            self.changes.insert(Subject::Link(node, LinkId(link)), Changes { count: 0, last: now });
         }
     }
 

@@ -71,16 +71,25 @@ struct CountingSocket {
 impl Links {
     /// Opens the heartbeat sockets. `own` has this node's address on each link, and `peers` those of the other nodes.
     pub(super) fn open(now: BootTime, port: u16, own: &[IpAddr], peers: &[(NodeId, Vec<IpAddr>)]) -> Self {
-        let links = own.iter().map(|own| Link { own: *own, other_senders: None, peers: Vec::new() });
         let mut links = Self {
-            all: links.collect(),
+            all: Vec::new(),
             port,
             next_maintenance: now,
             dropped: Dropped::default(),
             batch: Batch::new(),
         };
+        links.set_own(own);
         links.set_peers(now, peers);
         links
+    }
+
+    /// Replaces this node's addresses. A link whose address stays keeps its sockets, and [`set_peers`](Self::set_peers) opens the others.
+    pub(super) fn set_own(&mut self, addresses: &[IpAddr]) {
+        let mut former_links = std::mem::take(&mut self.all).into_iter();
+        for &own in addresses {
+            let kept = former_links.next().filter(|link| link.own == own);
+            self.all.push(kept.unwrap_or_else(|| Link { own, other_senders: None, peers: Vec::new() }));
+        }
     }
 
     /// Replaces the peers. The remaining peers keep their sockets, with the datagrams that wait there.

@@ -80,9 +80,10 @@ pub struct Vip {
 }
 
 impl Peer {
-    /// Whether a stream to this peer also reaches `other`. Only encrypted calls depend on the key.
+    /// Whether a stream to this peer also reaches `other`. Only encrypted calls depend on the key. A stream ends by itself when
+    /// its address is no link any more.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        self.member == other.member && self.links == other.links
+        self.member == other.member
     }
 }
 
@@ -91,11 +92,22 @@ impl Settings {
         self.nodes.iter().map(|(node, _)| node).find(|node| node.id == id)
     }
 
+    /// The present entry of a peer, whose links can have changed.
+    pub(super) fn current<'a>(&'a self, peer: &'a Peer) -> &'a Peer {
+        self.peers.iter().find(|other| other.is_same(peer)).unwrap_or(peer)
+    }
+
+    /// Whether a node answers the greeting of a stream on the link with this index.
+    pub(crate) async fn connects(&self, node: &Peer, link: usize) -> bool {
+        let Some((local, remote)) = self.own.iter().zip(&node.links).nth(link) else { return false };
+        stream::connect_on(self, node.id, *local, *remote).await.is_ok()
+    }
+
     fn node_named(&self, name: &str) -> Option<&(Peer, Role)> {
         self.nodes.iter().find(|(node, _)| node.name.eq_ignore_ascii_case(name))
     }
 
-    fn other_nodes(&self) -> impl Iterator<Item = &Peer> {
+    pub(crate) fn other_nodes(&self) -> impl Iterator<Item = &Peer> {
         self.nodes.iter().map(|(node, _)| node).filter(|node| node.id != self.me)
     }
 
@@ -112,7 +124,7 @@ pub(super) enum PeerError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Stream(#[from] failover::stream::StreamError),
-    #[error("a key was removed")]
+    #[error("a key or an address was removed")]
     Revoked,
     #[error("it sent a malformed message")]
     Malformed,

@@ -17,7 +17,7 @@ use super::ping_host;
 use super::token::{Bearer, Refusal, Token, Tokens};
 use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
 use crate::kernel::random;
-use crate::rollout::Rollout;
+use crate::rollout::{Rollout, link_test};
 use crate::support::events::{Cause, Kind};
 use crate::support::threads::lock;
 
@@ -61,7 +61,7 @@ impl Admission {
         self.until_ready().await?;
         let (calls, trust) = self.cluster()?;
         let settings = calls.settings()?;
-        let link = settings.own.first().context("this node has no link")?;
+        let link = present_link(&settings.own).await?;
         let token = Token { secret: random().context("read random numbers")?, director: trust.own_hash() };
         lock(&self.tokens).issue(&token.secret, role, BootTime::now());
         self.started.call_once(|| {
@@ -70,7 +70,7 @@ impl Admission {
             tokio::spawn(Arc::clone(self).serve(calls.strangers(Purpose::Join, admits)));
         });
         self.record(Kind::OperatorCommand, format!("issued a token for a {}", role.name()));
-        Ok((token, SocketAddr::new(*link, settings.port)))
+        Ok((token, SocketAddr::new(link, settings.port)))
     }
 
     async fn serve(self: Arc<Self>, mut strangers: Strangers) {
@@ -210,4 +210,16 @@ impl Admission {
         let cause = if kind == Kind::Warned { "cluster" } else { Cause::Operator.into() };
         self.rollout.events().record(kind, "token", what, cause);
     }
+}
+
+/// The first link whose address this machine has. A director that was restored elsewhere can have none.
+async fn present_link(links: &[IpAddr]) -> anyhow::Result<IpAddr> {
+    let first = links.first().context("this node has no link")?;
+    let present = link_test::machine_addresses().await?;
+    links.iter().copied().find(|link| link.is_loopback() || present.contains(link)).with_context(|| {
+        format!(
+            "this machine lacks the address {first} of its link, so no node could join; add that address, or run \
+             `lvsd cluster change-address {first}=ADDRESS`"
+        )
+    })
 }

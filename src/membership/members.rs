@@ -2,6 +2,7 @@
 
 mod add;
 mod convert;
+mod links;
 mod remove;
 mod replace;
 pub mod tie_break;
@@ -18,6 +19,7 @@ use crate::rollout::{MemberChange, Options, Peers, Rollout, RolloutContext, appl
 
 pub use add::{NewMember, add, try_adding};
 pub use convert::{conversion_notice, convert};
+pub use links::{LinkChange, change_links};
 pub use remove::remove;
 pub use replace::{Vacancy, retire_for_successor, vacancy};
 

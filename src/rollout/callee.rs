@@ -66,6 +66,7 @@ async fn answer(context: &RolloutContext, caller: &str, request: &[u8]) -> anyho
         }
         Message::Rotate(step) => success(super::rotation::take_step(context, step).await?, &[]),
         Message::AwaitCopies => success(super::rotation::await_copies(context).await?, &[]),
+        Message::TestLinks(links) => success(super::link_test::run(context, &links).await?, &[]),
         Message::History => success(context.disk.run(Storage::history).await?, &[]),
     })
 }

@@ -1,6 +1,7 @@
 //! The encrypted calls between nodes. A request and its answer are each one line of JSON, followed by the bytes of a file, if any.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use anyhow::Context as _;
 use failover::keys::{Rotation, RotationStep};
@@ -36,6 +37,16 @@ pub(super) enum Message {
     Rotate(Option<(Rotation, RotationStep)>),
     /// Waits until the node has copied the connections of its peers on streams with the new key. The answer is an optional [`Unfinished`].
     AwaitCopies,
+    /// The answer lists what does not work on the active links.
+    TestLinks(LinkTest),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct LinkTest {
+    /// The links that each node has or is to get, by its name.
+    pub(super) addresses: BTreeMap<String, Vec<IpAddr>>,
+    /// The indices of the links on which heartbeats and streams are tested. The node must use their `addresses` already.
+    pub(super) active: Vec<usize>,
 }
 
 /// The lowest [format level](failover::wire) at which nodes answer with [`Unfinished`].

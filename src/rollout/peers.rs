@@ -129,7 +129,7 @@ impl Peers {
         let timeout = Duration::from_secs(match message {
             Message::Exchange(_) => 2,
             // Reading the file can take 30 s, and the trial 60 s plus the longest timeout of a check.
-            Message::Try { .. } | Message::Rotate(_) | Message::AwaitCopies => 180,
+            Message::Try { .. } | Message::Rotate(_) | Message::AwaitCopies | Message::TestLinks(_) => 180,
             Message::Store | Message::Fetch(_) | Message::History => 25,
         });
         let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), timeout).await;

@@ -56,7 +56,7 @@ pub(crate) async fn rotate(context: &RolloutContext) -> anyhow::Result<String> {
 
 /// The last step ends the streams of the former key. Until their successors are complete, a director that stops loses connections.
 /// Returns a warning for each director whose copy is not complete.
-async fn await_all_copies(context: &RolloutContext) -> Vec<String> {
+pub(crate) async fn await_all_copies(context: &RolloutContext) -> Vec<String> {
     let calls = context.others().into_iter().filter(|other| other.is_director).map(|peer| async move {
         let call = || async {
             let answer = context.call::<Option<Unfinished>>(&peer, &Message::AwaitCopies, &[]).await;

@@ -67,7 +67,7 @@ pub use tables::cluster::{Cluster, DEFAULT_PORT, Ping, TieBreak};
 pub use tables::director_monitor::{VipMonitor, describe_monitor};
 pub use tables::host::Host;
 pub use tables::nat::{IpProtocol, Snat, Traffic, port_text};
-pub use tables::node::Node;
+pub use tables::node::{MAX_LINKS, Node};
 pub use tables::service::discovered::{Discovered, ListLine, Preference, Server, Source};
 pub use tables::service::policy::Dependency;
 pub use tables::service::ports::{MAX_UNMARKED_PORTS, Marks, PortGroup, Ports};

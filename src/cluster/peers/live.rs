@@ -3,12 +3,14 @@
 //! A new stream needs a copy of all connections, and a VIP that moves during the copy gets no handover. A join or a removal must therefore
 //! not restart the streams of other directors.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use failover::keys::KeyRing;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::stream::Reader;
 use super::{Peer, Settings};
 
 /// The current settings of the streams. Clones share the settings, and only clones are equal.
@@ -32,15 +34,27 @@ impl LiveSettings {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Whether `new` differs at most in its nodes and keys.
+    /// Whether `new` differs at most in its nodes, its keys and further links.
     pub(in crate::cluster) fn accepts(&self, new: &Settings) -> bool {
         let current = self.get();
-        let Settings { keys, peers, nodes, .. } = (*current).clone();
-        *current == Settings { keys, peers, nodes, ..new.clone() }
+        let Settings { keys, own, peers, nodes, .. } = (*current).clone();
+        new.own.starts_with(&own) && *current == Settings { keys, own, peers, nodes, ..new.clone() }
     }
 
     pub(in crate::cluster) fn set(&self, new: Settings) {
         self.0.send_replace(Arc::new(new));
+    }
+
+    /// Waits until the link with this index exists, and returns this node's address there.
+    pub(in crate::cluster) async fn own_address(&self, link: usize) -> IpAddr {
+        let mut changes = self.0.subscribe();
+        loop {
+            if let Some(address) = self.get().own.get(link) {
+                return *address;
+            }
+            // The channel cannot close, since `self` is a sender.
+            let _ = changes.changed().await;
+        }
     }
 
     /// Waits until a node is no longer a member.
@@ -53,6 +67,22 @@ impl LiveSettings {
     pub(in crate::cluster) async fn until_revoked(&self, used: KeyRing) {
         let mut changes = self.0.subscribe();
         let _ = changes.wait_for(|settings| !settings.keys.includes(&used)).await;
+    }
+
+    /// Waits until a stream has a revoked key, or a remote address that is no link any more. A peer cannot close a stream from an address
+    /// that its machine has lost.
+    pub(in crate::cluster) fn until_outdated(&self, reader: &Reader) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.0.subscribe();
+        let used = reader.keys.clone();
+        let remote = reader.peer_address().ok();
+        let is_outdated = move |settings: &Arc<Settings>| {
+            let is_link =
+                remote.is_none_or(|remote| settings.peers.iter().any(|peer| peer.links.contains(&remote)));
+            !is_link || !settings.keys.includes(&used)
+        };
+        async move {
+            let _ = changes.wait_for(is_outdated).await;
+        }
     }
 
     /// Runs a task for each other director while it is a member, and calls `forget` after its removal. Ends when a task ends.

@@ -162,16 +162,17 @@ impl Summaries {
             let settings = live.get();
             let next_attempt = Instant::now() + INTERVAL;
             let session = async {
-                let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
+                let peer = settings.current(&peer);
+                let (reader, mut writer) = stream::connect(first_link, &settings, peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
                 writer.send(&Message::SubscribeReports).await?;
                 let address = reader.peer_address()?;
-                let keys = reader.keys.clone();
+                let outdated = live.until_outdated(&reader);
                 first_link = peer.links.iter().position(|link| *link == address).unwrap_or_default();
                 tokio::select! {
                     result = self.read(peer.id, reader) => result,
                     error = self.link_failure(peer.id, first_link) => Err(error),
-                    () = live.until_revoked(keys) => Err(PeerError::Revoked),
+                    () = outdated => Err(PeerError::Revoked),
                 }
             };
             let Err(error) = session.await;

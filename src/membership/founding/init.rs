@@ -58,7 +58,11 @@ pub(super) fn draft(
             present.iter().any(|address| address.net.addr() == link),
             "{link} is not an address of this machine; name another one with --link"
         );
-        UdpSocket::bind((link, port)).and_then(|_| TcpListener::bind((link, port))).with_context(|| {
+        let mut bound = UdpSocket::bind((link, port)).map(drop);
+        if bound.is_ok() && !founder.rollout.listens_at((link, port).into()) {
+            bound = TcpListener::bind((link, port)).map(drop);
+        }
+        bound.with_context(|| {
             format!("the cluster needs port {port} of {link}; stop the program that has it, or name another address with --link")
         })?;
     }

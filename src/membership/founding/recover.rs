@@ -89,12 +89,13 @@ fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) 
         "{node} hears a majority of the voters, so the cluster needs no recovery; `lvsd cluster remove NODE` retires a dead node"
     );
 
+    let abstains = view.nodes.iter().any(|member| member.name == node && view.abstains(member));
     let may_decide = |other: &&NodeView| {
         // A tie-break and `ignore` give quorum without a majority.
         let shares_quorum = view.quorate && (other.is_voter || view.leader == Some(other.member.slot()));
         // A count of 0 means that this node lacks the list of voters, which the document of the other node may have.
-        let knows_voters =
-            view.voters == 0 && other.document.is_some_and(|document| document.id != DocumentId::default());
+        let knows_voters = (view.voters == 0 || abstains)
+            && other.document.is_some_and(|document| document.id != DocumentId::default());
         has_majority || shares_quorum || knows_voters
     };
     ensure!(

@@ -310,7 +310,7 @@ fn check_remaining_nodes(view: &View, leaver: &config::Node) -> anyhow::Result<(
         return Ok(());
     }
     let absent: Vec<_> = others()
-        .filter(|node| node.is_voter && !node.state.is_heard())
+        .filter(|node| node.is_voter && (!node.state.is_heard() || view.abstains(node)))
         .map(|node| node.name.as_str())
         .chain(unlisted_voters(view).map(|(_, name)| name.as_str()))
         .collect();

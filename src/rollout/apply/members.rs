@@ -11,7 +11,7 @@ use crate::config::{Difference, Node, edit};
 use crate::rollout::peers::Peers;
 use crate::rollout::text::{Text, nodes_of};
 
-const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
+const NODES_REMEDY: &str = "Only commands such as `lvsd cluster join`, `lvsd cluster remove` and `lvsd cluster add-link` change them";
 
 /// What the new file has to keep.
 struct Present {

@@ -162,6 +162,18 @@ fn deliver_alerts(release: &Release) {
     }
 }
 
+#[test]
+fn a_member_of_0_3_0_prevents_a_change_of_links() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
+    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.launch();
+    until_no_problems(&cluster);
+    cluster.allow_apply();
+    let refusal = cluster.directors[0].expect_exit(1, "cluster remove-link 2");
+    assert!(refusal.contains("reads its links only at its start"), "{refusal}");
+}
+
 /// Sets the limit that the unit has. Linux 5.10 counts maps as locked memory, and 0.2.0 does not raise the limit if it finds pinned maps.
 fn raise_memlock_limit() {
     setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY).unwrap();

@@ -24,7 +24,8 @@ const ROLES: [(&str, Role); 2] =
 
 /// The fewest nodes of a cluster without ids.
 const MIN_NODES: usize = 2;
-const MAX_LINKS: usize = 4;
+/// The most addresses for heartbeats of one node.
+pub const MAX_LINKS: usize = 4;
 
 const NODES_HELP: &str = "add nodes = [{ name = \"lb1\", links = [\"192.0.2.21\"] }, { name = \"lb2\", \
                           links = [\"192.0.2.22\"] }]";

@@ -61,7 +61,15 @@ impl Cluster {
 
     fn single_link(&self) -> Option<Diagnostic> {
         let what = "a single heartbeat link: when it fails, directors that live count as dead";
-        let help = "give each node a second link, through another network";
+        let help = if self.has_ids {
+            let operands: Vec<_> = self.nodes.iter().map(|node| format!("{}=ADDRESS", node.name)).collect();
+            format!(
+                "give each node an address in another network, and run `lvsd cluster add-link {}`",
+                operands.join(" ")
+            )
+        } else {
+            "give each node a second link, through another network".to_owned()
+        };
         let has_single_link = self.nodes.iter().all(|node| node.links.len() == 1);
         has_single_link.then(|| Diagnostic::warning(Place::File, what, help))
     }

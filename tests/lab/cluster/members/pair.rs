@@ -5,6 +5,7 @@ use harness::three_directors::ThreeDirectors;
 use harness::wait::until;
 use nix::sys::signal::Signal;
 
+use super::advice::{lose_state, printed_join, quoted, shell};
 use super::joining::{assert_refused, machines};
 
 /// The arguments of a join with the router as the ping host.
@@ -48,6 +49,37 @@ fn one_join_forms_a_pair_that_survives_its_founder() {
     until_voters(&[&first, &second], 2);
     first.lvsd.stop(Signal::SIGKILL);
     until("the survivor has the VIP", || second.has_vip());
+}
+
+#[test]
+fn a_pair_forms_again_after_a_running_and_after_a_dead_director_is_replaced() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, mut second, _] = machines(&network);
+    second.try_join(0, &pair_with(&first));
+    second.start();
+    until_voters(&[&first, &second], 2);
+
+    let output = first.lvsd.expect_exit(0, "cluster replace lb2");
+    assert!(output.contains("voters: lb1\n"), "{output}");
+    second.lvsd.stop(Signal::SIGTERM);
+    let joined = second.lvsd.expect_exit(0, &printed_join(&second, &output));
+    assert!(joined.contains("both take the VIPs"), "{joined}");
+    second.start();
+    until_voters(&[&first, &second], 2);
+    until("the successor is ready", || second.status().problems.is_empty());
+
+    lose_state(&mut first);
+    until("the successor wins the tie", || second.has_vip());
+    // A tie-break is no majority.
+    let refusal = second.lvsd.expect_exit(1, "cluster replace lb1");
+    let (_, advice) = refusal.split_once("lost for good").expect(&refusal);
+    shell(&second, &format!("{} --yes", quoted(advice)));
+    first.join(&second.lvsd, "");
+    until_voters(&[&first, &second], 2);
+    assert!(has_tie_break(&first) && has_tie_break(&second));
+    until("the pair has no problem", || {
+        first.status().problems.is_empty() && second.status().problems.is_empty()
+    });
 }
 
 #[test]
