@@ -45,7 +45,6 @@ use crate::support::threads;
 use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 use page::PageServer;
 use signals::Signals;
-use start::Choice;
 
 pub use end::{End, REJOIN_VARIABLE};
 
@@ -90,8 +89,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
-        // The addresses that this director had without a cluster must not get a lease beside their owner.
-        settings.adopt = *adopt && !matches!(choice, Choice::MissingCluster(_));
+        settings.adopt = *adopt && choice.allows_adoption();
         prepare_cluster(settings, &config, &store, &nat, &events, &watchdog)
     };
     let cluster = settings.map(prepare).transpose()?;
@@ -100,7 +98,8 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         sync::remove()?;
     }
 
-    let history = store.directory().join("history");
+    let directory = store.directory().to_owned();
+    let history = directory.join("history");
     let runtime = new_runtime()?;
     let (director, ending) = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
@@ -118,8 +117,7 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
         let report = cluster.as_ref().map(|handle| handle.report.clone());
         let founder = Founder::new(&node, store.directory(), rollout.clone(), report);
         let socket = socket.with_founder(Arc::clone(&founder));
-        let removal =
-            end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), store.directory().to_owned());
+        let removal = end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), directory.clone());
         if let Some(cluster) = &cluster {
             spawn_cluster_tasks(cluster);
         }
@@ -179,7 +177,11 @@ pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnc
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
-    join(director).map(|()| ending)
+    join(director)?;
+    if matches!(ending, End::Rejoin) {
+        choice.prepare_rejoin(&directory);
+    }
+    Ok(ending)
 }
 
 fn spawn_cluster_tasks(cluster: &cluster::Handle) {

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::env;
 use std::net::IpAddr;
+use std::path::Path;
 
 use anyhow::Context as _;
 use failover::rollout::Checksum;
 use tokio::runtime::Runtime;
 
 use super::end::REJOIN_VARIABLE;
-use crate::cluster;
 use crate::config::Config;
 use crate::director::Candidate;
-use crate::kernel::interface_names;
+use crate::kernel::address::Addresses;
 use crate::membership::founding::Intent;
-use crate::reconcile::state::Store;
+use crate::reconcile::state::{self, Found, Store};
 use crate::rollout::Rollout;
 use crate::rollout::admit::{Admitted, LastCluster, Site};
 use crate::rollout::text::checksum_of;
@@ -34,14 +34,28 @@ pub(super) enum Choice {
 }
 
 impl Choice {
-    /// Gives a file that is not active its event and its problem.
+    /// Tells the operator about a file that does not fit the state.
     pub(super) fn report(&self, rollout: &Rollout) {
         match self {
+            Self::Standalone { last, contested } if !contested.is_empty() => {
+                rollout.report_silent_cluster(last)
+            }
             Self::File | Self::Standalone { .. } => {}
             // This reload is refused.
             Self::OutdatedMembers => rollout.begin_reload(),
             Self::MissingCluster(file) => rollout.report_missing_cluster(*file),
         }
+    }
+
+    /// The addresses that this director had without a cluster must not get a lease beside their owner.
+    pub(super) fn allows_adoption(&self) -> bool {
+        !matches!(self, Self::MissingCluster(_)) && !is_rejoining()
+    }
+
+    /// Removes the cluster's addresses after the director has ended. The next process may not even get as far as reading its file.
+    pub(super) fn prepare_rejoin(&self, state_directory: &Path) {
+        let Self::Standalone { last, .. } = self else { return };
+        warn_of_addresses(give_up(last, state_directory));
     }
 
     /// Returns when this director has to return to its last cluster.
@@ -67,21 +81,10 @@ pub(super) fn choose(
     };
 
     let contested = last.roll_call.contested_addresses(&file);
-    if !contested.is_empty() {
-        if env::var_os(REJOIN_VARIABLE).is_some() || runtime.block_on(last.answers_at_start(&contested)) {
-            let candidate =
-                rejoin(&last, &file, store, node).inspect_err(|_| give_up(&contested, &file, store))?;
-            return Ok((candidate, Choice::MissingCluster(checksum_of(file.text.expose()))));
-        }
-        let outlook = if last.roll_call.has_keys {
-            "until that cluster answers"
-        } else {
-            "and cannot notice the return of that cluster, whose keys are missing"
-        };
-        tracing::warn!(
-            "the file has no [cluster], and too few nodes of the cluster {} answer; this director takes the vips {outlook}",
-            last.roll_call.cluster()
-        );
+    if !contested.is_empty() && (is_rejoining() || runtime.block_on(last.answers_at_start(&contested))) {
+        let candidate = rejoin(&last, &file, store, node)
+            .inspect_err(|_| warn_of_addresses(give_up(&last, store.directory())))?;
+        return Ok((candidate, Choice::MissingCluster(checksum_of(file.text.expose()))));
     }
     Ok((admit(file, store, node)?.candidate, Choice::Standalone { last: Box::new(last), contested }))
 }
@@ -104,14 +107,28 @@ fn rejoin(last: &LastCluster, file: &Config, store: &Store, node: &str) -> anyho
     })
 }
 
-/// Marks the addresses that an earlier daemon without a cluster may have left, so that the end of a failed start removes them.
-fn give_up(addresses: &BTreeSet<IpAddr>, file: &Config, store: &Store) {
-    let mut contested =
-        interface_names::resolve(Config { vips: file.vips.clone(), ..Config::default() }, &[]);
-    for vip in &mut contested.vips {
-        vip.addresses.retain(|net| addresses.contains(&net.addr()));
+fn is_rejoining() -> bool {
+    env::var_os(REJOIN_VARIABLE).is_some()
+}
+
+/// Removes the cluster's addresses that a daemon without a cluster has added. The next daemon corrects the state file.
+fn give_up(last: &LastCluster, state_directory: &Path) -> anyhow::Result<()> {
+    let Found::State(state) = state::peek(state_directory)? else { return Ok(()) };
+    let of_cluster = last.roll_call.addresses();
+    let mut kernel = Addresses::open()?;
+    let present: BTreeSet<_> = kernel.list()?;
+    for address in &state.addresses {
+        // A director that is also a realserver has the addresses on `lo`, where they draw no clients.
+        let is_vip = of_cluster.contains(&address.net.addr()) && address.interface.as_str() != "lo";
+        if is_vip && address.is_in(&present) {
+            kernel.remove(&address.interface, address.net)?;
+        }
     }
-    if let Err(error) = cluster::pass_addresses(store, &contested) {
-        tracing::error!("this director may still have the addresses of vips; run `lvsd release`: {error:#}");
+    Ok(())
+}
+
+fn warn_of_addresses(removal: anyhow::Result<()>) {
+    if let Err(error) = removal {
+        tracing::error!("this director may still have the addresses of vips: {error:#}");
     }
 }

@@ -21,6 +21,20 @@ impl Rollout {
         self.0.request_round();
     }
 
+    /// Reports that this director takes VIPs of its last cluster.
+    pub(crate) fn report_silent_cluster(&self, last: &LastCluster) {
+        let outlook = if last.roll_call.has_keys {
+            "until that cluster answers. If the cluster is dissolved, delete its authkeys, and restart lvsd"
+        } else {
+            "and cannot notice the return of that cluster, whose keys are missing"
+        };
+        let what = format!(
+            "has no [cluster], and too few nodes of the cluster {} answer; this director takes the vips {outlook}",
+            last.roll_call.cluster()
+        );
+        self.0.record_event(Kind::Warned, what, Cause::Start);
+    }
+
     /// Returns when the cluster answers while the active file has one of its VIPs. At first, these are the `contested` addresses.
     pub(crate) async fn until_cluster_answers(&self, last: &LastCluster, mut contested: BTreeSet<IpAddr>) {
         let context = &*self.0;

@@ -10,11 +10,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use failover::Role;
 use failover::keys::KeyRing;
 use failover::stream::StreamError;
-use failover::{NoQuorumPolicy, Role};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -69,7 +70,8 @@ impl RollCall {
             me: me.id,
             directors: settings.peers.iter().map(|peer| peer.member).collect(),
             voters,
-            needs_majority: cluster.policy == NoQuorumPolicy::Stop && cluster.tie_break.is_none(),
+            policy: cluster.policy,
+            has_tie_break: cluster.tie_break.is_some(),
         };
         Some(Self { settings, rule, has_keys })
     }
@@ -83,10 +85,16 @@ impl RollCall {
         self.settings.own.iter().map(|link| SocketAddr::new(*link, self.settings.port)).collect()
     }
 
-    /// The addresses of `file` to which the cluster gives one owner.
+    /// The addresses to which the cluster gives one owner.
+    pub(crate) fn addresses(&self) -> BTreeSet<IpAddr> {
+        self.settings.vips.iter().flat_map(|vip| &vip.addresses).copied().collect()
+    }
+
+    /// The cluster's addresses that `file` would take. Directors may share a routed VIP without a cluster.
     pub(crate) fn contested_addresses(&self, file: &Config) -> BTreeSet<IpAddr> {
-        let of_cluster: BTreeSet<_> = self.settings.vips.iter().flat_map(|vip| &vip.addresses).collect();
-        file.vip_addresses().filter(|address| of_cluster.contains(address)).collect()
+        let of_cluster = self.addresses();
+        let of_file = file.vips.iter().flat_map(|vip| &vip.addresses).map(IpNet::addr);
+        of_file.filter(|address| of_cluster.contains(address)).collect()
     }
 
     /// Asks and answers, with `pause` between the rounds, until this director has to leave `addresses` to the cluster.
@@ -141,6 +149,7 @@ impl RollCall {
         match serde_json::from_slice::<Standalone>(&json) {
             Ok(other) if other.addresses.is_disjoint(addresses) => None,
             Ok(_) => Some(Answer::Standalone),
+            Err(_) if Calls::is_other_key(node, &json) => Some(Answer::LostKey),
             Err(_) => Some(Answer::Member),
         }
     }

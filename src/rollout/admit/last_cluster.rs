@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use std::future::pending;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use failover::rollout::Origin;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cluster::former::{Removal, RollCall, Standing};
@@ -32,6 +34,9 @@ pub(crate) struct LastCluster {
     pub(crate) roll_call: RollCall,
     standing: Standing,
     state_directory: PathBuf,
+    node: String,
+    /// Only the path, the purpose and the text of the file of the start.
+    file: Arc<Config>,
     version: Version,
     text: Vec<u8>,
 }
@@ -46,10 +51,14 @@ impl LastCluster {
         let storage = Storage::in_state_directory(state_directory);
         let mut loaded = storage.history().ok()?.versions;
         loaded.retain(|version| version.origin != Origin::Edit);
-        let (version, text) = newest_with_cluster(&storage, &loaded)?;
+        let newest = newest_with_cluster(&storage, &loaded)?;
         // A return to a version of the cluster adds no entry to the history.
         let shares_versions = storage.saved().is_ok_and(|saved| saved.is_shared);
-        let has_served_alone = !shares_versions && loaded.first()?.checksum != version.checksum;
+        let has_served_alone = !shares_versions && loaded.first()?.checksum != newest.0.checksum;
+        // A reload that only this director has made may have been undone.
+        loaded.retain(|version| version.number.is_some());
+        let agreed = newest_with_cluster(&storage, &loaded).filter(|(version, _)| version.shared);
+        let (version, text) = agreed.unwrap_or(newest);
 
         let stored = Config::parse_for(&file.purpose, &file.path, &text).ok();
         let is_valid = stored.is_some();
@@ -59,7 +68,21 @@ impl LastCluster {
             return None;
         }
         let standing = Standing { has_served_alone, can_rejoin: is_valid && roll_call.has_keys };
-        Some(Self { roll_call, standing, state_directory: state_directory.to_owned(), version, text })
+        let file = Arc::new(Config {
+            path: file.path.clone(),
+            purpose: file.purpose.clone(),
+            text: file.text.clone(),
+            ..Config::default()
+        });
+        Some(Self {
+            roll_call,
+            standing,
+            node: node.to_owned(),
+            file,
+            state_directory: state_directory.to_owned(),
+            version,
+            text,
+        })
     }
 
     /// Whether the starting director has to leave these addresses to the cluster.
@@ -70,6 +93,19 @@ impl LastCluster {
 
     /// Returns when the serving director has to leave these addresses to the cluster.
     pub(crate) async fn until_it_answers(&self, addresses: &BTreeSet<IpAddr>) {
+        self.ask_while_serving(addresses).await;
+        // The keys and the files of the stored version can have been deleted since the start.
+        let file = Arc::clone(&self.file);
+        let directory = self.state_directory.clone();
+        let node = self.node.clone();
+        let found = spawn_blocking(move || Self::find(&file, &directory, &node)).await;
+        let Ok(Some(present)) = found else { return pending().await };
+        if self.standing.can_rejoin && !present.standing.can_rejoin {
+            present.ask_while_serving(addresses).await;
+        }
+    }
+
+    async fn ask_while_serving(&self, addresses: &BTreeSet<IpAddr>) {
         if addresses.is_empty() || !self.roll_call.has_keys {
             return pending().await;
         }

@@ -78,13 +78,11 @@ fn missing_cluster(context: &RolloutContext) -> Option<RolloutProblem> {
     context.state.file_without_cluster()?;
     let stored = Storage::in_state_directory(&context.site.state_directory).path(context.state.active());
     let file = std::path::absolute(&context.path).unwrap_or_else(|_| context.path.clone());
+    let file = shell_word(&file.to_string_lossy()).into_owned();
     Some(RolloutProblem {
         what: "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version".to_owned(),
-        command: format!(
-            "cp -b {} {} && lvsd reload",
-            shell_word(&stored.to_string_lossy()),
-            shell_word(&file.to_string_lossy())
-        ),
+        // Copying onto the file keeps its mode, a symbolic link and a mount.
+        command: format!("cp {file} {file}~ && cp {} {file} && lvsd reload", shell_word(&stored.to_string_lossy())),
     })
 }
 

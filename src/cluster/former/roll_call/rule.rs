@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use failover::MemberId;
+use failover::{MemberId, NoQuorumPolicy};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     Member,
+    /// A reinstalled member, which abstains until it has caught up with a majority.
+    LostKey,
     /// A director without `[cluster]` that has some of the same addresses.
     Standalone,
     /// A node has greeted as a member, but has other keys or an earlier release than 0.3.0.
@@ -30,8 +32,8 @@ pub(super) struct Rule {
     /// The other directors.
     pub(super) directors: BTreeSet<MemberId>,
     pub(super) voters: BTreeSet<MemberId>,
-    /// Whether only a majority of the voters lets a director own VIPs.
-    pub(super) needs_majority: bool,
+    pub(super) policy: NoQuorumPolicy,
+    pub(super) has_tie_break: bool,
 }
 
 impl Rule {
@@ -39,12 +41,15 @@ impl Rule {
     pub(super) fn must_yield(&self, answers: &Answers, standing: Standing) -> bool {
         let mut present = answers.clone();
         present.retain(|_, answer| match answer {
-            Answer::Member => true,
+            Answer::Member | Answer::LostKey => true,
             Answer::Standalone => standing.can_rejoin,
             Answer::Unsigned => !standing.has_served_alone,
         });
-        let has_director = self.directors.iter().any(|director| present.contains_key(director));
-        if has_director && !self.needs_majority {
+        let has_director = self.has_director(&present);
+        if standing.has_served_alone {
+            present.retain(|_, answer| *answer != Answer::LostKey);
+        }
+        if self.has_director(&present) && self.serves_without_majority(standing) {
             return true;
         }
 
@@ -58,11 +63,27 @@ impl Rule {
         let is_witness_enough = takes_part && !standing.has_served_alone;
         votes > self.voters.len() / 2 && (has_director || is_witness_enough)
     }
+
+    fn has_director(&self, answers: &Answers) -> bool {
+        self.directors.iter().any(|director| answers.contains_key(director))
+    }
+
+    fn serves_without_majority(&self, standing: Standing) -> bool {
+        if self.has_tie_break && self.voters.len() == 2 {
+            return true;
+        }
+        match self.policy {
+            NoQuorumPolicy::Stop => false,
+            // A running director can have kept VIPs, but a returning director acquires none.
+            NoQuorumPolicy::Freeze => !standing.has_served_alone,
+            NoQuorumPolicy::Ignore => true,
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Answer::{Member, Standalone, Unsigned};
+    use super::Answer::{LostKey, Member, Standalone, Unsigned};
     use super::*;
 
     const FIRST_START: Standing = Standing { has_served_alone: false, can_rejoin: true };
@@ -77,19 +98,31 @@ mod tests {
 
     fn of_voters(count: u16) -> Rule {
         let voters = (1..=count).map(id).collect();
-        Rule { me: id(1), directors: [id(DIRECTOR)].into(), voters, needs_majority: true }
+        Rule {
+            me: id(1),
+            directors: [id(DIRECTOR)].into(),
+            voters,
+            policy: NoQuorumPolicy::Stop,
+            has_tie_break: false,
+        }
     }
 
     #[test]
     fn a_director_yields_only_to_a_cluster_that_can_serve() {
-        let tie_break = Rule { needs_majority: false, ..of_voters(2) };
+        let tie_break = |count| Rule { has_tie_break: true, ..of_voters(count) };
+        let freeze = || Rule { policy: NoQuorumPolicy::Freeze, ..of_voters(5) };
         let unsigned = vec![(DIRECTOR, Unsigned), (WITNESS, Unsigned)];
         for (name, rule, standing, answers, expected) in [
             ("the only voter hears nobody", of_voters(1), FIRST_START, vec![], false),
             ("the peer needs this vote", of_voters(2), SERVING, vec![(DIRECTOR, Member)], true),
             ("this vote cannot come", of_voters(2), BROKEN, vec![(DIRECTOR, Member)], false),
             ("this vote would be refused", of_voters(2), FIRST_START, vec![(DIRECTOR, Unsigned)], false),
-            ("the peer breaks the tie", tie_break, BROKEN, vec![(DIRECTOR, Member)], true),
+            ("the peer breaks the tie", tie_break(2), BROKEN, vec![(DIRECTOR, Member)], true),
+            ("five have no tie", tie_break(5), SERVING, vec![(DIRECTOR, Member)], false),
+            ("a frozen owner", freeze(), FIRST_START, vec![(DIRECTOR, Member)], true),
+            ("freeze acquires nothing", freeze(), SERVING, vec![(DIRECTOR, Member)], false),
+            ("a reinstalled peer abstains", of_voters(3), SERVING, vec![(DIRECTOR, LostKey)], false),
+            ("it can catch up", of_voters(3), SERVING, vec![(DIRECTOR, LostKey), (WITNESS, Member)], true),
             ("a minority returns", of_voters(5), SERVING, vec![(DIRECTOR, Member)], false),
             ("only the witness is reached", of_voters(3), FIRST_START, vec![(WITNESS, Member)], true),
             ("a forgotten witness", of_voters(3), SERVING, vec![(WITNESS, Member)], false),

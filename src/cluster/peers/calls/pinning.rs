@@ -70,6 +70,12 @@ impl Calls {
         matches!(self.check_key(node.member).await, Err(CallError::LostKey(_)))
     }
 
+    /// Whether the answer to a `KeyCall` has another key than the node's entry in the file.
+    pub(in crate::cluster) fn is_other_key(node: &Peer, answer: &[u8]) -> bool {
+        let Ok(Ok(key)) = serde_json::from_slice::<KeyAnswer>(answer) else { return false };
+        node.key.is_some_and(|listed| listed != key.0)
+    }
+
     pub(in crate::cluster) fn lost_keys(&self) -> BTreeSet<MemberId> {
         self.lost_keys.borrow().clone()
     }

@@ -51,10 +51,12 @@ fn the_file_from_before_init_gives_the_vip_no_second_owner() {
     second.start();
 
     restart_with(&mut first, ALONE);
-    for director in [&first, &second] {
-        follow_advice(director);
-        assert_eq!(director.lvsd.file(), good);
-    }
+    follow_advice(&second);
+    assert_eq!(second.lvsd.file(), good);
+    until("the director has quorum", || {
+        first.status().cluster.is_some_and(|cluster| cluster.quorate && cluster.votes == 3)
+    });
+    first.lvsd.apply(ALONE, "--keep-members --overwrite");
     until_healthy(&network, [&first, &second, &witness]);
     assert_ne!(first.has_vip(), second.has_vip());
     watcher.assert_one_owner();
@@ -95,6 +97,7 @@ fn a_director_serves_alone_only_until_its_cluster_answers() {
     throughout(Duration::from_secs(3), "a forgotten witness changes nothing", || {
         first.has_vip() && !is_member(&first.lvsd)
     });
+    assert!(first.lvsd.events().iter().any(|event| event.what.contains("delete its authkeys")));
     witness.lvsd.stop(Signal::SIGTERM);
     first.lvsd.expect_exit(0, "cluster init --yes --link 192.168.68.211");
 }
@@ -127,4 +130,15 @@ fn two_directors_from_copied_files_find_each_other_if_they_have_the_same_vip() {
     for director in &cluster.directors {
         assert_eq!(director.log().matches("restarts as a member").count(), 1);
     }
+
+    // Without its keys, a director could not give the returning peer a majority.
+    for index in 0..2 {
+        cluster.stop(index, Signal::SIGTERM);
+    }
+    cluster.start_again(0);
+    until("the director serves alone", || cluster.owners() == [0]);
+    fs::remove_file(cluster.nodes[0].directory().join("authkeys")).unwrap();
+    cluster.directors[1].write(&(with_witness() + ALONE));
+    cluster.start_again(1);
+    throughout(Duration::from_secs(4), "the director keeps the VIP", || cluster.owners() == [0]);
 }
