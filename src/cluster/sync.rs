@@ -68,7 +68,7 @@ use tokio::task::JoinSet;
 use super::peers::live::LiveSettings;
 use super::peers::message::Message;
 use super::peers::{Calls, Settings, Summaries, listener};
-use crate::config::Marks;
+use crate::config::{MAX_LINKS, Marks};
 use crate::kernel::lease_filter::{Lease, SynLog};
 use crate::kernel::mirror::{Established, MirrorHandle, Request as MirrorRequest};
 use crate::kernel::nat::ServiceSource;
@@ -238,7 +238,7 @@ impl SyncThread {
     }
 
     /// Starts, reconfigures or (with `None`) stops the exchange with the other directors. Removes the kernel's sync daemons unless
-    /// connections are synchronised. If only nodes or keys have changed, the streams of the remaining nodes continue.
+    /// connections are synchronised. Other nodes, other keys and a further link leave the streams of the remaining nodes alone.
     pub fn configure(&self, settings: Option<Settings>) {
         let Some(mode) = &self.settings else { return };
         let current = mode.borrow().clone();
@@ -437,8 +437,14 @@ impl Worker {
             }
         };
 
-        for own_link in live.get().own.clone() {
-            tasks.spawn(listener::listen(live.clone(), own_link, self.calls.clone(), serve.clone()));
+        for link in 0..MAX_LINKS {
+            let live = live.clone();
+            let calls = self.calls.clone();
+            let serve = serve.clone();
+            tasks.spawn(async move {
+                let address = live.own_address(link).await;
+                listener::listen(live, address, calls, serve).await
+            });
         }
         tasks.spawn(self.summaries.clone().receive_all(live.clone()));
         tasks

@@ -51,13 +51,13 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
         let mut inventory = Inventory::default();
         let session = async {
             let settings = live.get();
-            let (reader, writer) = stream::connect(first_link, &settings, &peer).await?;
+            let (reader, writer) = stream::connect(first_link, &settings, settings.current(&peer)).await?;
             joined_at = None;
-            let revoked = live.until_revoked(reader.keys.clone());
+            let revoked = live.until_outdated(&reader);
             receive(&context, &peer, &mut inventory, reader, writer, revoked).await
         };
         let Err(error) = session.await else {
-            // The key of the stream was revoked, so connect again at once.
+            // The key or the address of the stream was revoked, so connect again at once.
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
             continue;
         };
@@ -95,7 +95,7 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
-/// Receives until the stream fails, or until its key is `revoked`.
+/// Receives until the stream fails, or until its key or its address is `revoked`.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
