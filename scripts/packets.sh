@@ -17,7 +17,7 @@ EARLIER_COMMIT=4222e03b99d2de3a2eac528c307bcb9be39cf54a EARLIER_RELEASE='test(/^
 
 # Only `scripts/test --long` waits for these tests.
 # shellcheck disable=SC2034 # for scripts/test
-LONG='test(=cluster::members::joining::a_token_expires)'
+LONG='test(/^cluster::(members::joining::a_token_expires|apply::recipes::)/)'
 
 # This test needs Linux 6.6 or later.
 NEEDS_TCX='test(=cluster::lease::hosts::the_filter_runs_before_the_tcx_programs_of_others)'
