@@ -159,8 +159,11 @@ impl Inventory {
 
         // The copies that the kernel still lacks have not survived.
         self.update_lacking(context).await?;
+        if let Some((example, _)) = self.lacking.first_key_value() {
+            let count: u32 = self.lacking.values().sum();
+            tracing::info!(count, example = %example.realserver, "the kernel has not accepted copies of connections");
+        }
         for (target, count) in &self.lacking {
-            tracing::info!(count, realserver = %target.realserver, "the kernel has not accepted copies of connections");
             let survivors = self.survivors.entry(target.group.address).or_default();
             survivors.synced = survivors.synced.saturating_sub(target.group.tally((*count).into()).all);
         }
