@@ -56,11 +56,12 @@ fn one_node_and_then_all_nodes_are_restored() {
     second.start();
     until_healthy(&network, [&first, &second, &witness]);
 
-    // Two of three voters without their state are a lost majority, although both run.
+    // Each voter catches up before the next loss, but two lost keys prevent a replacement.
     for machine in [&mut second, &mut witness] {
         lose_state(machine);
         until("the node is dead", || first.status().cluster.unwrap().votes == 2);
         machine.start();
+        until("the node has caught up", || machine.status().cluster.unwrap().voters == Some(3));
         let command = format!("lvsd cluster replace {}", machine.name);
         until("lb1 names the node", || {
             first.status().problems.iter().any(|problem| problem.command == command)

@@ -102,7 +102,7 @@ fn refusals_say_whether_a_restart_helps() {
     let slower = director.file().replace("[cluster]", "[cluster]\nport = 700\ndeadtime = '5s'");
     let plan = format!("plan {}", director.config().display());
     for (file, advice) in
-        [(ALONE, "Do not restart lvsd"), (&slower, "[cluster] port, deadtime cannot change")]
+        [(ALONE, "To dissolve the cluster"), (&slower, "[cluster] port, deadtime cannot change")]
     {
         director.fail_to_apply(file, &[advice]);
         director.write(file);
