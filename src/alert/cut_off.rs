@@ -12,8 +12,10 @@ use failover::{Connectivity, NodeId};
 const GRACE: Duration = Duration::from_secs(10);
 /// The grace period that a director applies to itself. It exceeds `GRACE`, so another director starts sending before this director stops.
 const OWN_GRACE: Duration = Duration::from_secs(13);
-/// How long a director still counts as cut off after its connectivity returns, while its checks catch up.
-const RECOVERY: Duration = Duration::from_secs(10);
+/// How long a director still counts itself as cut off after its connectivity returns, while its checks catch up.
+const OWN_RECOVERY: Duration = Duration::from_secs(10);
+/// The same for a peer. It exceeds `OWN_RECOVERY`, so the peer starts sending again before this director stops.
+const RECOVERY: Duration = Duration::from_secs(13);
 
 /// The connectivity of a director. Greater is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +71,8 @@ impl CutOff {
                 director.cut_off_with = Some(*reach);
             }
             if is_long_behind || director.cut_off_with.is_some() {
-                director.cut_off_until = Some(now + RECOVERY);
+                let recovery = if *id == me { OWN_RECOVERY } else { RECOVERY };
+                director.cut_off_until = Some(now + recovery);
             }
         }
 

@@ -159,6 +159,23 @@ fn an_outage_at_the_owner_is_reported_once_whichever_realservers_the_sender_reac
     assert_eq!(messages, ["0: down owned", "0: up owned"]);
 }
 
+/// The directors sample at different moments, so that they can notice the return and the outage in different seconds.
+#[test]
+fn no_outage_is_lost_when_the_first_director_becomes_the_sender_again() {
+    for start in 55..80 {
+        let mut cluster = Cluster::new(&[Occasion::Down]);
+        let mut messages = Vec::new();
+        for second in 0..100 {
+            for (index, returns_at, fails_at) in [(0, 61, start), (1, 60, start + 1)] {
+                cluster.has_interfaces[0] = !(20..returns_at).contains(&second);
+                let failing: &[_] = if second >= fails_at { &[("web1", "no route")] } else { &[] };
+                messages.extend(cluster.observe(index, second, &[sample("owned", failing, 1)]));
+            }
+        }
+        assert!(!messages.is_empty(), "the outage from second {start} has no alert");
+    }
+}
+
 #[test]
 fn an_isolated_director_reports_outages_only_after_its_return() {
     let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up, Occasion::Event(Kind::QuorumLost)]);

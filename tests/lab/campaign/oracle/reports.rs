@@ -16,8 +16,9 @@ const SUMMARY: Duration = Duration::from_secs(10);
 const REPAIR: Duration = Duration::from_secs(10);
 /// docs/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
-/// The same section: directors can disagree about the sender for 10 s after a return. They notice the return with the next heartbeat.
-const DISAGREEMENT: Duration = ALERT.saturating_add(DEADTIME);
+/// The same section: directors can disagree about the sender for 13 s after a return. They notice the return with the next heartbeat,
+/// and decide once per second.
+const DISAGREEMENT: Duration = Duration::from_secs(14).saturating_add(DEADTIME);
 
 /// The services for which no director with their VIP has a realserver.
 fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
