@@ -27,8 +27,8 @@ pub(super) enum Choice {
         last: Box<LastCluster>,
         contested: BTreeSet<IpAddr>,
     },
-    /// The stored version stands in for a file with outdated members.
-    OutdatedMembers,
+    /// The stored version stands in for this file with outdated members.
+    OutdatedMembers(Checksum),
     /// The stored version stands in for this file without `[cluster]`.
     MissingCluster(Checksum),
 }
@@ -38,11 +38,10 @@ impl Choice {
     pub(super) fn report(&self, rollout: &Rollout) {
         match self {
             Self::Standalone { last, contested } if !contested.is_empty() => {
-                rollout.report_silent_cluster(last)
+                rollout.report_silent_cluster(last);
             }
             Self::File | Self::Standalone { .. } => {}
-            // This reload is refused.
-            Self::OutdatedMembers => rollout.begin_reload(),
+            Self::OutdatedMembers(file) => rollout.report_outdated_nodes(*file),
             Self::MissingCluster(file) => rollout.report_missing_cluster(*file),
         }
     }
@@ -62,7 +61,7 @@ impl Choice {
     pub(super) async fn until_rejoin(&self, rollout: &Rollout) {
         match self {
             Self::Standalone { last, contested } => {
-                rollout.until_cluster_answers(last, contested.clone()).await
+                rollout.until_cluster_answers(last, contested.clone()).await;
             }
             _ => std::future::pending().await,
         }
@@ -75,16 +74,17 @@ pub(super) fn choose(
     node: &str,
     runtime: &Runtime,
 ) -> anyhow::Result<(Candidate, Choice)> {
+    let checksum = checksum_of(file.text.expose());
     let Some(last) = LastCluster::find(&file, store.directory(), node) else {
         let Admitted { candidate, is_stand_in } = admit(file, store, node)?;
-        return Ok((candidate, if is_stand_in { Choice::OutdatedMembers } else { Choice::File }));
+        return Ok((candidate, if is_stand_in { Choice::OutdatedMembers(checksum) } else { Choice::File }));
     };
 
     let contested = last.roll_call.contested_addresses(&file);
     if !contested.is_empty() && (is_rejoining() || runtime.block_on(last.answers_at_start(&contested))) {
         let candidate = rejoin(&last, &file, store, node)
             .inspect_err(|_| warn_of_addresses(give_up(&last, store.directory())))?;
-        return Ok((candidate, Choice::MissingCluster(checksum_of(file.text.expose()))));
+        return Ok((candidate, Choice::MissingCluster(checksum)));
     }
     Ok((admit(file, store, node)?.candidate, Choice::Standalone { last: Box::new(last), contested }))
 }

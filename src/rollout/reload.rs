@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use failover::rollout::{Author, Origin};
+use failover::rollout::{Author, Checksum, Origin};
 
 use super::Rollout;
 use super::admit::Input;
 use super::context::{Answer, OperatorFile, RolloutContext, ShuttingDown};
+use super::state::RefusedFile;
 use crate::director::{Applied, ConfigRequest, LoadKind, Preview, ReloadChecks, Removal};
+use crate::support::events::{Cause, Kind};
 
 impl Rollout {
     /// Loads the present content of `lvsd.toml`.
@@ -21,6 +23,30 @@ impl Rollout {
     /// Begins a reload whose result appears only in the events and the status.
     pub fn begin_reload(&self) {
         tokio::spawn(reload(Arc::clone(&self.0), Removal::Drain, None));
+    }
+
+    /// Reports that the start has refused a file without `[cluster]`, until a reload or a version replaces that file.
+    pub(crate) fn report_missing_cluster(&self, checksum: Checksum) {
+        let what = "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version";
+        self.report_refusal(RefusedFile { checksum, what });
+    }
+
+    /// Like [`report_missing_cluster`](Self::report_missing_cluster), for a file with earlier members or links.
+    pub(crate) fn report_outdated_nodes(&self, checksum: Checksum) {
+        if self.0.is_witness() {
+            // Root must not be advised to install a file that an unprivileged witness has written. The refused reload is reported.
+            self.begin_reload();
+            return;
+        }
+        let what = "the changed file was refused, since its [cluster] nodes are outdated; restore the active version, or use \
+                    `lvsd apply --keep-members FILE`";
+        self.report_refusal(RefusedFile { checksum, what });
+    }
+
+    fn report_refusal(&self, file: RefusedFile) {
+        self.0.state.set_refused_file(Some(file));
+        self.0.record_event(Kind::Refused, file.what.to_owned(), Cause::Start);
+        self.0.request_round();
     }
 
     /// Returns the first results of the checks that the last reload has changed.
@@ -52,7 +78,7 @@ async fn reload(context: Arc<RolloutContext>, removal: Removal, user: Option<Str
         Ok(activated) => activated,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    context.state.set_file_without_cluster(None);
+    context.state.set_refused_file(None);
     let author = Author { user, ..context.author(Origin::Reload) };
     let _ = context.reloads.send(OperatorFile { text: activated.file.text, author });
     Ok(Ok(activated.applied))

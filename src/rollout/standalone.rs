@@ -13,14 +13,6 @@ use crate::config::{Config, Purpose};
 use crate::support::events::{Cause, Kind};
 
 impl Rollout {
-    /// Reports that the stored version stands in for this content of `lvsd.toml`.
-    pub(crate) fn report_missing_cluster(&self, file: Checksum) {
-        self.0.state.set_file_without_cluster(Some(file));
-        let what = "has no [cluster], but other nodes of the cluster answer; this director stays a member, with its stored version";
-        self.0.record_event(Kind::Refused, what.to_owned(), Cause::Start);
-        self.0.request_round();
-    }
-
     /// Reports that this director takes VIPs of its last cluster.
     pub(crate) fn report_silent_cluster(&self, last: &LastCluster) {
         let outlook = if last.roll_call.has_keys {

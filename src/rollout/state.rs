@@ -14,6 +14,14 @@ use super::storage::Saved;
 use super::text::Text;
 use crate::support::threads::lock;
 
+/// The `lvsd.toml` of a start, for which the stored version stands in.
+#[derive(Clone, Copy)]
+pub(super) struct RefusedFile {
+    pub(super) checksum: Checksum,
+    /// The text of the event and of the problem.
+    pub(super) what: &'static str,
+}
+
 #[derive(Default)]
 pub(crate) struct VersionState(Mutex<Inner>);
 
@@ -31,8 +39,8 @@ struct Inner {
     keys_path: Option<PathBuf>,
     /// The active file and the files of the revision. A return to the former file must not depend on a disk.
     texts: BTreeMap<Checksum, Text>,
-    /// The content of `lvsd.toml`, while that is the file without `[cluster]` that the start has refused.
-    file_without_cluster: Option<Checksum>,
+    /// Set until `lvsd.toml` changes or becomes active.
+    refused_file: Option<RefusedFile>,
     /// Where this daemon answers the directors of its last cluster.
     listeners: Vec<SocketAddr>,
 }
@@ -81,8 +89,8 @@ impl VersionState {
         lock(&self.0).keys_path.clone()
     }
 
-    pub(super) fn file_without_cluster(&self) -> Option<Checksum> {
-        lock(&self.0).file_without_cluster
+    pub(super) fn refused_file(&self) -> Option<RefusedFile> {
+        lock(&self.0).refused_file
     }
 
     pub(super) fn listeners(&self) -> Vec<SocketAddr> {
@@ -127,8 +135,8 @@ impl VersionState {
         inner.highest_version = inner.highest_version.max(version);
     }
 
-    pub(super) fn set_file_without_cluster(&self, file: Option<Checksum>) {
-        lock(&self.0).file_without_cluster = file;
+    pub(super) fn set_refused_file(&self, file: Option<RefusedFile>) {
+        lock(&self.0).refused_file = file;
     }
 
     pub(super) fn set_listeners(&self, listeners: Vec<SocketAddr>) {
@@ -169,6 +177,10 @@ impl VersionState {
 
     pub(super) fn set_active(&self, checksum: Checksum, text: &Text) {
         lock(&self.0).active = checksum;
+        // The refused file can be a version that this node had missed.
+        if self.refused_file().is_some_and(|file| file.checksum == checksum) {
+            self.set_refused_file(None);
+        }
         self.keep_text(checksum, text);
     }
 

@@ -37,7 +37,7 @@ impl StatusReporter {
         let problem = if awaits_copy && !context.is_witness() {
             Some(missing_copy(context, revision.version))
         } else {
-            problem(&revision, &stage).or_else(|| missing_cluster(context))
+            problem(&revision, &stage).or_else(|| refused_file(context))
         };
         let status = RolloutStatus {
             is_behind: matches!(stage, Stage::Switching | Stage::Edited | Stage::Stuck(_)),
@@ -74,15 +74,18 @@ fn problem(revision: &Revision, stage: &Stage) -> Option<RolloutProblem> {
 }
 
 /// The command needs neither a majority nor `lvsd allow-apply`, and changes nothing for clients. Applying the old file could.
-fn missing_cluster(context: &RolloutContext) -> Option<RolloutProblem> {
-    context.state.file_without_cluster()?;
+fn refused_file(context: &RolloutContext) -> Option<RolloutProblem> {
+    let refused = context.state.refused_file()?;
     let stored = Storage::in_state_directory(&context.site.state_directory).path(context.state.active());
     let file = std::path::absolute(&context.path).unwrap_or_else(|_| context.path.clone());
     let file = shell_word(&file.to_string_lossy()).into_owned();
     Some(RolloutProblem {
-        what: "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version".to_owned(),
+        what: refused.what.to_owned(),
         // Copying onto the file keeps its mode, a symbolic link and a mount.
-        command: format!("cp {file} {file}~ && cp {} {file} && lvsd reload", shell_word(&stored.to_string_lossy())),
+        command: format!(
+            "cp {file} {file}~ && cp {} {file} && lvsd reload",
+            shell_word(&stored.to_string_lossy())
+        ),
     })
 }
 

@@ -41,7 +41,7 @@ impl Task {
         self.file_lock = None;
 
         let is_stuck = matches!(self.context.state.progress().stage, Stage::Stuck(_));
-        let is_refused = self.context.state.file_without_cluster().is_some();
+        let is_refused = self.context.state.refused_file().is_some();
         if has_loaded && !is_stuck && !is_refused && self.on_disk != self.context.state.active() {
             let what =
                 "was edited by hand, and stays; it is not active, but the next reload or start loads it";
@@ -65,8 +65,8 @@ impl Task {
 
     fn note_on_disk(&mut self, checksum: Checksum) {
         self.on_disk = checksum;
-        if self.context.state.file_without_cluster() != Some(checksum) {
-            self.context.state.set_file_without_cluster(None);
+        if self.context.state.refused_file().is_some_and(|file| file.checksum != checksum) {
+            self.context.state.set_refused_file(None);
         }
     }
 

@@ -53,6 +53,15 @@ fn the_file_from_before_init_gives_the_vip_no_second_owner() {
     restart_with(&mut first, ALONE);
     follow_advice(&second);
     assert_eq!(second.lvsd.file(), good);
+
+    // The file from before the last join has the same remedy.
+    let before_join: String = good.split_inclusive('\n').filter(|line| !line.contains("\"lb3\"")).collect();
+    restart_with(&mut second, &before_join);
+    shell(&second, &command_for(&second, "nodes are outdated"));
+    assert_eq!(second.lvsd.file(), good);
+    until("the restarted director has quorum", || {
+        second.status().cluster.is_some_and(|cluster| cluster.quorate)
+    });
     until("the director has quorum", || {
         first.status().cluster.is_some_and(|cluster| cluster.quorate && cluster.votes == 3)
     });
