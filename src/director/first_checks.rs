@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failover::NodeId;
 use failover::core::{LeaseState, View, VipView};
 use failover::rollout::GUARD_TIMEOUT;
+use failover::{NodeId, VipId};
 use tokio::sync::oneshot;
 
 use super::Director;
@@ -38,6 +38,8 @@ pub use verdict::FirstChecks;
 
 /// The time in which the new owner of a VIP gets the addresses, and takes back the result that it had as a standby director.
 const TAKEOVER: Duration = Duration::from_secs(2);
+/// The time in which the DC learns of a new VIP, and gives it an owner.
+const PLACEMENT: Duration = Duration::from_secs(5);
 /// Checks that only a [`Watch`] needs end this long after the last question. Questions come about twice per second.
 const LINGER: Duration = Duration::from_secs(5);
 
@@ -74,6 +76,8 @@ pub(super) struct Watch {
     /// The services with new paths by NAT, which has no automatic checks through the VIP. They get the checks of `lvsd doctor`.
     examined: BTreeSet<Name>,
     vips: Vec<ChangedVip>,
+    /// A changed service can be at one of these VIPs, and no director judges that service until the VIP has an owner.
+    new_vips: Vec<VipId>,
     /// After a reload: the targets with new or changed checks.
     targets: Arc<[Key]>,
     has_new_text: bool,
@@ -105,6 +109,10 @@ impl Watch {
             return false;
         }
         self.record_owners(view);
+        let lacks_owner = |id: &VipId| view.vip(*id).is_none_or(|vip| vip.owner.is_none());
+        if self.since.elapsed() < PLACEMENT && self.new_vips.iter().any(lacks_owner) {
+            return true;
+        }
 
         let has_vip_moved = self.moved_at.is_some_and(|at| at.elapsed() < TAKEOVER);
         // A node can have handed its VIPs over before this director loaded the version.
@@ -129,6 +137,7 @@ impl Director {
             services,
             path_tests: PathTests::default(),
             vips: Vec::new(),
+            new_vips: Vec::new(),
             targets: targets.into(),
             has_new_text: new.text != self.config.text,
             since: Instant::now(),
@@ -140,6 +149,8 @@ impl Director {
             let report = Arc::clone(&member.handle.report.borrow());
             watch.record_owners(&report.view);
             watch.vips = ChangedVip::all(new, &self.config, &report.view, member.me);
+            let ids = new.vips.iter().map(|vip| VipId::of(vip.name.as_str()));
+            watch.new_vips = ids.filter(|id| report.view.vip(*id).is_none()).collect();
         }
         watch
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
 use healthcheck::{PathHealth, Status};
-use ipvs::{Family, Forward, Protocol};
+use ipvs::{Endpoint, Family, Forward, Protocol};
 
 use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::realservers::health::{HealthTracker, Key};
@@ -65,9 +65,14 @@ pub(super) fn successors<'a>(
     for new in &config.services {
         let old = by_name.get(&new.name).or_else(|| new.ids.iter().find_map(|id| by_id.get(id)));
         let Some(&old) = old else { continue };
+        let former_families = families(old);
         let families = families(new);
         if families.len() < 2 {
-            successors.push(Successor { old, new, family: None });
+            let was_down =
+                families.intersection(&former_families).any(|family| !is_served(old, Some(*family)));
+            if !was_down {
+                successors.push(Successor { old, new, family: None });
+            }
             continue;
         }
         let served = families.into_iter().map(Some).filter(|family| is_served(old, *family));
@@ -145,7 +150,7 @@ impl Successor<'_> {
             }
         }
         if working.is_empty() {
-            return if self.needs_preparation() {
+            return if self.needs_preparation(health) {
                 FormerPaths::UnprovenAndReplaced
             } else {
                 FormerPaths::Unproven
@@ -164,13 +169,19 @@ impl Successor<'_> {
     }
 
     /// Whether all clients take new paths that need something of the realservers, and that no monitor tests. Source NAT needs nothing.
-    pub(super) fn needs_preparation(&self) -> bool {
+    pub(super) fn needs_preparation(&self, health: &HealthTracker) -> bool {
         let Self { old, new, family } = *self;
         if new.ids.is_empty() || new.source_nat || new.checks_via_vip() {
             return false;
         }
-        let former: HashSet<_> = realservers(old, family).map(path_to).collect();
-        old.source_nat || !realservers(new, family).any(|realserver| former.contains(&path_to(realserver)))
+        let up = candidates(old, family, health).filter(|(_, status)| *status == Status::Up);
+        let up: HashSet<_> = up.map(|(realserver, _)| path_to(realserver)).collect();
+        let kept = weighted(new, family).filter(|realserver| up.contains(&path_to(realserver)));
+        let Some(kept_priority) = kept.map(|realserver| realserver.priority).min() else { return true };
+
+        let former: HashSet<_> = weighted(old, family).map(path_to).collect();
+        let mut added = weighted(new, family).filter(|realserver| !former.contains(&path_to(realserver)));
+        old.source_nat || added.any(|realserver| realserver.priority < kept_priority)
     }
 }
 
@@ -193,8 +204,12 @@ pub(super) fn label(service: &Name, family: Option<Family>) -> String {
     }
 }
 
-fn path_to(realserver: &Realserver) -> (IpAddr, Forward) {
-    (realserver.endpoint.address(), realserver.destination.forward)
+/// Only NAT changes the port of a packet.
+fn path_to(realserver: &Realserver) -> (Endpoint, Forward) {
+    match realserver.destination.forward {
+        Forward::Masquerade => (realserver.endpoint, Forward::Masquerade),
+        forward => (realserver.endpoint.any_port(), forward),
+    }
 }
 
 /// Empty for a service with `fwmark`.

@@ -144,7 +144,7 @@ fn has_untested_paths(successor: &Successor<'_>, health: &HealthTracker) -> bool
     let new = successor.new;
     let has_automatic_checks =
         new.all_monitors().next().is_some() && new.all_monitors().all(|monitor| monitor.origin.via.is_none());
-    successor.needs_preparation()
+    successor.needs_preparation(health)
         && (!has_automatic_checks || successor.former_paths(health) == FormerPaths::UnprovenAndReplaced)
 }
 

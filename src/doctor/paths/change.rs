@@ -12,7 +12,7 @@ use ipvs::Forward;
 use tokio::time::{Instant, sleep};
 
 use super::handshakes::{Clients, Handshakes};
-use super::probe::{Probe, Shared, Verdict};
+use super::probe::{MAX_PROBES, Probe, Shared, Verdict};
 use crate::config::Ports;
 use crate::kernel::KernelState;
 
@@ -74,26 +74,36 @@ impl PathTest {
             vips.contains(&vip.ip()) && self.ports.ranges.iter().any(|ports| ports.contains(&vip.port()))
         };
         let realservers = self.paths.iter().map(|path| path.realserver.ip()).collect();
-        let clients = Handshakes::later(kernel).since(first, is_service, &realservers);
-
         let are_all_down = failures.iter().all(|failure| *failure == Verdict::Down);
+        let is_nat = self.paths.iter().all(|path| path.forward == Forward::Masquerade);
+        let mut later = Handshakes::later(kernel);
+        if is_nat && are_all_down {
+            later.count_resets_as_unanswered();
+        }
+
         let do_probes_count = self.was_proven && !failures.contains(&Verdict::Dropped);
-        match clients {
+        match later.since(first, is_service, &realservers) {
             Clients::Served => PathVerdict::Passed,
-            Clients::Lost if !are_all_down => PathVerdict::Broken("new clients get no answer"),
-            _ if !do_probes_count => PathVerdict::Passed,
-            _ if are_all_down => PathVerdict::Down,
-            _ => PathVerdict::Broken("they answer only at their own addresses"),
+            Clients::Lost if are_all_down => PathVerdict::Down,
+            Clients::Lost => PathVerdict::Broken("new clients get no answer"),
+            Clients::Unknown if !do_probes_count => PathVerdict::Passed,
+            Clients::Unknown if are_all_down => PathVerdict::Down,
+            Clients::Unknown if is_nat => PathVerdict::Broken(
+                "their answers to checks, which plain NAT sends from 198.18.0.1 or 2001:2::1, do not return",
+            ),
+            Clients::Unknown => PathVerdict::Broken("they answer only at their own addresses"),
         }
     }
 
-    /// The last result of each path. `None` as soon as a path works.
+    /// The last results of a sample of the paths. `None` as soon as a path works.
     async fn lasting_failures(&self) -> Option<Vec<Verdict>> {
         let shared = Shared::new();
         let deadline = Instant::now() + PATIENCE;
+        // Further probes would wait for their turn, and prolong the outage.
+        let step = self.paths.len().div_ceil(MAX_PROBES).max(1);
         loop {
             let mut probes: FuturesUnordered<_> =
-                self.paths.iter().map(|path| path.probe().run(&shared)).collect();
+                self.paths.iter().step_by(step).map(|path| path.probe().run(&shared)).collect();
             let mut failures = Vec::new();
             while let Some(verdict) = probes.next().await {
                 if matches!(verdict, Verdict::Works { .. }) {

@@ -12,38 +12,52 @@ use crate::kernel::{KernelState, client_connections};
 const LATER_ENTRIES: usize = 5000;
 /// IPVS keeps a half-open connection for 60 s. With fewer seconds left than these, the answer is more than a second late.
 const OVERDUE_BELOW: u32 = 59;
-/// A single half-open connection can be a port scan.
+/// A single half-open connection at each port can be a port scan.
 const MIN_UNANSWERED: usize = 2;
+/// Clients are lost with this many unanswered handshakes for each complete one. With `sloppy_tcp`, a stray segment looks complete.
+const LOSS_RATIO: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Clients {
     /// A realserver answers most of its new clients.
     Served,
-    /// Earlier clients have got answers, and the new clients get none.
+    /// Earlier clients have got answers, and nearly all new clients get none.
     Lost,
     Unknown,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Begun,
+    Unanswered,
+    Complete,
+    /// With direct routing and tunnels, IPVS accepts a reset only after the handshake.
+    Reset,
 }
 
 struct Handshake {
     client: SocketAddr,
     vip: SocketAddr,
     realserver: IpAddr,
-    is_complete: bool,
+    stage: Stage,
 }
 
 impl Handshake {
-    /// `None` for other protocols, persistence templates, and handshakes that have only just begun.
+    /// `None` for other protocols and for persistence templates.
     fn of(entry: &ConnectionEntry<'_>) -> Option<Self> {
-        let is_complete = !matches!(entry.state, "NONE" | "SYN_RECV" | "SYNACK");
-        let has_just_begun = !is_complete && entry.expires >= OVERDUE_BELOW;
-        if entry.kind != "TCP" || entry.source.port() == 0 || has_just_begun {
+        if entry.kind != "TCP" || entry.source.port() == 0 {
             return None;
         }
         Some(Self {
             client: entry.source.into(),
             vip: entry.virtual_.into(),
             realserver: entry.destination.address(),
-            is_complete,
+            stage: match entry.state {
+                "NONE" | "SYN_RECV" | "SYNACK" if entry.expires >= OVERDUE_BELOW => Stage::Begun,
+                "NONE" | "SYN_RECV" | "SYNACK" => Stage::Unanswered,
+                "CLOSE" => Stage::Reset,
+                _ => Stage::Complete,
+            },
         })
     }
 }
@@ -61,6 +75,13 @@ impl Handshakes {
         Self(entries.take(LATER_ENTRIES).flatten().collect())
     }
 
+    /// With NAT, the refusal of a closed port leaves the same state as the reset of a served client.
+    pub(super) fn count_resets_as_unanswered(&mut self) {
+        for handshake in self.0.iter_mut().filter(|handshake| handshake.stage == Stage::Reset) {
+            handshake.stage = Stage::Unanswered;
+        }
+    }
+
     /// Judges the clients that a service has sent to these realservers since the `first` sample.
     pub(super) fn since(
         &self,
@@ -69,30 +90,36 @@ impl Handshakes {
         realservers: &BTreeSet<IpAddr>,
     ) -> Clients {
         let of_service = || first.0.iter().filter(|handshake| is_service(handshake.vip));
-        let was_served = of_service().any(|handshake| handshake.is_complete);
+        let was_served =
+            of_service().any(|handshake| matches!(handshake.stage, Stage::Complete | Stage::Reset));
         let earlier: BTreeSet<_> = of_service().map(|handshake| (handshake.client, handshake.vip)).collect();
 
-        // The complete handshakes of each realserver, minus its incomplete ones. With `sloppy_tcp`, a stray segment looks complete.
+        // The complete handshakes of each realserver, minus its unanswered ones.
         let mut balances: BTreeMap<IpAddr, i32> = BTreeMap::new();
         let mut answered = 0;
-        let mut unanswered = 0;
-        for Handshake { client, vip, realserver, is_complete } in &self.0 {
+        let mut unanswered_by_port: BTreeMap<SocketAddr, usize> = BTreeMap::new();
+        for Handshake { client, vip, realserver, stage } in &self.0 {
             if !is_service(*vip) || !realservers.contains(realserver) || earlier.contains(&(*client, *vip)) {
                 continue;
             }
             let balance = balances.entry(*realserver).or_default();
-            if *is_complete {
-                *balance += 1;
-                answered += 1;
-            } else {
-                *balance -= 1;
-                unanswered += 1;
+            match stage {
+                Stage::Begun => {}
+                Stage::Unanswered => {
+                    *balance -= 1;
+                    *unanswered_by_port.entry(*vip).or_default() += 1;
+                }
+                Stage::Complete | Stage::Reset => {
+                    *balance += 1;
+                    answered += 1;
+                }
             }
         }
 
+        let unanswered = unanswered_by_port.into_values().max().unwrap_or_default();
         if balances.values().any(|balance| *balance > 0) {
             Clients::Served
-        } else if was_served && answered == 0 && unanswered >= MIN_UNANSWERED {
+        } else if was_served && unanswered >= MIN_UNANSWERED.max(LOSS_RATIO * answered) {
             Clients::Lost
         } else {
             Clients::Unknown
@@ -130,5 +157,10 @@ mod tests {
         assert_eq!(judge(&[old], &[waiting[0], "3 SYN_RECV 59"]), Clients::Unknown);
         assert_eq!(judge(&[old], &[waiting[0], waiting[1], closed]), Clients::Unknown);
         assert_eq!(judge(&waiting, &[waiting[0], waiting[1], closed]), Clients::Served);
+        assert_eq!(judge(&["4 SYN_RECV 59"], &[closed]), Clients::Unknown);
+
+        let mut crowd = vec![waiting[0]; LOSS_RATIO];
+        crowd.push(closed);
+        assert_eq!(judge(&[old], &crowd), Clients::Lost);
     }
 }

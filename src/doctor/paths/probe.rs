@@ -13,7 +13,7 @@ use crate::doctor::mtu::BlackHole;
 
 /// The timeout of a probe. It allows for one SYN retransmission, which happens after a second.
 const TIMEOUT: Duration = Duration::from_millis(1500);
-const MAX_PROBES: usize = 256;
+pub(super) const MAX_PROBES: usize = 256;
 /// The maximum number of concurrent packet sockets. Each socket slows down all traffic on its interface.
 const MAX_LISTENERS: usize = 8;
 /// How many captured frames are searched for the MSS. Replies to other checks of the realserver can be among them.

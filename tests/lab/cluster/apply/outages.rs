@@ -124,6 +124,12 @@ fn broken_paths_revert_a_change_and_a_failover_does_not() {
     cluster.allow_apply();
     let director = &cluster.directors[1];
 
+    // The next owner judges a file that also moves the VIP.
+    until_served(director, &cluster.client);
+    let moving = good.replace("'dr'", "'tun'").replace("litsha21 = 200", "litsha22 = 200");
+    director.fail_to_apply(&moving, &[REVERTED, NO_PATH]);
+    cluster.until_owner(0);
+
     for mistake in [with_pool(102), good.replace("'dr'", "'tun'"), good.replace("'dr'", "'nat'")] {
         until_served(&cluster.directors[0], &cluster.client);
         director.fail_to_apply(&mistake, &[REVERTED, NO_PATH]);
