@@ -73,7 +73,7 @@ impl ApplyReport {
 }
 
 /// Joins the names of the nodes that have the same text.
-fn grouped(texts: impl IntoIterator<Item = (String, String)>) -> Vec<(String, String)> {
+pub(super) fn grouped(texts: impl IntoIterator<Item = (String, String)>) -> Vec<(String, String)> {
     let mut groups: Vec<(String, String)> = Vec::new();
     for (node, text) in texts {
         match groups.iter_mut().find(|(_, known)| *known == text) {

@@ -1,6 +1,6 @@
 //! Judges the trials of the nodes, and refuses a file that would stop a service or a VIP.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::ensure;
@@ -12,6 +12,7 @@ use crate::cluster::ClusterReport;
 use crate::cluster::cib::{ClusterState, ConnectivityChecks, PredictedPlacement};
 use crate::config::{Config, Name, Vip};
 use crate::rollout::message::NodePlan;
+use crate::rollout::outcome::grouped;
 use crate::support::format::listed;
 
 /// The most services or VIPs that a refusal names.
@@ -47,8 +48,7 @@ impl Proposal<'_> {
         if self.heeds_forecasts() {
             outages.extend(self.report.nodes.iter().flat_map(|plan| &plan.outages).cloned());
         }
-        outages.truncate(MAX_LISTED);
-        ensure!(outages.is_empty(), "{}\ncorrect the file, or use --force", outages.join("\n"));
+        ensure!(outages.is_empty(), refusal(outages));
         Ok(())
     }
 
@@ -85,6 +85,17 @@ impl Proposal<'_> {
         directors.all(|plan| plan.without_interface.iter().any(|name| name == vip.name.as_str()))
             && !before.vips.iter().any(|old| old.name == vip.name && old.selects_same_interface(vip))
     }
+}
+
+fn refusal(mut outages: Vec<String>) -> String {
+    let mut seen = BTreeSet::new();
+    outages.retain(|outage| seen.insert(outage.clone()));
+    if outages.len() > MAX_LISTED {
+        let rest = outages.len() - MAX_LISTED;
+        outages.truncate(MAX_LISTED);
+        outages.push(format!("and {rest} more"));
+    }
+    format!("{}\ncorrect the file, or use --force", outages.join("\n"))
 }
 
 /// The VIPs that the DC places with the former file, but would not place with the new one, with the obstacles. Both placements use the
@@ -142,7 +153,19 @@ fn obstacles(state: &ClusterState, placement: &PredictedPlacement, plans: &[Node
     let reasons = directors.filter_map(|(id, node)| {
         let predicted = placement.candidate(id)?.obstacle.as_ref();
         let why = tried_obstacle(plans, &node.name, &placement.vip).or(predicted)?;
-        Some(format!("{}: {why}", node.name))
+        Some((node.name.clone(), why.clone()))
     });
-    reasons.collect::<Vec<_>>().join("; ")
+    grouped(reasons).iter().map(|(nodes, why)| format!("{nodes}: {why}")).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_each_outage_once_and_counts_the_rest() {
+        let of = |outages: &str| refusal(outages.chars().map(String::from).collect());
+        assert_eq!(of("baba"), "b\na\ncorrect the file, or use --force");
+        assert!(of("abcdefgg").starts_with("a\nb\nc\nd\ne\nand 2 more\ncorrect"));
+    }
 }

@@ -78,7 +78,7 @@ fn a_vip_keeps_an_owner() {
 
     let misspelt = requiring("type = 'process', name = 'pyhton3'");
     for (mistake, cause) in [
-        (&misspelt, "litsha21: the required monitor process pyhton3 fails"),
+        (&misspelt, "litsha21, litsha22, litsha23: the required monitor process pyhton3 fails"),
         (&good.replace("eth0", "unplugged"), "has no carrier"),
         (
             &good.replace("litsha21 = 200", "litsha21 = 'never', litsha22 = 'never'"),
