@@ -14,11 +14,14 @@ use crate::reachability::Reachabilities;
 use crate::types::{
     MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
 };
+use crate::wire::{FORMAT_LEVEL, format_level};
 
 /// The lowest [format level](crate::wire) at which nodes ignore the parts of a heartbeat that they do not know.
 const ADDITIONS_LEVEL: u8 = 1;
 /// The lowest format level with [`VipFault::NoInterface`].
 const NO_INTERFACE_LEVEL: u8 = 5;
+/// The lowest format level at which a node without its stored state abstains.
+const ABSTENTION_LEVEL: u8 = 5;
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +74,7 @@ impl View {
     /// Whether a node is a voter of a joined cluster that has lost its stored state, and has not caught up.
     #[must_use]
     pub fn abstains(&self, node: &NodeView) -> bool {
-        node.is_voter && node.lacks_document() && self.document.cib().voters.is_some()
+        node.is_voter && node.awaits_document() && self.document.cib().voters.is_some()
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
@@ -120,6 +123,8 @@ pub struct NodeView {
     pub lease: Option<Duration>,
     /// The CIB document that the node has on disk. Empty while the node abstains.
     pub document: Option<ReplicaStatus>,
+    /// The [format level](crate::wire) of the node's release; that of the local node until the peer is heard.
+    pub format_level: u8,
     /// The state of each link to the peer. Empty for the local node.
     pub links: Vec<LinkView>,
 }
@@ -129,6 +134,12 @@ impl NodeView {
     #[must_use]
     pub fn lacks_document(&self) -> bool {
         self.state.is_heard() && self.document.is_some_and(|document| document.id == DocumentId::default())
+    }
+
+    /// Whether the node lacks a document, and has a release that does not vote without one.
+    #[must_use]
+    pub fn awaits_document(&self) -> bool {
+        self.lacks_document() && self.format_level >= ABSTENTION_LEVEL
     }
 
     /// The hash of the node's configuration, if the node was ever heard.
@@ -212,6 +223,7 @@ impl Core {
         };
         let heard = if is_me { Some(now) } else { peer.and_then(|peer| peer.heard) };
         let silence = heard.map(|heard| now.since(heard));
+        let heard_peer = peer.filter(|peer| peer.heard.is_some());
         let links = peer.map(|peer| &peer.links[..]).unwrap_or_default().iter();
         let links = links.map(|link| LinkView {
             up: link.is_up(now, settings.deadtime),
@@ -232,6 +244,7 @@ impl Core {
             lease,
             document,
             status: status.unwrap_or_default(),
+            format_level: heard_peer.map_or(FORMAT_LEVEL, |peer| format_level(peer.sequence)),
             links: links.collect(),
         }
     }

@@ -30,6 +30,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         silence: Some(Duration::ZERO),
         connected_since: None,
         distrusted_until: None,
+        format_level: 5,
         late: 0,
         status: NodeStatus {
             config_digest: 7,

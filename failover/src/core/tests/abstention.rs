@@ -144,3 +144,20 @@ fn a_sole_voter_and_a_node_without_an_id_do_not_abstain() {
         assert_eq!(net.owners(), [0]);
     }
 }
+
+#[test]
+fn a_peer_of_an_earlier_release_counts_as_voting_without_its_state() {
+    for is_earlier in [false, true] {
+        let mut net = grown(&[1, 2, 3]);
+        net.kill(2);
+        if is_earlier {
+            net.first_release.insert(1);
+        }
+        restart_after(Loss::Everything, &mut net, 1);
+        net.run(LONG);
+        let view = net.view(0);
+        let peer = view.node(node(1)).unwrap();
+        assert!(peer.lacks_document());
+        assert_eq!(view.abstains(peer), !is_earlier);
+    }
+}

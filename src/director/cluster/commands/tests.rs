@@ -41,6 +41,7 @@ fn node(name: &str) -> NodeView {
         silence: Some(Duration::ZERO),
         connected_since: None,
         distrusted_until: None,
+        format_level: 5,
         late: 0,
         status: NodeStatus { peers_heard: (0..3).map(id).collect(), ..NodeStatus::default() },
         lease: None,

@@ -78,6 +78,7 @@ fn node(name: &str, state: NodeState, silence: Option<u64>) -> NodeView {
         silence: silence.map(Duration::from_millis),
         connected_since: None,
         distrusted_until: None,
+        format_level: 5,
         late: 2,
         status: NodeStatus {
             config_digest: 7,

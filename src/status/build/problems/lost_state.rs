@@ -16,7 +16,7 @@ impl ProblemList<'_> {
         let view = &cluster.report.view;
         // The advice for a lost key needs a majority.
         if lacks_majority(cluster) {
-            let stateless = view.nodes.iter().filter(|node| node.lacks_document());
+            let stateless = view.nodes.iter().filter(|node| node.awaits_document());
             let names: Vec<_> = stateless.map(|node| node.name.as_str()).collect();
             let (help, command) = way_out(cluster);
             let what = format!(
