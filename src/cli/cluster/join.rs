@@ -31,7 +31,7 @@ use crate::membership::token::Token;
 use crate::rollout::record_joined_file;
 use checks::Past;
 use start::Start;
-use state::StateDirectory;
+use state::{Backups, StateDirectory};
 
 #[derive(Args)]
 pub(in crate::cli) struct Options {
@@ -96,11 +96,17 @@ pub(super) fn join(
     options: &Options,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    let result = run(socket, node, options);
-    print_result(result, format)
+    let mut backups = Backups::default();
+    let result = run(socket, node, options, &mut backups);
+    print_result(result.map_err(|error| backups.mention_in(error)), format)
 }
 
-fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<String> {
+fn run(
+    socket: &Path,
+    node: Option<&str>,
+    options: &Options,
+    backups: &mut Backups,
+) -> anyhow::Result<String> {
     let token = read_token(&options.token)?;
     let director = resolve(&options.address)?;
     let role = if options.witness { Role::Witness } else { Role::Director };
@@ -138,9 +144,9 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
     };
     if past == Past::Retired {
         start.stop()?;
-        joiner.identity = forget_predecessor(&machine, &welcome)?;
+        joiner.identity = forget_predecessor(&machine, &welcome, backups)?;
     }
-    let cluster = enter(&machine, &joiner, &applicant, past, &start)?;
+    let cluster = enter(&machine, &joiner, &applicant, past, &start, backups)?;
     let next = next_step(&cluster);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let started = start.run().map_err(|error| unfinished(&name, &error))?;
@@ -150,11 +156,15 @@ fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<S
 }
 
 /// Sets the state of a retired node aside. Returns this machine's identity, which is new if the retired node had it.
-fn forget_predecessor(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Identity> {
+fn forget_predecessor(
+    machine: &Machine,
+    welcome: &Welcome,
+    backups: &mut Backups,
+) -> anyhow::Result<Identity> {
     let _lock = machine.state.lock()?;
-    machine.state.set_cluster_aside()?;
+    machine.state.set_cluster_aside(backups)?;
     if welcome.member.is_some() {
-        machine.state.set_key_aside()?;
+        machine.state.set_key_aside(backups)?;
     }
     machine.state.access(Identity::open)
 }
@@ -166,6 +176,7 @@ fn enter(
     applicant: &Applicant,
     past: Past,
     start: &Start<'_>,
+    backups: &mut Backups,
 ) -> anyhow::Result<Cluster> {
     let _locks = machine.states().map(StateDirectory::lock).collect::<anyhow::Result<Vec<_>>>()?;
     let draft = block_on(joiner.fetch_file(applicant))?;
@@ -180,7 +191,7 @@ fn enter(
     if past != Past::LostFile {
         machine
             .states()
-            .try_for_each(StateDirectory::set_cluster_aside)
+            .try_for_each(|state| state.set_cluster_aside(backups))
             .map_err(|error| unchanged(&error))?;
     }
     let (keys, text) = block_on(joiner.enter(applicant))?;

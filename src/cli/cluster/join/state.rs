@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::Owner;
@@ -22,6 +22,33 @@ const WITNESS_DIRECTORY: &str = "/var/lib/lvsd-witness";
 /// The files that only a member of a cluster has.
 const MEMBER_FILES: [&str; 4] = ["vote.json", "cib-accepted.toml", "cib-committed.toml", "founding.json"];
 const VERSIONS: &str = "versions";
+
+/// The new names of the files that a join has set aside.
+#[derive(Default)]
+pub(super) struct Backups(Vec<PathBuf>);
+
+impl Backups {
+    fn set_aside(&mut self, path: &Path) -> anyhow::Result<()> {
+        if !path.exists() {
+            return Ok(());
+        }
+        let backup = backup_of(path);
+        fs::rename(path, &backup).with_context(|| format!("cannot rename {}", path.display()))?;
+        self.0.push(backup);
+        Ok(())
+    }
+
+    pub(super) fn mention_in(&self, error: anyhow::Error) -> anyhow::Error {
+        if self.0.is_empty() {
+            return error;
+        }
+        let paths: Vec<_> = self.0.iter().map(|path| path.display().to_string()).collect();
+        anyhow!(
+            "{error:#}\nThe command has renamed this machine's former state, which a join does not need, to {}",
+            paths.join(", ")
+        )
+    }
+}
 
 pub(super) struct StateDirectory {
     pub(super) path: PathBuf,
@@ -96,12 +123,12 @@ impl StateDirectory {
     }
 
     /// Renames the votes, documents, versions and received keys of earlier times, which could otherwise prevail over those of the cluster.
-    pub(super) fn set_cluster_aside(&self) -> anyhow::Result<()> {
+    pub(super) fn set_cluster_aside(&self, backups: &mut Backups) -> anyhow::Result<()> {
         self.access(|directory| {
             for name in MEMBER_FILES.into_iter().chain([VERSIONS]) {
-                set_aside(&directory.join(name))?;
+                backups.set_aside(&directory.join(name))?;
             }
-            received_file::key_files(directory).iter().try_for_each(|path| set_aside(path))
+            received_file::key_files(directory).iter().try_for_each(|path| backups.set_aside(path))
         })
     }
 
@@ -109,8 +136,8 @@ impl StateDirectory {
         self.path.join(KEY_FILE)
     }
 
-    pub(super) fn set_key_aside(&self) -> anyhow::Result<()> {
-        self.access(|_| set_aside(&self.key_file()))
+    pub(super) fn set_key_aside(&self, backups: &mut Backups) -> anyhow::Result<()> {
+        self.access(|_| backups.set_aside(&self.key_file()))
     }
 
     pub(super) fn forget_removal(&self) -> anyhow::Result<()> {
@@ -120,11 +147,4 @@ impl StateDirectory {
             result => result.with_context(|| format!("cannot remove {}", path.display())),
         })
     }
-}
-
-fn set_aside(path: &Path) -> anyhow::Result<()> {
-    if !path.exists() {
-        return Ok(());
-    }
-    fs::rename(path, backup_of(path)).with_context(|| format!("cannot rename {}", path.display()))
 }

@@ -131,7 +131,9 @@ fn the_cluster_lists_a_clone_only_without_the_copied_state() {
     fs::remove_file(path("vote.json.old")).unwrap();
 
     fs::create_dir(path("node-pins.json.new")).unwrap();
-    assert!(clone.try_join(1, &token).contains("The cluster lists lb2 now"));
+    let failure = clone.try_join(1, &token);
+    assert!(failure.contains("The cluster lists lb2 now"), "{failure}");
+    assert!(failure.contains("vote.json.old, ") && failure.contains("cib-accepted.toml.old"), "{failure}");
     fs::remove_dir(path("node-pins.json.new")).unwrap();
     clone.try_join(0, &token);
     assert_eq!(clone.lvsd.file(), first.lvsd.file());
