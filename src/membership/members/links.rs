@@ -5,6 +5,7 @@
 
 mod change;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
@@ -30,6 +31,7 @@ pub async fn change_links(
     let port = rollout.calls().context("there is no cluster")?.settings()?.port;
     members.check_participants().await?;
     let nodes = change.apply(&members.nodes)?;
+    check_repeated_pairs(rollout, change, &members.nodes).await?;
 
     let mut lines = Vec::new();
     if nodes == members.nodes {
@@ -67,6 +69,39 @@ pub async fn change_links(
         lines.extend(rotation::await_all_copies(context).await);
     }
     Ok(lines.join("\n"))
+}
+
+/// In the present nodes, a swapped or misspelt `OLD=NEW` looks like the repetition of a change.
+async fn check_repeated_pairs(
+    rollout: &Rollout,
+    change: &LinkChange,
+    present: &[Node],
+) -> anyhow::Result<()> {
+    let LinkChange::Readdress(addresses) = change else { return Ok(()) };
+    for (old, new) in addresses {
+        let Some(node) = owner(present, *new) else { continue };
+        let former = nodes_before(rollout, *new).await?;
+        ensure!(
+            owner(&former, *old).is_some_and(|former| former.id == node.id),
+            "no node has the address {old}, and {} has {new} already; the present address comes first, as in \
+             `lvsd cluster change-address {new}={old}`",
+            node.name
+        );
+    }
+    Ok(())
+}
+
+/// The nodes of the latest version in which `address` was no link. Empty if the history has no such version.
+async fn nodes_before(rollout: &Rollout, address: IpAddr) -> anyhow::Result<Vec<Node>> {
+    let history = rollout.history().await?;
+    for version in history.versions.iter().filter(|version| version.number.is_some()) {
+        let Ok(text) = rollout.context().text(version.checksum).await else { continue };
+        let nodes = nodes_of(&text).await.unwrap_or_default();
+        if owner(&nodes, address).is_none() {
+            return Ok(nodes);
+        }
+    }
+    Ok(Vec::new())
 }
 
 impl Members<'_> {

@@ -70,7 +70,7 @@ impl LinkChange {
         (0..link_count(nodes)).filter(is_named).collect()
     }
 
-    /// The facts after the change. They let the operator tell a repetition from mistaken operands.
+    /// The facts after the change.
     pub(super) fn result(&self, nodes: &[Node]) -> String {
         let holder = |address: &IpAddr| owner(nodes, *address).map_or("no node", |node| node.name.as_str());
         let fact = |address: &IpAddr| format!("{} has {address}", holder(address));

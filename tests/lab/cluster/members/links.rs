@@ -100,8 +100,11 @@ fn a_silent_link_is_reported_and_new_addresses_outlast_old_files() {
 
     let load = Load::start(&network.client, &format!("{VIP}:80"), 4);
     move_address(&first, "192.168.68.211", "192.168.68.219");
-    let output = first.lvsd.expect_exit(0, "cluster change-address 192.168.68.211=192.168.68.219");
+    let swapped = first.lvsd.expect_exit(1, "cluster change-address 192.168.68.219=192.168.68.211");
+    let output = shell(&first, quoted(&swapped));
     assert!(output.contains("link 1 works"), "{output}");
+    let repeated = shell(&second, quoted(&swapped));
+    assert!(repeated.contains("nothing to change"), "{repeated}");
     until_healthy(&network, [&first, &second, &witness]);
     load.stop().assert_no_failures();
 
