@@ -13,7 +13,7 @@ use harness::responder::Responder;
 use socket2::Protocol;
 
 use crate::realservers::monitors::tls::Authority;
-use client::Request;
+use client::{Request, Traffic};
 use mutations::{Mutation, mutations};
 use site::Site;
 
@@ -22,6 +22,10 @@ const UNKNOWABLE: [(&str, &str); 2] = [
     ("vip.0.interface = \"eth1\"", "another interface with a carrier"),
     ("vip.0.monitor.role = \"replica\"", "`role = \"replica\"`"),
 ];
+
+/// The requests to one port that an accepted change may cost, which is about a second. A request can be on its way to a realserver that
+/// leaves the file, and the kernel refuses clients while it changes a scheduler.
+const MAX_FAILURES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
@@ -35,6 +39,8 @@ enum Effect {
     OutageWithStatus0,
     /// The command has failed, but the former file or its service is not back.
     NotUndone,
+    /// A valid file that would have served the client was refused or reverted.
+    FalseAlarm,
 }
 
 fn is_explained(mutation: &Mutation) -> bool {
@@ -44,14 +50,19 @@ fn is_explained(mutation: &Mutation) -> bool {
 }
 
 /// Also returns the output of the command.
-fn apply(site: &Site, mutation: &Mutation, requests: &[Request]) -> (Effect, String) {
+fn apply(site: &Site, mutation: &Mutation, requests: &[Request], traffic: &[Traffic]) -> (Effect, String) {
+    for port in traffic {
+        port.take_failures();
+    }
     let director = &site.directors[0];
     let output = director.lvsd(director.apply_command(&mutation.file, "").split(' '));
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let mut text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     if !output.status.success() {
         let is_undone = director.file() == site.file && client::is_served(&site.client, site.vip, requests);
         let effect = if !is_undone {
             Effect::NotUndone
+        } else if !mutation.may_be_rejected() && site.is_valid(&mutation.file) {
+            Effect::FalseAlarm
         } else if text.contains("returned to the former file") {
             Effect::Reverted
         } else {
@@ -61,10 +72,14 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request]) -> (Effect, Str
     }
 
     let vip = mutation.new_vip().unwrap_or(site.vip);
-    let mut offered = requests.to_vec();
-    offered.retain(|request| !mutation.withdraws(request.protocol(), request.port()));
+    let is_offered = |request: &Request| !mutation.withdraws(request.protocol(), request.port());
+    let offered: Vec<_> = requests.iter().copied().filter(is_offered).collect();
     site.forget_neighbours();
-    let effect = if offered.is_empty() || !client::stays_served(&site.client, vip, &offered) {
+    let is_served = !offered.is_empty() && client::stays_served(&site.client, vip, &offered);
+    let kept_ports = traffic.iter().filter(|port| vip == site.vip && is_offered(&port.request));
+    let failures = kept_ports.map(Traffic::take_failures).max().unwrap_or_default();
+    text = format!("{text}{failures} requests to one port failed");
+    let effect = if !is_served || failures > MAX_FAILURES {
         if is_explained(mutation) { Effect::Unknowable } else { Effect::OutageWithStatus0 }
     } else if vip == site.vip && offered.len() == requests.len() {
         Effect::Harmless
@@ -77,15 +92,16 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request]) -> (Effect, Str
 fn change_each_value(site: &mut Site, requests: &[Request]) {
     site.start();
     site.until_healthy(requests);
-    let traffic = client::Traffic::start(&site.client, site.vip, requests[0]);
+    assert!(site.is_valid(&site.file));
+    let traffic: Vec<_> =
+        requests.iter().map(|request| Traffic::start(&site.client, site.vip, *request)).collect();
     let mut counts: BTreeMap<Effect, usize> = BTreeMap::new();
     let mut failures = Vec::new();
     for mutation in mutations(&site.file) {
-        let failed_before = traffic.failures();
-        let (effect, output) = apply(site, &mutation, requests);
-        println!("{mutation}: {effect:?}, {} requests failed", traffic.failures() - failed_before);
+        let (effect, output) = apply(site, &mutation, requests, &traffic);
+        println!("{mutation}: {effect:?}");
         *counts.entry(effect).or_default() += 1;
-        if matches!(effect, Effect::OutageWithStatus0 | Effect::NotUndone) {
+        if matches!(effect, Effect::OutageWithStatus0 | Effect::NotUndone | Effect::FalseAlarm) {
             failures.push(format!("{mutation}: {effect:?}\n{output}"));
         }
         if site.directors[0].file() != site.file {

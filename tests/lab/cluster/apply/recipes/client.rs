@@ -114,6 +114,7 @@ fn is_served_for(period: Duration, client: &Node, vip: Ipv4Addr, requests: &[Req
 
 /// Repeats a request until it is dropped.
 pub(super) struct Traffic {
+    pub(super) request: Request,
     failures: Arc<AtomicUsize>,
     _thread: BackgroundThread<()>,
 }
@@ -131,10 +132,11 @@ impl Traffic {
                 sleep(request.pause());
             }
         });
-        Self { failures, _thread: thread }
+        Self { request, failures, _thread: thread }
     }
 
-    pub(super) fn failures(&self) -> usize {
-        self.failures.load(Ordering::Relaxed)
+    /// The number of failed requests since the last call.
+    pub(super) fn take_failures(&self) -> usize {
+        self.failures.swap(0, Ordering::Relaxed)
     }
 }

@@ -18,6 +18,29 @@ impl Mutation {
         (key(&self.path) == "addresses").then(|| address_of(&self.new))
     }
 
+    /// Whether lvsd has a reason to refuse or revert this file even if the file is valid. With any other change, the servers of the recipe
+    /// serve its client and pass its checks.
+    pub(super) fn may_be_rejected(&self) -> bool {
+        let path: Vec<_> = self.path.iter().map(String::as_str).collect();
+        match path[..] {
+            // Only `lvsd cluster` and restarts change this table.
+            ["cluster", ..] => true,
+            // With direct routing, the realservers lack the new address.
+            ["vip", _, "addresses", _] => {
+                address_of(&self.new) != address_of(&self.old) && self.file.contains("\"dr\"")
+            }
+            [_, _, "monitor", ..] => match key(&self.path) {
+                "type" | "monitor" => self.new.as_str() != Some("tcp"),
+                key => ["port", "name", "record", "sni", "contains", "user", "role"].contains(&key),
+            },
+            // Monitors use the first port.
+            _ => matches!(
+                path[..],
+                [_, _, "interface" | "forward" | "source_nat" | "port"] | [_, _, "port", "0"]
+            ),
+        }
+    }
+
     /// Whether the change replaces this protocol or port of a service.
     pub(super) fn withdraws(&self, protocol: &str, port: u16) -> bool {
         match self.path.get(2).map(String::as_str) {

@@ -78,6 +78,13 @@ impl Site {
         });
     }
 
+    pub(super) fn is_valid(&self, file: &str) -> bool {
+        let director = &self.directors[0];
+        let path = director.config().with_file_name("checked.toml");
+        fs::write(&path, file).unwrap();
+        director.lvsd(["check", "--node", "lb1", path.to_str().unwrap()]).status.success()
+    }
+
     /// The router's cache would hide an address for which nobody answers ARP.
     pub(super) fn forget_neighbours(&self) {
         self.router.run(["ip", "neighbour", "flush", "all"]);
