@@ -83,6 +83,15 @@ groups:
           summary: "No other director could take over the VIP {{ $labels.vip }}."
           runbook: /usr/share/doc/lvsd/docs/runbooks/vip-nowhere.md
 
+      # An hour leaves time for maintenance. A dead node is reported earlier, by LvsdNodeDead.
+      - alert: LvsdRedundancyLost
+        expr: max by (job) (lvsd_cluster_redundancy_lost) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Nodes of {{ $labels.job }} are down or in standby, so the next failure can stop VIPs."
+          runbook: /usr/share/doc/lvsd/docs/runbooks/redundancy-lost.md
+
       - alert: LvsdAllDown
         expr: max by (job) (up{job=~"lvsd.*"}) == 0
         for: 1m

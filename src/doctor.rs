@@ -43,7 +43,8 @@ use crate::realservers::health::PathMonitors;
 use crate::reconcile::path_checks::Hops;
 use crate::reconcile::paths::RoutingProblem;
 use crate::status::findings::{self, Code, host, services};
-use crate::status::{Diagnosis, Finding, Service, Status};
+use crate::status::redundancy::LostRedundancy;
+use crate::status::{Diagnosis, Finding, Service, Status, Topic};
 use crate::support::object::Object;
 use crate::support::threads;
 
@@ -128,6 +129,9 @@ impl DoctorRun {
 
         let problems = self.other_problems(&diagnosis.findings);
         diagnosis.findings.extend(problems);
+        if !diagnosis.findings.iter().any(|finding| finding.topic == Topic::Redundancy) {
+            diagnosis.notes.extend(LostRedundancy::of(&self.status).and_then(|loss| loss.note()));
+        }
         diagnosis.notes.extend(self.exposure());
         diagnosis.notes.extend(self.small_connection_table());
         diagnosis.notes.extend(self.load_warnings());

@@ -35,6 +35,7 @@ pub mod history;
 pub mod impairment;
 pub(crate) mod metrics;
 pub(crate) mod page;
+pub(crate) mod redundancy;
 mod routed_vip;
 pub mod runbooks;
 #[cfg(test)]

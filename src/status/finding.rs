@@ -59,6 +59,7 @@ pub enum Topic {
     Conflict,
     Sync,
     Voters,
+    Redundancy,
     Rules,
     SourcePorts,
     LateChecks,

@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{Cluster, Node, NodeState};
 use super::delivery::{Deliveries, Delivery, possible_owners};
+use super::redundancy;
 use super::wording::{Level, clause, joined, names};
 use super::{RealserverState, Status, Vip};
 use crate::support::format::short_age;
@@ -260,18 +261,15 @@ fn redundancy_warning(status: &Status, cluster: &Cluster) -> Option<&'static str
     if status.vips.iter().all(|vip| vip.owner.is_none()) {
         return None;
     }
-    let lacks_voter = !cluster.missing_voters.is_empty()
-        || cluster.nodes.iter().any(|node| node.voter && !node.state.is_heard());
     let has_spare = cluster.nodes.iter().any(|node| !node.voter && node.state.is_heard());
     let all_vips_need_quorum = cluster.policy == "stop"
         && cluster.tie_break.is_none()
         && status.routed_vips.is_empty()
         && status.vips.iter().all(|vip| vip.unmanaged_at.is_none());
-    let active =
-        cluster.directors().filter(|node| matches!(node.state, NodeState::Online | NodeState::Suspect));
+    let active = cluster.directors().filter(|node| redundancy::is_active(node));
     let is_last_director = active.count() == 1 && cluster.directors().count() > 1;
     let can_own_without_majority = cluster.tie_break.is_some() || cluster.policy == "ignore";
-    let needs_every_vote = lacks_voter && cluster.votes == cluster.votes_needed;
+    let needs_every_vote = redundancy::needs_every_vote(cluster);
 
     if cluster.votes < cluster.votes_needed && can_own_without_majority {
         Some("Without a majority, another director may answer for the same VIPs")

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use strum::VariantArray;
 
 use super::cluster::{Cluster, Link, LinkState, Node, Sync};
+use super::redundancy::LostRedundancy;
 use super::{Health, Realserver, RealserverState, RouteState, RoutedVip, Service, Status, Vip};
 use crate::kernel::nat::conntrack::ports::PORTS;
 use crate::support::events::Kind;
@@ -79,10 +80,16 @@ const TOKENS: [Metric<u64>; 1] =
         out.add(&[], total)
     })];
 
-const CLUSTER: [Metric<Cluster>; 8] = [
+const CLUSTER: [Metric<Cluster>; 9] = [
     (Gauge, "lvsd_cluster_quorate", "Whether a majority has a DC", |out, cluster, _| {
         out.add(&[], u32::from(cluster.quorate))
     }),
+    (
+        Gauge,
+        "lvsd_cluster_redundancy_lost",
+        "Whether absent nodes leave a VIP without a spare vote or director",
+        |out, _, status| out.add(&[], u32::from(LostRedundancy::of(status).is_some())),
+    ),
     (Gauge, "lvsd_cluster_term", "Term of the DC", |out, cluster, _| out.add(&[], cluster.term)),
     (
         Gauge,

@@ -21,8 +21,8 @@ pub static ALL: &[Runbook] = embed! {
     "alert-storm" "checks-late" "connection-refused" "connections-break" "dr-arp" "drain-does-not-end"
     "everything-held" "file-differs" "foreign-mac" "heartbeats-late" "keys-refused" "link-down"
     "lvsd-refuses" "moving-to-lvsd" "nat-replies-lost" "no-alert" "no-quorum" "node-dead" "one-realserver"
-    "other-problems" "overload" "realserver-down" "reboot" "rules" "slow-failover" "source-ports"
-    "status-page" "table-changed" "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
+    "other-problems" "overload" "realserver-down" "reboot" "redundancy-lost" "rules" "slow-failover"
+    "source-ports" "status-page" "table-changed" "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
 };
 
 #[must_use]
@@ -44,6 +44,7 @@ pub(super) const fn name_for(topic: Topic) -> &'static str {
         Topic::Unowned | Topic::Takeover => "vip-nowhere",
         Topic::Conflict => "two-answer",
         Topic::Sync => "connections-break",
+        Topic::Redundancy => "redundancy-lost",
         Topic::Rules => "rules",
         Topic::SourcePorts => "source-ports",
         Topic::LateChecks => "checks-late",

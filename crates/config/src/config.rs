@@ -165,6 +165,7 @@ fn vip_for_witness(vip: Vip) -> Vip {
         routes: Vec::new(),
         rules: Vec::new(),
         arp_probe: true,
+        redundancy_timeout: None,
         new_keys: Vec::new(),
         ..vip
     }

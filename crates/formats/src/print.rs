@@ -141,6 +141,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         routes,
         rules,
         arp_probe,
+        redundancy_timeout,
         new_keys: _,
     } = vip;
 
@@ -155,6 +156,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("snat", list(snat))
         .with_some("routes", list(routes.iter().map(route)))
         .with_some("rules", list(rules.iter().map(rule)))
+        .with_some("redundancy_timeout", *redundancy_timeout)
         // Earlier releases can read the result unless the file uses this key.
         .with_some("arp_probe", (!arp_probe).then_some(false));
     let vip_monitors =
@@ -206,11 +208,12 @@ fn rule(VipRule { priority, from, to, fwmark, table }: &VipRule) -> Keys {
         .with("priority", *priority)
 }
 
-fn routed_vip(RoutedVip { name, addresses, withdraw_delay }: &RoutedVip) -> Keys {
+fn routed_vip(RoutedVip { name, addresses, withdraw_delay, redundancy_timeout }: &RoutedVip) -> Keys {
     named(name)
         .with("routed", true)
         .with("addresses", Value::texts(addresses))
         .with("withdraw_delay", *withdraw_delay)
+        .with_some("redundancy_timeout", *redundancy_timeout)
 }
 
 fn port(range: &std::ops::RangeInclusive<u16>) -> Value {

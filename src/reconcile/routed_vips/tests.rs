@@ -7,6 +7,7 @@ fn config(vips: &[&str]) -> Config {
         name: Name::new(name).unwrap(),
         addresses: vec![IpAddr::from([192, 0, 2, number])],
         withdraw_delay: DELAY,
+        redundancy_timeout: None,
     };
     Config { routed_vips: vips.iter().zip(1..).map(vip).collect(), ..Config::default() }
 }

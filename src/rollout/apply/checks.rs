@@ -122,6 +122,9 @@ impl Proposal<'_> {
         let config = self.describe(text).await?;
         let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
         let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
+        if config.routed_vips.iter().any(|vip| vip.redundancy_timeout.is_some()) {
+            reasons.insert("does not know `redundancy_timeout` of a vip".to_owned());
+        }
         if config.services.iter().any(VirtualService::has_separate_source) {
             reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
         }

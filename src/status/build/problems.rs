@@ -6,6 +6,7 @@ mod keys;
 mod local;
 mod lost_state;
 mod owners;
+mod redundancy;
 mod routed_vips;
 mod vip_monitors;
 mod voters;
@@ -48,6 +49,7 @@ enum Kind {
     NotReady,
     Voters,
     Retiring,
+    Redundancy,
     /// A fault that keeps a node from owning VIPs, identified by its reason and not by the affected VIPs.
     Fault(String),
     /// A monitor of a VIP, by its position, and a node on which it fails.
@@ -115,6 +117,7 @@ pub(super) fn find(
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
+    list.redundancy(status, redundancy::timeouts(snapshot.config));
     list.vip_monitors(snapshot, status);
     list.missing_links(snapshot);
     list.overflows(snapshot);

@@ -124,6 +124,7 @@ const fn usual_effect(topic: Topic) -> &'static str {
         Topic::Takeover => "A failover to this node can fail or be late.",
         Topic::Sync => "Open connections can break when a VIP moves.",
         Topic::Voters => "The failure of a voter can stop the VIPs.",
+        Topic::Redundancy => "The next failure of a node can stop VIPs.",
         Topic::Unmanaged => "The VIP does not move when its director fails.",
         Topic::Path | Topic::Rules | Topic::SourcePorts => "Some clients may hang while they connect.",
         _ => "lvsd cannot tell whether clients notice this.",

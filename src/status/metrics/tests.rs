@@ -67,6 +67,7 @@ fn metrics_match_the_snapshot() {
         ("lvsd_vip_neighbours{vip=\"web\",set=\"asked\"}", 2.0),
         ("lvsd_vip_neighbours{vip=\"web\",set=\"confirmed\"}", 1.0),
         ("lvsd_cluster_quorate", 1.0),
+        ("lvsd_cluster_redundancy_lost", 1.0),
         ("lvsd_cluster_term", 7.0),
         ("lvsd_cluster_votes", 2.0),
         ("lvsd_cluster_dc{node=\"litsha21\"}", 1.0),

@@ -82,6 +82,7 @@ fn host(scenario: &Scenario) -> Vec<String> {
 fn vip(model: &Model, index: usize) -> Vec<String> {
     let (vip, addresses) = (&model.scenario.vips[index], model.scenario.vip_addresses(index));
     let mut lines = vec![format!("[[vip]]\nname = 'vip{index}'")];
+    lines.extend(vip.has_redundancy_timeout.then(|| "redundancy_timeout = '5s'".to_owned()));
     if vip.is_routed {
         lines.push(format!("addresses = {addresses:?}\nrouted = true\nwithdraw_delay = '2s'"));
         return lines;

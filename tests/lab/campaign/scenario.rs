@@ -38,6 +38,7 @@ pub(super) struct Vip {
     /// Whether the owner needs an assignment at the [`provider`](super::provider).
     pub(super) has_provider: bool,
     pub(super) skips_arp_probe: bool,
+    pub(super) has_redundancy_timeout: bool,
     pub(super) has_auto_interface: bool,
     /// This monitor watches `lo`, and so always passes.
     pub(super) has_link_monitor: bool,
@@ -135,6 +136,7 @@ impl Scenario {
     /// Chooses keys that the latest release does not know.
     pub(super) fn choose_new_keys(&mut self, random: &mut Random) {
         self.has_tcx = random.once_in(2);
+        self.vips[0].has_redundancy_timeout = true;
         for vip in self.vips.iter_mut().filter(|vip| !vip.is_routed) {
             vip.has_provider = random.once_in(3);
             vip.skips_arp_probe = random.once_in(3);

@@ -251,6 +251,7 @@ fn assert_new_keys_are_refused(cluster: &ThreeDirectors, file: &str) {
     for (key, changed) in [
         ("routes", with_vip_key("routes = [{ to = '10.99.0.0/16', via = '192.168.71.1' }]")),
         ("arp_probe", with_vip_key("arp_probe = false")),
+        ("redundancy_timeout", with_vip_key("redundancy_timeout = '1h'")),
         ("interface", file.replace("interface = \"eth0\"", "interface = \"auto\"")),
         ("tcx", format!("{file}\n[host]\ntcx = true\n")),
         ("link", with_vip_key("monitor = { type = 'link', interface = 'lo' }")),

@@ -51,6 +51,7 @@ const VIP: Schema = Schema {
         "rules",
         "verify",
         "arp_probe",
+        "redundancy_timeout",
     ],
 };
 
@@ -102,6 +103,8 @@ pub struct Vip {
     pub rules: Vec<VipRule>,
     /// Whether an answer by ARP or neighbour discovery means that another host has an address of the VIP.
     pub arp_probe: bool,
+    /// How long absent nodes may leave the VIP without redundancy before the status has a problem.
+    pub redundancy_timeout: Option<Duration>,
     /// The keys in the file that nodes below format level 5 refuse, whatever their values.
     pub new_keys: Vec<&'static str>,
 }
@@ -282,6 +285,7 @@ fn vip(
     let routes = routes::routes(section, &interface);
     let rules = routes::rules(section, &addresses);
     let arp_probe = section.optional("arp_probe", value::boolean);
+    let redundancy_timeout = section.optional("redundancy_timeout", value::duration);
     let programs = programs::programs(section, cluster);
     check_placement_keys(section, cluster)?;
     let with = with(section, all_vips);
@@ -314,12 +318,13 @@ fn vip(
         routes: routes?,
         rules: rules?,
         arp_probe: arp_probe?.unwrap_or(true),
+        redundancy_timeout: redundancy_timeout?,
         new_keys: new_keys(section),
     })
 }
 
 fn new_keys(section: &Section<'_>) -> Vec<&'static str> {
-    let mut keys = vec!["routes", "rules", "verify", "arp_probe"];
+    let mut keys = vec!["routes", "rules", "verify", "arp_probe", "redundancy_timeout"];
     keys.retain(|key| section.key_span(key).is_some());
     if section.get("on_acquire").is_some_and(|program| program.get_ref().get("retry").is_some()) {
         keys.push("retry");

@@ -67,7 +67,12 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
             wrong.push(format!("{name} has no realserver, but the status of {node} does not say so"));
         }
     }
-    let is_explained = !problems.is_empty() && problems.iter().all(|it| is_about_missing_drain(now, it));
+    let is_about_standby = |problem: &Value| {
+        problem["what"].as_str().unwrap().starts_with("redundancy is lost")
+            && now.model.standby.iter().any(|node| problem["object"] == format!("node {}", NAMES[*node]))
+    };
+    let is_explained = !problems.is_empty()
+        && problems.iter().all(|it| is_about_missing_drain(now, it) || is_about_standby(it));
     if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" && !is_explained {
         println!("{node} has the problems {}", status["problems"]);
         if problems.iter().all(is_about_missing_copies) {

@@ -11,7 +11,7 @@ use crate::reading::value;
 use crate::report::{Fault, Reported, quoted};
 
 /// The keys of `[[vip]]` that a routed VIP accepts. All other keys apply only to failover VIPs.
-const KEYS: [&str; 4] = ["name", "addresses", "routed", "withdraw_delay"];
+const KEYS: [&str; 5] = ["name", "addresses", "routed", "withdraw_delay", "redundancy_timeout"];
 
 /// The default time in which routers learn that a route was withdrawn.
 const DEFAULT_WITHDRAW_DELAY: Duration = Duration::from_secs(5);
@@ -25,6 +25,8 @@ pub struct RoutedVip {
     pub addresses: Vec<IpAddr>,
     /// How long a director accepts packets after it has withdrawn the routes.
     pub withdraw_delay: Duration,
+    /// How long absent nodes may leave the VIP without redundancy before the status has a problem.
+    pub redundancy_timeout: Option<Duration>,
 }
 
 /// Reads the keys of a routed VIP except for `name` and `addresses`.
@@ -40,10 +42,16 @@ pub(crate) fn routed_vip(
             outcome = Err(section.problems.add(span, what, "take it out, or take `routed` out"));
         }
     }
+    let redundancy_timeout = section.optional("redundancy_timeout", value::duration);
     let withdraw_delay = section.optional("withdraw_delay", value::duration_between("0s", "60s"));
     let withdraw_delay = withdraw_delay?.unwrap_or(DEFAULT_WITHDRAW_DELAY);
     outcome?;
-    Ok(RoutedVip { name: name?, addresses: addresses?, withdraw_delay })
+    Ok(RoutedVip {
+        name: name?,
+        addresses: addresses?,
+        withdraw_delay,
+        redundancy_timeout: redundancy_timeout?,
+    })
 }
 
 /// Reads an address of a routed VIP, optionally with the host prefix /32 or /128.

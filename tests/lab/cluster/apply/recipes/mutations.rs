@@ -124,7 +124,7 @@ fn other_texts(key: &str, value: &Value) -> Vec<String> {
         "role" => &["replica"],
         "on_failure" => &["remove"],
         "interval" => &["20s"],
-        "timeout" | "persistent" | "tcp_timeout" | "expire_quiesced_after" => &["5s"],
+        "timeout" | "persistent" | "tcp_timeout" | "expire_quiesced_after" | "redundancy_timeout" => &["5s"],
         _ => panic!("add other valid values for `{key}`"),
     };
     let mut texts = vec![format!("{text}x")];
