@@ -18,6 +18,7 @@ mod client;
 mod cluster;
 mod compare;
 mod connections;
+mod danger;
 mod doctor;
 mod drill;
 mod events;

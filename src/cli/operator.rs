@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::client::{self, converse};
 use super::output::{Format, exit_status, print_json};
-use super::{drill, explain};
+use super::{danger, drill, explain};
 use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
 use crate::cluster::{self, sync};
 use crate::kernel::nat::RulesThread;
@@ -147,9 +147,10 @@ fn post(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> an
     print_as(format, &reply)
 }
 
-/// Like [`post`], for a command that can wait for the next owner of a VIP. A terminal shows the progress.
+/// Like [`post`], for a command that can wait for the next owner of a VIP. A terminal shows its risks and its progress.
 fn post_move(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
     let reply: Reply = converse(socket, async |daemon| {
+        danger::announce(daemon, path, query).await;
         tokio::select! {
             reply = daemon.post::<Reply>(path, query, Vec::new()) => reply,
             never = show_progress(daemon), if io::stderr().is_terminal() => match never {},
@@ -197,7 +198,9 @@ pub(super) fn print(reply: &Reply) -> ExitCode {
 /// Removes all objects of lvsd from the kernel, with or without a daemon.
 pub(super) fn release(socket: &Path) -> anyhow::Result<ExitCode> {
     let reply = client::block_on(async {
-        match client::Daemon::at(socket)?.post("/v1/release", &(), Vec::new()).await {
+        let daemon = client::Daemon::at(socket)?;
+        danger::announce_release(&daemon).await;
+        match daemon.post("/v1/release", &(), Vec::new()).await {
             Err(error) if client::is_absent(&error) => {
                 let message = release_without_daemon().await?;
                 Ok(Reply { done: true, message })

@@ -11,6 +11,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 
 use super::client::{Daemon, converse};
+use super::danger;
 use super::names;
 use super::output::{exit_status, print_json};
 use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
@@ -193,6 +194,10 @@ impl Action {
         let target = RealserverQuery { service: query.service.clone(), realserver: query.realserver.clone() };
         if wait.is_some() {
             wait::check_support(daemon, &target).await?;
+        }
+        // The other commands add capacity, and must not wait during an outage.
+        if query.state.is_some() || query.weight == Some(0) {
+            danger::announce(daemon, "/v1/realserver", &query).await;
         }
 
         let OverrideReply { done, message, warnings } =

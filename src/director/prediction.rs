@@ -25,7 +25,11 @@ impl Director {
             OperatorCommand::Override(command) => return self.predict_override(command),
             OperatorCommand::Standby { node, standby } if self.is_standalone_node(node.as_deref()) => {
                 let effects = vec![format!("{}: {}", self.node, self.standby_effect(standby)?)];
-                return Ok(Prediction { effects, ..Prediction::default() });
+                let mut warnings = Vec::new();
+                if standby {
+                    warnings.push("this director is standalone, and cannot tell whether another advertises its routed vips".to_owned());
+                }
+                return Ok(Prediction { effects, warnings, ..Prediction::default() });
             }
             OperatorCommand::Standby { node, standby } => member()?.set_standby(node.as_deref(), standby)?,
             OperatorCommand::Move { vip, target } => member()?.move_vip(&vip, &target)?,

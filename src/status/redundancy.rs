@@ -101,7 +101,7 @@ pub(super) fn needs_every_vote(cluster: &Cluster) -> bool {
 }
 
 /// Whether a node is heard, and not in standby.
-pub(crate) const fn is_active(node: &Node) -> bool {
+pub(super) const fn is_active(node: &Node) -> bool {
     matches!(node.state, NodeState::Online | NodeState::Suspect)
 }
 

@@ -177,6 +177,16 @@ impl Director {
         String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8 output")
     }
 
+    /// Runs a command that only talks to the daemon on a pseudo-terminal. It must succeed. Returns what the terminal shows.
+    #[track_caller]
+    pub fn on_terminal(&self, line: &str) -> String {
+        let line = format!("{LVSD} --socket {} {line}", self.socket().display());
+        let output =
+            Command::new("script").args(["-qec", &line, "/dev/null"]).output().expect("script is installed");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("UTF-8 output")
+    }
+
     /// Runs `lvsd plan` with the daemon's file.
     pub fn plan(&self) -> Output {
         let config = self.config();

@@ -1,8 +1,9 @@
 //! Operator commands for nodes and VIPs, and their effect on the status.
 
-use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config, with_witness};
 use harness::wait::until;
 use lvsd::status::Status;
+use nix::sys::signal::Signal;
 
 /// Runs a command and returns whether it succeeded and its output.
 fn lvsd<const N: usize>(cluster: &ThreeDirectors, index: usize, words: [&str; N]) -> (bool, String) {
@@ -73,4 +74,40 @@ fn operator_commands_move_vips_and_show_in_the_status() {
     let (done, message) = lvsd(&cluster, 0, ["vip", "move", "web", "litsha23"]);
     assert!(!done && message.contains("vip web cannot move to litsha23: it is not heard"), "{message}");
     print!("{}", lvsd(&cluster, 0, ["status"]).1);
+}
+
+#[test]
+fn lost_redundancy_is_reported_and_the_last_standby_warns() {
+    let mut cluster = ThreeDirectors::new();
+    let file = |vips: &str| config(&with_witness(), vips);
+    cluster.start_with(&file(VIPS));
+    cluster.until_settled();
+
+    let screen = cluster.directors[1].on_terminal("node standby");
+    assert!(!screen.contains("Ctrl-C"), "{screen}");
+    until("the metric shows the standby", || {
+        cluster.directors[0].request("GET", "/metrics").unwrap().1.contains("lvsd_cluster_redundancy_lost 1")
+    });
+    let (_, diagnosis) = lvsd(&cluster, 0, ["doctor"]);
+    assert!(diagnosis.contains("redundancy_lost: litsha22 is in standby"), "{diagnosis}");
+    until("the standby is no problem", || problems(&cluster.status(0)).is_empty());
+
+    let screen = cluster.directors[0].on_terminal("node standby");
+    let (warning, result) = screen.split_once("Ctrl-C").expect(&screen);
+    assert!(warning.contains("leave it without an owner"), "{screen}");
+    assert!(result.contains("is in standby"), "{screen}");
+    for director in [0, 1] {
+        cluster.run(director, ["node", "online"]);
+    }
+
+    for director in &cluster.directors {
+        director.write(&file(&format!("{VIPS}redundancy_timeout = '1s'\n")));
+        director.expect_exit(0, "reload");
+    }
+    cluster.stop(2, Signal::SIGTERM);
+    until("the stopped witness is a problem", || {
+        problems(&cluster.status(0)).concat().contains("redundancy is lost: litsha23 was stopped")
+    });
+    cluster.start_again(2);
+    until("the problem ends", || problems(&cluster.status(0)).is_empty());
 }

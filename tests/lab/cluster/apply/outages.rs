@@ -1,11 +1,10 @@
 //! A change that stops a service or a VIP is refused or reverted.
 
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use harness::client::Load;
-use harness::director::{Director, LVSD};
+use harness::director::Director;
 use harness::network::Node;
 use harness::realserver::{Forward, Realserver};
 use harness::responder::Responder;
@@ -48,10 +47,7 @@ fn until_served(director: &Director, client: &Node) {
 /// The reload must succeed. Returns its output.
 fn reload_on_terminal(director: &Director, file: &str) -> String {
     director.write(file);
-    let reload = format!("{LVSD} --socket {} reload", director.socket().display());
-    let output = Command::new("script").args(["-qec", &reload, "/dev/null"]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    director.on_terminal("reload")
 }
 
 #[test]
