@@ -8,6 +8,7 @@
 //! `serde` is not used, because it stops at the first error.
 
 pub(crate) mod credentials;
+pub(crate) mod foreign;
 pub(crate) mod name;
 pub(crate) mod program;
 pub(crate) mod secret;

@@ -9,6 +9,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
+use super::foreign;
 use super::name::Name;
 use super::value::{self, wrong_type};
 use crate::diagnostic::Span;
@@ -78,42 +79,6 @@ pub(crate) struct Schema {
     pub(crate) keys: &'static [&'static str],
 }
 
-/// Keys of lvsd, each with the names that users write by mistake: keepalived and ldirectord settings, or keys of a nested table.
-const EQUIVALENTS: [(&str, &[&str]); 10] = [
-    ("scheduler", &["lb_algo", "lvs_sched"]),
-    ("forward", &["lb_kind", "lvs_method"]),
-    ("persistent", &["persistence_timeout"]),
-    ("address", &["virtual", "virtual_server"]),
-    ("realservers", &["real"]),
-    ("fallback", &["sorry_server"]),
-    ("min_serving", &["quorum"]),
-    ("on_failure", &["quiescent", "inhibit_on_failure"]),
-    ("prefer", &["priority"]),
-    (
-        "monitor",
-        &[
-            "interval",
-            "timeout",
-            "path",
-            "status",
-            "checktype",
-            "checkinterval",
-            "checktimeout",
-            "delay_loop",
-            "request",
-            "receive",
-        ],
-    ),
-];
-
-/// Nested tables that users write at the top level, each with the remedy.
-const NESTED: [(&str, &str); 4] = [
-    ("monitor", "write [service.monitor] below its [[service]], or [vip.monitor] below its [[vip]]"),
-    ("realservers", "write [[service.realservers]] below its [[service]]"),
-    ("nodes", "write [[cluster.nodes]]"),
-    ("ping", "write [cluster.ping]"),
-];
-
 /// A TOML table being read against its `Schema`. Creating a `Section` reports the table's unknown keys.
 pub(crate) struct Section<'a> {
     pub(crate) schema: &'static Schema,
@@ -148,22 +113,11 @@ impl<'a> Section<'a> {
     fn report_unknown(&mut self, key: &str, span: Span) {
         let Schema { title, keys, .. } = self.schema;
         let what = format!("{title} has no key {}", quoted(key));
-        let is_top_level = keys.contains(&"service") && keys.contains(&"cluster");
-        if is_top_level && let Some((_, help)) = NESTED.iter().find(|(nested, _)| *nested == key) {
-            self.problems.add(span, what, *help);
-            return;
-        }
-
-        let equivalent = EQUIVALENTS
-            .iter()
-            .find(|(lvsd_key, foreign_keys)| keys.contains(lvsd_key) && foreign_keys.contains(&key));
-        if let Some((meant, _)) = equivalent {
-            let help = match *meant {
-                "monitor" => "it belongs to a monitor, such as monitor = { type = \"http\", path = \"/\", interval = \"5s\" }".to_owned(),
-                _ => format!("lvsd has `{meant}` for this; `lvsd import` converts whole files"),
-            };
-            let reported = self.problems.add(span, what, help);
-            self.misspelt.push((meant, reported));
+        if let Some(translation) = foreign::key(key, keys) {
+            let reported = self.problems.add(span, what, translation.help);
+            if let Some(meant) = translation.meant {
+                self.misspelt.push((meant, reported));
+            }
             return;
         }
 

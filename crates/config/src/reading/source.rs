@@ -10,6 +10,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
 use toml_parser::lexer::TokenKind;
 
+use super::foreign;
 use crate::diagnostic::Span;
 use crate::files::read_limited;
 use crate::report::{Fault, Problems, Report, Reported, quoted};
@@ -261,7 +262,7 @@ fn foreign_syntax(line: &str, error: &Error) -> Option<Fault> {
             "comments begin with `#`, and each key has its own line",
         ))
     } else {
-        None
+        foreign::section(line)
     }
 }
 

@@ -8,9 +8,10 @@ use ipnet::IpNet;
 use strum::VariantArray;
 use toml::de::DeValue;
 
+use super::foreign;
 use super::name::{Interface, Name};
 use crate::names;
-use crate::report::{Fault, listed, quoted};
+use crate::report::{Fault, did_you_mean, listed, quoted};
 
 pub(crate) fn wrong_type(expected: &str, found: &DeValue<'_>) -> String {
     let found = match found {
@@ -85,20 +86,19 @@ fn port_from(min: u32, value: &DeValue<'_>) -> Result<u16, Fault> {
 /// Returns a parser that accepts one of the listed keywords and yields the associated value.
 pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>) -> Result<T, Fault> {
     move |value| {
-        let help = || {
-            let names: Vec<&str> = words.iter().map(|&(name, _)| name).collect();
-            match *names.as_slice() {
-                [only] => format!("it can only be `{only}`"),
-                _ => format!("it is one of {}", listed(&names)),
-            }
+        let names = || words.iter().map(|&(name, _)| name).collect::<Vec<_>>();
+        let help = || match names().as_slice() {
+            [only] => format!("it can only be `{only}`"),
+            names => format!("it is one of {}", listed(names)),
         };
         let DeValue::String(text) = value else {
             return Err(Fault::new(wrong_type("a string", value), help()));
         };
-        match words.iter().find(|(name, _)| name == text) {
-            Some(&(_, meaning)) => Ok(meaning),
-            None => Err(Fault::new(format!("{} is not known here", quoted(text)), help())),
+        if let Some(&(_, meaning)) = words.iter().find(|(name, _)| name == text) {
+            return Ok(meaning);
         }
+        let help = foreign::value(text, &names()).map_or_else(help, did_you_mean);
+        Err(Fault::new(format!("{} is not known here", quoted(text)), help))
     }
 }
 

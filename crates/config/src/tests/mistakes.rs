@@ -66,3 +66,32 @@ fn an_error_names_the_correction() {
         assert!(report.contains(expected) && report.ends_with(" 1 problem"), "{text}\n{report}");
     }
 }
+
+#[test]
+fn words_of_other_programs_get_the_right_name() {
+    let valid =
+        format!("{VIP}[[service]]\n{SERVICE}port = 80\nrealservers = ['10.0.0.1']\nmonitor = 'tcp'\n");
+    let table = [
+        (format!("{valid}[[frontend]]"), "lvsd has [[service]]"),
+        (format!("{valid}[[backends]]"), "lvsd has [[pool]]"),
+        (format!("{valid}[vrrp_instance.VI_1]"), "lvsd has [[vip]]"),
+        (valid.replace("realservers", "backends"), "lvsd has `realservers`"),
+        (valid.replace("monitor", "TCP_CHECK"), "lvsd has `monitor`"),
+        (valid.replace("'tcp'", "{ type = 'tcp', inter = '2s' }"), "lvsd has `interval`"),
+        (valid.replace("'10.0.0.1'", "{ address = '10.0.0.1', backup = true }"), "`fallback` of the"),
+        (format!("{valid}stick-table = 'ip'"), "lvsd has `persistent`"),
+        (format!("{valid}mode = 'http'"), "lvsd has `protocol`"),
+        (format!("{VIP}state = 'MASTER'"), "the cluster chooses the owner"),
+        (format!("{valid}scheduler = 'roundrobin'"), "did you mean \"wrr\"?"),
+        (format!("{valid}scheduler = 'leastconn'"), "did you mean \"wlc\"?"),
+        (format!("{valid}protocol = 'http'"), "did you mean \"tcp\"?"),
+        (valid.replace("'nat'", "'DR'"), "did you mean \"dr\"?"),
+        (valid.replace("'tcp'", "'HTTP_GET'"), "did you mean \"http\"?"),
+        ("vrrp_instance VI_1 {".to_owned(), "lvsd import keepalived"),
+        ("frontend www".to_owned(), "the syntax of HAProxy"),
+    ];
+    for (text, expected) in table {
+        let report = parse(&text).unwrap_err();
+        assert!(report.contains(expected) && report.ends_with(" 1 problem"), "{text}\n{report}");
+    }
+}

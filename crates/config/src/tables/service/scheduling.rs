@@ -9,9 +9,10 @@ use ipvs::{
 use toml::de::DeValue;
 
 use super::policy::HASH_SCHEDULERS;
+use crate::reading::foreign;
 use crate::reading::section::{At, Schema, Section, Value, check_all, read};
 use crate::reading::value::{self, wrong_type};
-use crate::report::{Fault, Reported, listed, quoted};
+use crate::report::{Fault, Reported, did_you_mean, listed, quoted};
 
 const PERSISTENT: Schema = Schema {
     title: "persistent",
@@ -50,7 +51,10 @@ fn scheduler(section: &Section<'_>, default: &str) -> Result<Scheduler, Reported
         match value {
             DeValue::String(name) if schedulers.contains(&name.as_ref()) => Ok(name.as_ref()),
             DeValue::String(name) => {
-                let help = section.problems.help_for_unknown(name, schedulers, help());
+                let help = match foreign::value(name, &schedulers) {
+                    Some(meant) => did_you_mean(meant).into(),
+                    None => section.problems.help_for_unknown(name, schedulers, help()),
+                };
                 Err(Fault::new(format!("{} is not a scheduler", quoted(name)), help))
             }
             other => Err(Fault::new(wrong_type("a string", other), help())),
