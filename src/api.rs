@@ -21,6 +21,7 @@ mod authentication;
 mod caller;
 mod cib;
 mod doctor;
+mod event_query;
 mod forms;
 mod founding;
 mod host;
@@ -75,6 +76,7 @@ use tokens::Tokens;
 pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
+pub use event_query::{EventLevel, EventQuery};
 pub use founding::{FoundingReply, InitQuery, RecoverQuery};
 pub use links::{AddressesQuery, RemoveLinkQuery};
 pub use log::LogLevelQuery;
@@ -82,7 +84,7 @@ pub use membership::{ReplaceNodeQuery, TokenQuery, TokenReply};
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
 pub use rollout::{ApplyQuery, RemoveQuery};
-pub use status::{EventQuery, StatusApi};
+pub use status::StatusApi;
 
 /// The default path of the control socket.
 pub const SOCKET: &str = "/run/lvsd/lvsd.sock";

@@ -141,7 +141,7 @@ impl StatusApi {
         let now = (self.clock)();
         let text = match view {
             View::Object { object, .. } => {
-                text::explain(status, object, &self.events.latest(usize::MAX), now)
+                text::explain(status, object, &self.events.latest_of_all_starts(), now)
             }
             _ => Ok(text::render(status, now, Style::default())),
         };
@@ -161,7 +161,11 @@ impl StatusApi {
     }
 
     fn page(&self, status: &Status, view: &View) -> askama::Result<Content> {
-        let events = self.events.latest(usize::MAX);
+        // The overview is about the present, and its released anchors are the ids of this start.
+        let events = match view {
+            View::Overview { .. } => self.events.latest(usize::MAX),
+            _ => self.events.latest_of_all_starts(),
+        };
         let versions = if *view == View::Versions { self.config_history() } else { Vec::new() };
         let history = self.history.read();
         let context = Context::new(status, &history, &events, (self.clock)());

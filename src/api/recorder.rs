@@ -1,11 +1,14 @@
-//! Records the history of the status, and saves it for the next start.
+//! Records the history of the status, and saves it and the events for the next start.
 //!
 //! The status is sampled every 10 seconds. A director without a cluster, checks or traffic builds no status for the recorder, which then
 //! repeats the last sample.
 
+use std::convert::Infallible;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -16,6 +19,7 @@ use super::status::StatusApi;
 use crate::director::Request;
 use crate::status::history::{History, INTERVAL, Sample};
 use crate::support::background::LatestWriter;
+use crate::support::events::file::EventFile;
 use crate::support::events::{Event, Kind};
 use crate::support::files::write_atomically;
 
@@ -23,7 +27,10 @@ use crate::support::files::write_atomically;
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 /// How often the chart history is saved while it only repeats the last sample.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The `cause` and `object` of events about the chart history's file.
+/// The least time between two writes of events, which bounds the cost of a storm and what a kill loses.
+const EVENT_PAUSE: Duration = Duration::from_millis(200);
+const EVENT_FILE: &str = "events.jsonl";
+/// The `cause` of events about the recorder's files.
 const CAUSE: &str = "history";
 
 /// The time until the middle of the chart history's next time step. Sampling in the middle avoids skipping a step.
@@ -40,27 +47,129 @@ struct Step {
     sample: Sample,
 }
 
-impl StatusApi {
-    /// Loads the chart history from `path`, then samples the status and saves the history periodically until shutdown.
-    pub async fn record_history(self, path: PathBuf, end: impl Future<Output = ()>) {
-        tokio::pin!(end);
-        let api = self.clone();
-        let file = path.clone();
-        let _ = spawn_blocking(move || api.load_history(&file)).await;
+/// What the thread `history` writes. Only the first of consecutive failures of a file is recorded as an event.
+struct Files {
+    api: StatusApi,
+    history_path: PathBuf,
+    event_file: EventFile,
+    has_history_failed: bool,
+    have_events_failed: bool,
+}
 
-        let mut last_save = Instant::now();
-        let api = self.clone();
-        let (failed, mut has_failed) = watch::channel(false);
-        // Save the history in the background: sampling also sends status summaries to the other directors, so it must go on while the disk
-        // hangs.
+impl Files {
+    fn load(api: StatusApi, history_path: PathBuf) -> Self {
+        let mut event_file = EventFile::new(history_path.with_file_name(EVENT_FILE), api.events.clone());
+        if let Err(error) = event_file.load() {
+            let what = format!(
+                "cannot read {}: {error}; the log has the missing events",
+                event_file.path().display()
+            );
+            api.events.record(Kind::StateError, "events", what, CAUSE);
+        }
+        api.load_history(&history_path);
+        Self { api, history_path, event_file, has_history_failed: false, have_events_failed: false }
+    }
+
+    fn save_events(&mut self) {
+        let result = self.event_file.save();
+        if !self.have_events_failed
+            && let Err(error) = &result
+        {
+            let path = self.event_file.path().display();
+            let what =
+                format!("cannot write {path}: {error}; after a restart, only the log has the new events");
+            self.api.events.record(Kind::StateError, "events", what, CAUSE);
+        }
+        self.have_events_failed = result.is_err();
+    }
+
+    fn save_history(&mut self) {
+        let bytes = self.api.history.read().encode();
+        let result = write_atomically(&self.history_path, &bytes);
+        if !self.has_history_failed
+            && let Err(error) = &result
+        {
+            let path = self.history_path.display();
+            let what = format!("cannot write {path}: {error}; its charts end with the daemon");
+            self.api.events.record(Kind::StateError, "history", what, CAUSE);
+        }
+        self.has_history_failed = result.is_err();
+    }
+}
+
+/// Saves in the background: sampling also sends status summaries to the other directors, so it must go on while the disk hangs.
+struct Saver {
+    /// `None` if the thread could not start.
+    writer: Option<LatestWriter<()>>,
+    is_history_due: Arc<AtomicBool>,
+    has_failed: watch::Receiver<bool>,
+}
+
+impl Saver {
+    fn start(mut files: Files) -> Self {
+        let (failed, has_failed) = watch::channel(false);
+        let is_history_due = Arc::new(AtomicBool::new(false));
+        let is_due = Arc::clone(&is_history_due);
         let save = move |(): &()| {
-            api.save_history(&path, &failed);
-            // The history file is too large to retry a failed write each second.
+            if is_due.swap(false, Ordering::AcqRel) {
+                files.save_events();
+                files.save_history();
+            } else if !files.have_events_failed {
+                files.save_events();
+            }
+            failed.send_replace(files.has_history_failed || files.have_events_failed);
+            // The files are too large to retry a failed write each second, which would take the last free space from votes.
             true
         };
         let writer = LatestWriter::start("history", || save)
-            .inspect_err(|error| tracing::warn!(%error, "the history is not saved"));
+            .inspect_err(|error| tracing::warn!(%error, "the history and the events are not saved"));
+        Self { writer: writer.ok(), is_history_due, has_failed }
+    }
 
+    fn save_events(&self) {
+        if let Some(writer) = &self.writer {
+            writer.write(());
+        }
+    }
+
+    fn save_all(&self) {
+        self.is_history_due.store(true, Ordering::Release);
+        self.save_events();
+    }
+
+    async fn finish(mut self) {
+        self.writer = None;
+        // The channel closes when the writer thread has finished.
+        while self.has_failed.changed().await.is_ok() {}
+    }
+}
+
+impl StatusApi {
+    /// Loads the chart history from `path` and the events from a file beside it. Then samples the status and saves both until shutdown.
+    pub async fn record_history(self, path: PathBuf, end: impl Future<Output = ()>) {
+        let api = self.clone();
+        let Ok(files) = spawn_blocking(move || Files::load(api, path)).await else { return };
+        let saver = Saver::start(files);
+        tokio::select! {
+            () = self.record_steps(&saver, end) => {}
+            never = self.save_new_events(&saver) => match never {},
+        }
+        saver.finish().await;
+    }
+
+    async fn save_new_events(&self, saver: &Saver) -> Infallible {
+        let mut last_event = 0;
+        loop {
+            self.events.wait_after(last_event).await;
+            last_event = self.events.last_id();
+            saver.save_events();
+            tokio::time::sleep(EVENT_PAUSE).await;
+        }
+    }
+
+    async fn record_steps(&self, saver: &Saver, end: impl Future<Output = ()>) {
+        tokio::pin!(end);
+        let mut last_save = Instant::now();
         let mut last_step = None;
         let mut last_event = 0;
         let mut saved_snapshot = None;
@@ -75,31 +184,13 @@ impl StatusApi {
             }
 
             let snapshot = last_step.as_ref().map(|step| step.snapshot);
-            let is_saved = snapshot == saved_snapshot && !*has_failed.borrow();
+            let is_saved = snapshot == saved_snapshot && !*saver.has_failed.borrow();
             let interval = if is_saved { IDLE_SAVE_INTERVAL } else { SAVE_INTERVAL };
-            if let Ok(writer) = &writer
-                && (is_ending || last_save.elapsed() >= interval)
-            {
+            if is_ending || last_save.elapsed() >= interval {
                 last_save = Instant::now();
                 saved_snapshot = snapshot;
-                writer.write(());
+                saver.save_all();
             }
-        }
-
-        drop(writer);
-        // The channel closes when the writer thread has finished.
-        while has_failed.changed().await.is_ok() {}
-    }
-
-    /// Saves the chart history, and notes in `failed` whether that has failed. Only the first of consecutive failures is recorded as an
-    /// event.
-    fn save_history(&self, path: &Path, failed: &watch::Sender<bool>) {
-        let bytes = self.history.read().encode();
-        let result = write_atomically(path, &bytes);
-        let had_failed = failed.send_replace(result.is_err());
-        if !had_failed && let Err(error) = result {
-            let what = format!("cannot write {}: {error}; its charts end with the daemon", path.display());
-            self.events.record(Kind::StateError, CAUSE, what, CAUSE);
         }
     }
 
@@ -144,14 +235,12 @@ impl StatusApi {
             Err(error) => error.to_string(),
         };
         let what = format!("cannot read {}: {problem}; the charts begin again", path.display());
-        self.events.record(Kind::StateError, CAUSE, what, CAUSE);
+        self.events.record(Kind::StateError, "history", what, CAUSE);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::status::history::Range;
     use crate::status::sample::rich;
@@ -193,6 +282,35 @@ mod tests {
         api.load_history(&path);
         let series = api.history.read().series("http", Range::QuarterHour, rich().generated_at);
         assert!(series.iter().any(|series| series.values.last().is_some_and(Option::is_some)), "{series:?}");
+    }
+
+    fn api_with_event() -> StatusApi {
+        let (_, status) = watch::channel(Arc::new(rich()));
+        let api = StatusApi::new(status, Events::default(), Watchdog::default());
+        api.events.record(Kind::NodeDead, "node a", "silent", "cluster");
+        api
+    }
+
+    #[tokio::test]
+    async fn events_are_saved_without_the_charts_while_the_daemon_runs() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history");
+        let until_restorable = async {
+            while Files::load(api_with_event(), path.clone()).api.events.latest_of_all_starts().len() < 2 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            assert!(!path.exists());
+        };
+        api_with_event().record_history(path.clone(), until_restorable).await;
+    }
+
+    #[test]
+    fn the_event_about_unsaved_events_causes_no_further_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut files = Files::load(api_with_event(), directory.path().join("missing/history"));
+        files.save_events();
+        files.save_events();
+        assert_eq!(files.api.events.totals()[&Kind::StateError], 1);
     }
 
     #[test]

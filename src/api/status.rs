@@ -13,10 +13,11 @@ use axum::{Extension, Json, Router};
 use futures_util::{StreamExt as _, stream};
 use jiff::Timestamp;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::Reply;
+use super::event_query::EventQuery;
 use super::openapi::ApiRouter;
 use super::server::render;
 use super::tokens::Tokens;
@@ -35,15 +36,6 @@ pub(super) const READY: &str = "/readyz";
 const LONG_POLL: Duration = Duration::from_secs(30);
 /// How long a request waits for the director before it falls back to the previous status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct EventQuery {
-    /// Only events after this id.
-    pub since: u64,
-    /// Wait for an event if there is none.
-    pub wait: bool,
-}
 
 // Unknown parameters are ignored, since scrapers can add their own.
 #[derive(Deserialize, JsonSchema)]
@@ -247,10 +239,11 @@ async fn show_alerts(State(api): State<StatusApi>) -> (StatusCode, String) {
 async fn list_events(
     State(api): State<StatusApi>,
     Extension(waiting): Extension<Arc<Semaphore>>,
-    Query(EventQuery { since, wait }): Query<EventQuery>,
+    Query(query): Query<EventQuery>,
 ) -> Response {
-    let events = api.events.since(since);
-    if !wait || !events.is_empty() {
+    let seen = api.events.last_id();
+    let events = query.answer(&api.events);
+    if !query.wait || !events.is_empty() {
         return Json(events).into_response();
     }
 
@@ -260,6 +253,6 @@ async fn list_events(
         let reply = Json(Reply { done: false, message });
         return (StatusCode::SERVICE_UNAVAILABLE, retry_after, reply).into_response();
     };
-    let _ = tokio::time::timeout(LONG_POLL, api.events.wait_after(since)).await;
-    Json(api.events.since(since)).into_response()
+    let events = tokio::time::timeout(LONG_POLL, query.next_answer(&api.events, seen)).await;
+    Json(events.unwrap_or_default()).into_response()
 }

@@ -1,67 +1,190 @@
 //! `lvsd events`.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
 
-use super::client;
-use crate::api::EventQuery;
+use super::client::{self, Daemon};
+use crate::api::{EventLevel, EventQuery};
+use crate::config::parse_duration;
 use crate::support::events::Event;
 use crate::support::format::{printable, printable_json};
+
+const PATH: &str = "/v1/events";
 
 #[derive(Args)]
 pub(super) struct Options {
     /// Also print new events, until interrupted.
-    #[arg(long)]
+    #[arg(short, long)]
     follow: bool,
     /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
+    /// Also print the events from before the daemon's last start. Each filter implies this.
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    filters: Option<Filters>,
 }
 
+#[derive(Args)]
+struct Filters {
+    /// Print only the last events that match.
+    #[arg(short = 'n', long, value_name = "NUMBER")]
+    limit: Option<usize>,
+    /// Begin at an age such as 90m, or at a time such as "2026-11-21 02:00", by default in UTC.
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time(text, Timestamp::now()))]
+    since: Option<Timestamp>,
+    /// End at this age or time.
+    #[arg(long, value_name = "TIME", conflicts_with = "follow", value_parser = |text: &str| parse_time(text, Timestamp::now()))]
+    until: Option<Timestamp>,
+    /// Print only the events of this service, realserver, VIP, node or other object.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    object: Option<String>,
+    /// Print only events with at least this log level.
+    #[arg(long)]
+    level: Option<EventLevel>,
+    /// Print only faults, their ends, moves, and what operators did.
+    #[arg(long)]
+    important: bool,
+}
+
+impl Options {
+    fn selection(&self) -> anyhow::Result<EventQuery> {
+        let Some(filters) = &self.filters else {
+            return Ok(EventQuery { all: self.all, ..EventQuery::default() });
+        };
+        if let Some(since) = filters.since
+            && let Some(until) = filters.until
+        {
+            ensure!(since <= until, "--since is later than --until; exchange the two times");
+        }
+        Ok(EventQuery {
+            all: true,
+            limit: filters.limit,
+            from: filters.since,
+            until: filters.until,
+            object: filters.object.clone(),
+            level: filters.level,
+            important: filters.important,
+            ..EventQuery::default()
+        })
+    }
+}
+
+fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, &'static str> {
+    if let Some(age) = parse_duration(text) {
+        return Ok(now.checked_sub(age).unwrap_or(Timestamp::MIN));
+    }
+    if let Ok(time) = text.parse() {
+        return Ok(time);
+    }
+    let in_utc = text.parse::<DateTime>().and_then(|time| Offset::UTC.to_timestamp(time));
+    in_utc.map_err(|_| "write an age such as 90m, 2h or 7d, or a time in UTC such as \"2026-11-21 02:00\"")
+}
+
+/// The command filters by itself, so that the filters also work with the daemon of an earlier release.
 pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
+    let mut selection = options.selection()?;
+    let has_notes = !options.json && io::stdout().is_terminal();
     client::converse(socket, async |daemon| {
-        let mut since = 0;
-        let mut wait = false;
+        let mut events = if selection.all || has_notes {
+            of_all_starts(daemon).await?
+        } else {
+            daemon.get(PATH, &()).await?
+        };
+        if !selection.all && events.iter().any(|event| event.earlier_start.is_some()) {
+            writeln!(io::stdout(), "-- `lvsd events --all` also prints the events before this start --")?;
+        }
+
+        let mut next = EventQuery { wait: true, ..EventQuery::default() };
+        let mut printed_start = None;
         loop {
-            let query = EventQuery { since, wait };
-            let events: Vec<Event> = if wait {
-                // `--follow` outlasts a pause of the daemon or of this process.
-                daemon.get_without_timeout("/v1/events", &query).await?
-            } else {
-                daemon.get("/v1/events", &query).await?
-            };
+            if let Some(last) = events.last()
+                && last.earlier_start.is_none()
+            {
+                next.since = last.id;
+            }
             let mut out = io::stdout().lock();
-            for event in &events {
-                since = event.id;
+            for event in selection.select(events) {
+                if has_notes && printed_start.is_some() && printed_start != event.earlier_start {
+                    writeln!(out, "-- lvsd restarted --")?;
+                }
+                printed_start = event.earlier_start;
                 if options.json {
-                    writeln!(out, "{}", printable_json(&serde_json::to_string(event)?))?;
+                    writeln!(out, "{}", printable_json(&serde_json::to_string(&event)?))?;
                 } else {
-                    writeln!(out, "{}", line(event))?;
+                    writeln!(out, "{}", line(&event))?;
                 }
             }
             out.flush()?;
             if !options.follow {
                 return Ok(ExitCode::SUCCESS);
             }
-            wait = true;
+            selection.limit = None;
+            // `--follow` outlasts a pause of the daemon or of this process.
+            events = daemon.get_without_timeout(PATH, &next).await?;
         }
     })
+}
+
+/// Fetches all events that the daemon has, oldest first.
+pub(super) async fn of_all_starts(daemon: &Daemon) -> anyhow::Result<Vec<Event>> {
+    match daemon.get(PATH, &EventQuery { all: true, ..EventQuery::default() }).await {
+        // An earlier release refuses the parameter in plain text.
+        Err(error) if error.is::<serde_json::Error>() => daemon.get(PATH, &()).await,
+        result => result,
+    }
 }
 
 /// Formats an event for the terminal. The event is sanitised, since it may contain text from a realserver.
 fn line(event: &Event) -> String {
     let Event { at, kind, object, what, cause, .. } = event;
     let what: Vec<_> = what.lines().map(printable).collect();
+    let cause = printable(cause);
     format!("{at:.3} {cause:<7} {kind:<16} {}: {}", printable(&object.to_string()), what.join("\n"))
 }
 
 #[cfg(test)]
 mod tests {
+    use clap::FromArgMatches as _;
+
     use super::*;
     use crate::support::events::Kind;
+
+    fn selection(options: &str) -> anyhow::Result<EventQuery> {
+        let matches =
+            crate::cli::command().try_get_matches_from(format!("lvsd events {options}").split(' '))?;
+        Options::from_arg_matches(matches.subcommand_matches("events").unwrap())?.selection()
+    }
+
+    #[test]
+    fn only_all_and_filters_reach_earlier_starts() {
+        assert!(!selection("--follow --json").unwrap().all);
+        for options in ["--all", "-n 5", "--important", "--level warn --object web --since 2h --until 1h"] {
+            assert!(selection(options).unwrap().all, "{options}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_an_age_or_a_date() {
+        let now = "2026-11-21T02:00:00Z".parse().unwrap();
+        for text in
+            ["2h", "2026-11-21", "2026-11-21 00:00", "2026-11-21T00:00:00.000Z", "2026-11-21T01:00+01:00"]
+        {
+            assert_eq!(parse_time(text, now).unwrap().to_string(), "2026-11-21T00:00:00Z", "{text}");
+        }
+        assert_eq!(parse_time("99999999999999999999d", now), Ok(Timestamp::MIN));
+        assert!(parse_time("5", now).is_err());
+        assert!(selection("--since 1h --until 2h").is_err());
+    }
 
     #[test]
     fn control_characters_from_realservers_are_replaced() {
@@ -71,6 +194,7 @@ mod tests {
             kind: Kind::RealserverDown,
             former_kind: None,
             subkind: None,
+            earlier_start: None,
             object: "web/rs1".into(),
             what: "\u{1b}[2J bad\nworse".into(),
             cause: "http".into(),

@@ -1,4 +1,9 @@
 //! Events: what changed, when and why. Each one is logged, and the last ones are kept in memory.
+//!
+//! The events of earlier starts come from a file, and only [`Events::latest_of_all_starts`] returns them. Alerts, metrics, and scripts
+//! that wait for an event must not take them for new ones.
+
+pub(crate) mod file;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -59,9 +64,35 @@ pub struct Event {
     /// Distinguishes events of the same kind. Most events do not have this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subkind: Option<Subkind>,
+    /// Only for an event from before the last start: when the daemon that recorded it had started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_start: Option<Timestamp>,
 }
 
 impl Event {
+    /// Whether the event is a fault, the end of one, a move, or what an operator did.
+    #[must_use]
+    pub fn is_important(&self) -> bool {
+        match self.kind {
+            Kind::HeartbeatLate | Kind::LinkDown => false,
+            Kind::Applied
+            | Kind::OperatorCommand
+            | Kind::OverrideChanged
+            | Kind::RealserverUp
+            | Kind::PathRestored
+            | Kind::KernelRecovered
+            | Kind::NodeUp
+            | Kind::NodeLeft
+            | Kind::NodeStandby
+            | Kind::NodeOnline
+            | Kind::QuorumGained
+            | Kind::VipMoved
+            | Kind::VipAdvertised
+            | Kind::VipWithdrawn => true,
+            kind => kind.level() != Level::INFO,
+        }
+    }
+
     /// Whether the event says that a reload was applied.
     #[must_use]
     pub fn is_reload(&self) -> bool {
@@ -91,9 +122,23 @@ pub struct Events {
 
 #[derive(Default)]
 struct EventLog {
+    /// The events of earlier starts, oldest first.
+    earlier: VecDeque<Event>,
     recent: VecDeque<Event>,
     /// The number of events of each kind since the daemon started.
     totals: BTreeMap<Kind, u64>,
+}
+
+impl EventLog {
+    fn discard_excess(&mut self) {
+        while self.earlier.len() + self.recent.len() > CAPACITY {
+            if self.earlier.is_empty() {
+                self.recent.pop_front();
+            } else {
+                self.earlier.pop_front();
+            }
+        }
+    }
 }
 
 impl Events {
@@ -147,10 +192,18 @@ impl Events {
         let former_kind = kind.former_name().map(ToOwned::to_owned);
         let at = Timestamp::now();
         let cause = cause.to_owned();
-        log.recent.push_back(Event { id, at, kind, former_kind, object, what, cause, subkind });
-        if log.recent.len() > CAPACITY {
-            log.recent.pop_front();
-        }
+        log.recent.push_back(Event {
+            id,
+            at,
+            kind,
+            former_kind,
+            object,
+            what,
+            cause,
+            subkind,
+            earlier_start: None,
+        });
+        log.discard_excess();
         self.last_id.send_replace(id);
     }
 
@@ -183,7 +236,20 @@ impl Events {
         self.log().recent.iter().filter(|event| event.id > id).cloned().collect()
     }
 
-    /// The last `count` events, newest first.
+    /// All events, including those of earlier starts, newest first.
+    #[must_use]
+    pub fn latest_of_all_starts(&self) -> Vec<Event> {
+        let log = self.log();
+        log.earlier.iter().chain(&log.recent).rev().cloned().collect()
+    }
+
+    fn restore(&self, earlier: Vec<Event>) {
+        let mut log = self.log();
+        log.earlier = earlier.into();
+        log.discard_excess();
+    }
+
+    /// The last `count` events of this start, newest first.
     #[must_use]
     pub fn latest(&self, count: usize) -> Vec<Event> {
         self.log().recent.iter().rev().take(count).cloned().collect()

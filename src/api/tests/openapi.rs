@@ -69,5 +69,5 @@ async fn the_description_matches_all_answers() {
     let parameters = &paths["/v1/events"]["get"]["parameters"];
     let names: Vec<&str> =
         parameters.as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()).collect();
-    assert_eq!(names, ["since", "wait"]);
+    assert_eq!(names, ["all", "from", "important", "level", "limit", "object", "since", "until", "wait"]);
 }

@@ -21,28 +21,6 @@ pub(super) const fn is_consequence(kind: Kind) -> bool {
     matches!(kind, Kind::ServiceChanged | Kind::VipAcquired | Kind::VipReleased | Kind::LeaseExpired)
 }
 
-/// Whether the overview lists an event: faults, their ends, and what operators did.
-pub(super) fn is_important(event: &Event) -> bool {
-    match event.kind {
-        Kind::HeartbeatLate | Kind::LinkDown => false,
-        Kind::Applied
-        | Kind::OperatorCommand
-        | Kind::OverrideChanged
-        | Kind::RealserverUp
-        | Kind::PathRestored
-        | Kind::KernelRecovered
-        | Kind::NodeUp
-        | Kind::NodeLeft
-        | Kind::NodeStandby
-        | Kind::NodeOnline
-        | Kind::QuorumGained
-        | Kind::VipMoved
-        | Kind::VipAdvertised
-        | Kind::VipWithdrawn => true,
-        kind => level(kind) > Level::Note,
-    }
-}
-
 /// The object whose page tells more about an event or a problem.
 pub(super) fn subject(object: &Object) -> Option<Subject> {
     match object {

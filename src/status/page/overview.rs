@@ -51,7 +51,7 @@ impl<'a> Overview<'a> {
         let window = cx.window(range);
         let is_filtered = !filter.is_empty();
         let is_listed = |event: &&Event| {
-            if is_filtered { events::matches(event, &filter) } else { events::is_important(event) }
+            if is_filtered { events::matches(event, &filter) } else { event.is_important() }
         };
         let expand = if is_filtered { Expand::All } else { Expand::NotUp };
         let has_chart = !is_filtered && !status.services.is_empty();

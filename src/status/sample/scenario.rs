@@ -117,6 +117,7 @@ impl Scenario {
             what: what.into(),
             cause: cause.into(),
             subkind: None,
+            earlier_start: None,
         });
         let mut events: Vec<_> = events.collect();
         events.reverse();

@@ -19,7 +19,7 @@ pub struct Disk {
 impl Disk {
     pub fn new(node: &Node) -> Self {
         let disk = Self::unmounted(node, "state");
-        disk.mount_memory("size=256k");
+        disk.mount_memory("size=2m");
         disk
     }
 

@@ -10,6 +10,7 @@ use harness::client::Load;
 use harness::realserver::{Forward, Realserver};
 use harness::repetitions;
 use harness::topology::{Topology, VIP, service};
+use harness::wait::until;
 use nix::sys::signal::Signal;
 
 /// The kernel functions that change the IPVS table (by netlink and by socket option), addresses and sysctls.
@@ -93,4 +94,16 @@ fn restarts_fail_no_request_and_write_nothing_to_the_kernel() {
     outcome.assert_no_failures();
     assert!(outcome.answered() > rounds * 3, "{outcome}");
     assert!(outcome.session_answers > rounds * 9, "{outcome}");
+
+    // Events survive a kill, but a script sees them only if it asks for them.
+    director.expect_exit(0, &format!("realserver drain {}", realservers[0].address));
+    let file = director.state().with_file_name("events.jsonl");
+    until("the event is stored", || fs::read_to_string(&file).unwrap().contains("operator_command"));
+    director.stop(Signal::SIGKILL);
+    director.start_again();
+    until("the event is restored", || {
+        director.expect_exit(0, "events --important --since 1h").contains("operator_command")
+    });
+    assert!(!director.expect_exit(0, "events").contains("operator_command"));
+    assert_eq!(director.events_from_cli()[0]["id"], 1);
 }
