@@ -23,6 +23,7 @@ mod doctor;
 mod drill;
 mod events;
 mod explain;
+mod guesses;
 mod help;
 mod import;
 mod ipvs;
@@ -42,7 +43,7 @@ mod watch;
 
 use std::ffi::OsString;
 use std::fmt::Display;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -245,6 +246,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Print the version of this program.
+    Version,
     /// Print a completion script.
     Completions { shell: Shell },
     /// Write the manual pages of all commands, or print the first one.
@@ -273,7 +276,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         return ipvs::run(&program, &arguments);
     }
 
-    let matches = help::with_groups(Arguments::command()).get_matches_from(&arguments);
+    let matches = help::with_groups(Arguments::command())
+        .try_get_matches_from(&arguments)
+        .unwrap_or_else(|error| guesses::with_tip(error, &Arguments::command(), &arguments).exit());
     let Arguments { socket, node, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let invocation = Invocation::new(&matches, &arguments);
@@ -329,6 +334,10 @@ fn dispatch(socket: PathBuf, node: Option<String>, command: Command) -> anyhow::
         Command::Import(options) => import::import(options),
         Command::Migrate(options) => migrate::migrate(&socket, Path::new(DEFAULT_CONFIG), &options),
         Command::Ipvs { arguments } => Ok(ipvs::run("lvsd ipvs", &arguments)),
+        Command::Version => {
+            io::stdout().write_all(Arguments::command().render_version().as_bytes())?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Arguments::command(), "lvsd", &mut io::stdout());
             Ok(ExitCode::SUCCESS)

@@ -1,6 +1,6 @@
 //! `lvsd explain` and `lvsd vip explain`.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,10 +11,12 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::client::{Daemon, converse, within};
+use super::events::of_all_starts;
 use super::names;
 use super::output::print_json;
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
+use crate::config::text::operand;
 use crate::director::{FailedCheck, RealserverQuery};
 use crate::realservers::names::is_named;
 use crate::status::explain::{self, Subject, SubjectKind};
@@ -94,8 +96,21 @@ pub(super) fn explain(
             .map(|(subject, explanation)| render_explanation(explanation, subject, &events, now))
             .collect();
         io::stdout().write_all(texts.join("\n").as_bytes())?;
+        if status.cluster.is_some()
+            && let Some(vip) = subjects.iter().find(|subject| subject.kind == SubjectKind::Vip)
+        {
+            print_pointer(&format!("To compare the directors: lvsd vip explain {}", operand(&vip.name)))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names a related command on a terminal. Scripts get the released output.
+fn print_pointer(text: &str) -> io::Result<()> {
+    if io::stdout().is_terminal() {
+        writeln!(io::stdout(), "\n{text}")?;
+    }
+    Ok(())
 }
 
 struct Answers {
@@ -113,7 +128,7 @@ async fn fetch(daemon: &Daemon, kind: SubjectKind) -> anyhow::Result<Answers> {
         Vec::new()
     };
     let status = daemon.get("/v1/status", &()).await?;
-    let mut events: Vec<Event> = daemon.get("/v1/events", &()).await?;
+    let mut events = of_all_starts(daemon).await?;
     events.reverse();
     Ok(Answers { status, events, failed_checks })
 }
@@ -148,6 +163,8 @@ fn realservers(status: &Status, query: &RealserverQuery) -> Vec<Subject> {
 fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[Event]) -> Value {
     let facts = explanation.facts.iter().map(|(name, value)| json!({ "name": name, "value": value }));
     let problems = explanation.problems.iter().map(|finding| Problem::from(Finding::clone(finding)));
+    // Scripts expect only the events of this start.
+    let events = events.iter().filter(|event| event.earlier_start.is_none());
     json!({
         "kind": subject.kind.into_str(),
         "name": subject.name,
@@ -157,7 +174,7 @@ fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[
         "facts": facts.collect::<Vec<_>>(),
         "problems": problems.collect::<Vec<_>>(),
         "realservers": explanation.service.map(|service| &service.realservers),
-        "events": events.iter().filter(|event| subject.includes(&event.object)).collect::<Vec<_>>(),
+        "events": events.filter(|event| subject.includes(&event.object)).collect::<Vec<_>>(),
     })
 }
 
@@ -176,6 +193,9 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         bail!("vip {vip} is routed and does not move when a node fails: leave --without out");
     }
 
+    let subject = Subject { kind: SubjectKind::Vip, name: vip.as_deref().unwrap_or("NAME").to_owned() };
+    let pointer = format!("For state, problems and events: {}", subject.command());
+
     // Skip the placement query if it cannot apply: it needs a cluster and a failover VIP.
     let has_placed = status.cluster.is_some() && !status.vips.is_empty();
     let only_routed = !routed.is_empty() && (vip.is_some() || !has_placed);
@@ -183,7 +203,10 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         Vec::new()
     } else {
         let query = ExplainQuery { vip, without };
-        converse(socket, async |daemon| daemon.get("/v1/vip/explain", &query).await)?
+        match converse(socket, async |daemon| daemon.get("/v1/vip/explain", &query).await) {
+            Err(error) if status.cluster.is_none() => bail!("{error:#}\n{pointer}"),
+            answer => answer?,
+        }
     };
 
     let text = if json {
@@ -195,5 +218,8 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
         all.collect::<Vec<_>>().join("\n")
     };
     io::stdout().write_all(text.as_bytes())?;
+    if !json {
+        print_pointer(&pointer)?;
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -94,7 +94,7 @@ impl<'a> Invocation<'a> {
             ["plan" | "report"] => Use::WithoutDaemon,
             [
                 "status" | "doctor" | "explain" | "connections" | "events" | "history" | "completions"
-                | "man",
+                | "man" | "version",
                 ..,
             ]
             | ["vip", "explain"]

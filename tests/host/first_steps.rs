@@ -1,4 +1,4 @@
-//! What lvsd says when its configuration file is missing.
+//! What lvsd says when its configuration file is missing, or a command is guessed.
 
 use std::path::Path;
 use std::process::Output;
@@ -41,4 +41,15 @@ fn other_errors_and_commands_have_exit_status_1() {
         assert_eq!(status, Some(1), "{arguments:?}: {message}");
         assert!(message.contains(part), "{arguments:?}: {message}");
     }
+}
+
+#[test]
+fn guessed_commands_work_or_name_the_right_one() {
+    let output = |argument| crate::lvsd_command().arg(argument).output().unwrap();
+    assert_eq!(output("version"), output("--version"));
+
+    let directory = tempfile::tempdir().unwrap();
+    let (status, message) = lvsd(directory.path(), &["drain", "web1"]);
+    assert_eq!(status, Some(2));
+    assert!(message.contains("tip: try `lvsd realserver drain`\n"), "{message}");
 }
