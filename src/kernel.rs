@@ -75,6 +75,7 @@ use neighbour::watch::{Claim, Transmit};
 pub(crate) use connection_sample::sample_connections;
 pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
 pub use connection_table::connections;
+pub(crate) use counters::expires_quiescent_templates;
 pub use counters::{Counters, DestinationCounters, DestinationLoad, ServiceCounters};
 pub use error::{KernelError, error_text};
 pub(crate) use expiry::clients::Clients;

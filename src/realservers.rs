@@ -4,6 +4,7 @@
 //! - `checks` runs all health checks in the `checks` thread, which never waits for the director. `Checks` is the director's handle to it.
 //! - `overrides` holds the operators' commands (`Overrides`): drain, disable, enable and weight.
 //! - `health` combines check results and overrides into `Decisions`. Its `HealthTracker` runs in the director's thread and does no I/O.
+//! - `persistence` finds the clients that still come to a realserver with weight 0.
 //! - `minimum` refuses an override that would leave too few realservers.
 //! - `names` has the names of realservers that the status and the commands share.
 //! - `peers` compares the results with those of the other directors, before connections end or a VIP moves.
@@ -24,7 +25,9 @@ pub mod minimum;
 pub mod names;
 pub mod overrides;
 pub mod peers;
+pub mod persistence;
 mod service_state;
 pub mod vip_monitors;
 
+pub(crate) use service_state::ServiceReason;
 pub use service_state::ServiceState;

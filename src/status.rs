@@ -62,6 +62,7 @@ use cluster::{Announced, Cluster, Conflict, LeaseState};
 use summary::Traffic;
 
 pub use crate::realservers::ServiceState;
+pub use crate::realservers::persistence::Persistence;
 pub use finding::{Diagnosis, Finding, Problem, Topic};
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
@@ -215,8 +216,11 @@ pub struct Vip {
     pub previous_owner: Option<String>,
     /// Whether this director owns the VIP.
     pub mine: bool,
-    /// When the VIP's owner last changed.
+    /// When `owner` or `mine` last changed, also by the loss or the return of the quorum.
     pub since: Timestamp,
+    /// When the cluster last gave the VIP to another director or to none. Absent on a standalone director.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placed_at: Option<Timestamp>,
     /// The reason for the VIP's placement.
     pub reason: String,
     /// The state of this director's lease on the VIP.
@@ -271,6 +275,11 @@ impl Vip {
         self.owner.is_some() && self.previous_owner.is_some() && self.owner != self.previous_owner
     }
 
+    /// When the VIP last moved. An earlier release reports that time as `since`.
+    fn moved_at(&self) -> Timestamp {
+        self.placed_at.unwrap_or(self.since)
+    }
+
     /// Whether no host answers the owner on the VIP's interface.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
@@ -279,7 +288,7 @@ impl Vip {
 
     /// Whether the VIP was on a node when that node fell silent.
     fn was_lost_with(&self, node: &cluster::Node) -> bool {
-        node.is_lost() && self.previous_owner.as_ref() == Some(&node.name) && self.since >= node.since
+        node.is_lost() && self.previous_owner.as_ref() == Some(&node.name) && self.moved_at() >= node.since
     }
 
     fn failed_over_from(&self, node: &cluster::Node) -> bool {
@@ -460,6 +469,9 @@ pub struct Realserver {
     /// Absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_ports_used: Option<u32>,
+    /// The persistent clients that still come although the weight is 0. Absent without such clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub persistence: Option<Persistence>,
     /// The last health check, from the monitor that determines the realserver's state. Null before the first check.
     pub check: Option<Box<Check>>,
     /// The result of checking the realserver through the VIP. Null if this director runs no such check, or if other checks fail.
@@ -558,7 +570,7 @@ pub enum RealserverState {
     /// In service; the last checks failed, but fewer than `fall`.
     Failing,
     Down,
-    /// Keeps its connections and gets no new ones.
+    /// Keeps its connections and persistent clients, and gets no new clients.
     Draining,
     Disabled,
     /// In service although its checks failed: because of `min_serving`, or because no other realserver answers through the VIP.
@@ -585,6 +597,12 @@ pub struct Check {
 }
 
 impl Check {
+    /// Whether the check has timed out, so that `detail` already has its duration.
+    fn is_timeout(&self) -> bool {
+        use healthcheck::Code::{L4Timeout, L6Timeout, L7Timeout};
+        matches!(self.code.parse(), Ok(L4Timeout | L6Timeout | L7Timeout))
+    }
+
     /// Whether the health check got no connection to the realserver.
     pub(crate) fn is_unreachable(&self) -> bool {
         matches!(self.code.parse(), Ok(healthcheck::Code::L4Connection | healthcheck::Code::L4Timeout))

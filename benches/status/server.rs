@@ -65,6 +65,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         active_everywhere: u32::try_from(snapshot % 1000).unwrap_or_default(),
         inactive_everywhere: 10,
         source_ports_used: None,
+        persistence: None,
         connections_total: snapshot,
         check: Some(Box::new(Check {
             code: "L7OK".to_owned(),

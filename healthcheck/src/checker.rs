@@ -138,6 +138,8 @@ pub struct LastCheck {
     pub streak: Streak,
     /// When the health check's result arrived.
     pub at: Instant,
+    /// When the check began to fail in this way. `None` if it has passed.
+    pub failing_since: Option<Instant>,
 }
 
 /// A change in a checked host's health, kind of failure, agent report or reachability through the VIP.

@@ -89,8 +89,14 @@ async fn change_pins(
     let Some(calls) = calls else {
         ensure!(expected.is_none(), "this director is not in a cluster; leave the fingerprint out");
         ensure!(without.is_empty(), "this director is not in a cluster; leave --without out");
-        let message = "this director is not in a cluster, so it pins no keys".to_owned();
-        return Ok(Outcome { message, fingerprint: None });
+        let message = if print {
+            "this director has no cluster, and therefore no fingerprint"
+        } else if off {
+            "without a cluster, `lvsd apply` is off only while the daemon has no write access to its file"
+        } else {
+            "`lvsd apply` is allowed: without a cluster, the daemon only needs write access to its file"
+        };
+        return Ok(Outcome { message: message.to_owned(), fingerprint: None });
     };
     if off {
         calls.unpin().await?;

@@ -23,6 +23,7 @@ use crate::realservers::discovery::Lookup;
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
 use crate::reconcile::state::PathSlots;
+use crate::support::format::count;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
@@ -195,9 +196,4 @@ fn key_warnings(cluster: &Cluster) -> Vec<Diagnostic> {
 fn summary(config: &Config) -> String {
     let realservers = config.realservers().count();
     format!("{}, {}", count(config.services.len(), "service"), count(realservers, "realserver"))
-}
-
-/// Formats a number with its noun: `1 service`, `2 services`.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -11,7 +11,6 @@ use failover::cib::{Cib, Imported, MAX_FILE_BYTES, Version};
 use formats::xml::{self, Dialect};
 use serde_json::json;
 
-use super::check::count;
 use super::client::converse;
 use super::output::{Format, JsonDiagnostic, exit_status, print_json, print_validation};
 use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
@@ -19,6 +18,7 @@ use crate::cluster::cib::diff::diff;
 use crate::cluster::cib::lint::lint;
 use crate::cluster::cib::{Source, Xml, match_declaration, read};
 use crate::config::{Diagnostic, Severity, text};
+use crate::support::format::count;
 use crate::support::format::printable;
 
 const PART: &str = "a part of a document, so references are not checked";

@@ -14,7 +14,6 @@ use healthcheck::{Health, TargetHealth};
 use ipvs::{Connection, Destination, Forward, Service, ServiceId, Table, Weight};
 use tokio::time::{Instant, sleep};
 
-use super::check::count;
 use super::client;
 use super::output::print_json;
 use crate::config::{Config, Purpose, Realserver, VirtualService};
@@ -23,6 +22,7 @@ use crate::realservers::checks::Checks;
 use crate::realservers::health::{HealthTracker, Key, monitors};
 use crate::reconcile::path_checks::{Hops, path_monitors};
 use crate::reconcile::state::{PathSlots, Store};
+use crate::support::format::count;
 use crate::support::watchdog::Watchdog;
 
 /// The health of a realserver, and the outcome of its last check.

@@ -169,7 +169,7 @@ fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[
         "kind": subject.kind.into_str(),
         "name": subject.name,
         "state": explanation.state,
-        "since": explanation.since,
+        "since": explanation.last_change,
         "reason": explanation.reason,
         "facts": facts.collect::<Vec<_>>(),
         "problems": problems.collect::<Vec<_>>(),

@@ -21,7 +21,7 @@ use wait::{Goal, Wait};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// Send no new connections to a realserver; existing ones continue.
+    /// Send no new clients to a realserver; open connections and persistent clients stay.
     ///
     /// Exit status: 0 done, 1 refused, 2 drained, but still in use at the timeout.
     #[command(allow_missing_positional = true)]

@@ -25,6 +25,8 @@ pub(crate) enum Subject {
     Link(NodeId, LinkId),
     /// Which node a VIP is placed on.
     Vip(VipId),
+    /// Whether this node owns a VIP.
+    Lease(VipId),
 }
 
 #[derive(Debug)]
@@ -143,6 +145,9 @@ fn subject(notice: &Notice) -> Option<Subject> {
         | Notice::Standby(node, _) => Some(Subject::Node(node)),
         Notice::LinkUp(node, link) | Notice::LinkDown(node, link) => Some(Subject::Link(node, link)),
         Notice::Placed { vip, .. } => Some(Subject::Vip(vip)),
+        Notice::Acquired(vip) | Notice::Released(vip) | Notice::LeaseExpired(vip) => {
+            Some(Subject::Lease(vip))
+        }
         _ => None,
     }
 }

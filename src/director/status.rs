@@ -15,7 +15,7 @@ use super::Director;
 use super::cluster::ClusterMember;
 use crate::cluster;
 use crate::config::{Config, PortGroup};
-use crate::kernel::{Counters, KernelState};
+use crate::kernel::{Counters, KernelState, expires_quiescent_templates};
 use crate::realservers::health::Key;
 use crate::reconcile::Reconciler;
 use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
@@ -225,7 +225,7 @@ impl Director {
         let draining = reconciler.draining().map(|(id, endpoint, left)| (id, endpoint, Some(left)));
         let host = reconciler.host(config);
         Snapshot {
-            number: self.status.latest().snapshot + 1,
+            previous: self.status.latest(),
             now,
             instant,
             node: &self.node,
@@ -249,6 +249,7 @@ impl Director {
             kernel: reconciler.observed(),
             overflows: realservers.checks().local_drops.record(&host.tables),
             host,
+            expires_quiescent_templates: expires_quiescent_templates(),
             kernel_error: reconciler.error(),
             storage_error: self
                 .storage

@@ -23,6 +23,8 @@ pub struct DestinationCounters {
     pub active: u32,
     pub inactive: u32,
     pub total: u64,
+    /// The persistence templates that refer to the destination.
+    pub templates: u32,
     pub overload: Overload,
 }
 
@@ -36,10 +38,14 @@ pub struct DestinationLoad {
     pub templates: u32,
 }
 
+/// Whether the persistent clients of a destination with weight 0 get another destination.
+pub(crate) fn expires_quiescent_templates() -> bool {
+    read_sysctl("ipv4/vs/expire_quiescent_template") > Some(0)
+}
+
 impl DestinationLoad {
     pub(super) fn new(listing: &DestinationListing) -> Self {
-        let ignores_templates =
-            listing.persistent > 0 && read_sysctl("ipv4/vs/expire_quiescent_template") > Some(0);
+        let ignores_templates = listing.persistent > 0 && expires_quiescent_templates();
         Self {
             weight: listing.destination.weight.get(),
             active: listing.active,
@@ -69,6 +75,7 @@ impl ServiceCounters {
                 active: listing.active,
                 inactive: listing.inactive,
                 total: listing.statistics.connections,
+                templates: listing.persistent,
                 overload: previous.overload.next(now, listing.destination.thresholds, former, connections),
             };
             (counters != DestinationCounters::default()).then_some((listing.endpoint, counters))

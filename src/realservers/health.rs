@@ -26,8 +26,8 @@ use ipvs::{Endpoint, Flags, Forward, Protocol, ServiceId, Table};
 
 use serde::{Deserialize, Serialize};
 
-use super::ServiceState;
 use super::overrides::{InForce, Overrides};
+use super::{ServiceReason, ServiceState};
 use crate::config::{Config, Dependency, Name, Realserver, VirtualService};
 
 use targets::is_checked;
@@ -219,40 +219,22 @@ impl ServiceHealth {
         let all = decision.members.len();
         let has_retiring = decision.substitute == Some(Substitute::Retiring);
 
-        let state;
-        let reason;
-        if serving == 0 && has_retiring {
-            state = ServiceState::Degraded;
-            reason = format!(
-                "none of the {all} realservers of the file serves, {failing} fail; deleted realservers still serve"
-            );
+        let reason = if serving == 0 && has_retiring {
+            ServiceReason::Retiring
         } else if serving == 0
             && let Some(fallback) = &service.fallback
         {
-            state = ServiceState::Fallback;
-            reason = format!("no realserver serves; the fallback {} does", fallback.endpoint);
+            ServiceReason::Fallback(fallback.endpoint)
         } else if serving == 0 {
-            state = ServiceState::Down;
-            reason = "no realserver serves".to_owned();
+            ServiceReason::NoRealserver
         } else if failing_open > 0 {
-            state = ServiceState::Panic;
-            reason = format!(
-                "{failing_open} of {serving} serving realservers fail, but are kept because none passes through the vip"
-            );
+            ServiceReason::NoPathWorks { held: failing_open, serving }
         } else if held > 0 {
-            state = ServiceState::Panic;
-            reason = format!(
-                "{held} of {serving} serving realservers fail, but are kept because min_serving is {}",
-                decision.min_serving
-            );
-        } else if failing + waiting > 0 {
-            state = ServiceState::Degraded;
-            reason = format!("{serving} of {all} realservers serve, {failing} fail");
+            ServiceReason::Held { held, serving, min_serving: decision.min_serving }
         } else {
-            state = ServiceState::Up;
-            reason = format!("{serving} of {all} realservers serve");
-        }
-        Self { state, reason, since: now }
+            ServiceReason::Serving { serving, all, failing, waiting }
+        };
+        Self { state: reason.state(), reason: reason.to_string(), since: now }
     }
 }
 

@@ -10,7 +10,9 @@ use super::describe::{Difference, KernelObject, differences};
 use super::plan::ends_drain;
 use super::state::{OwnedService, State};
 use crate::config::Interface;
-use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check};
+use crate::kernel::{
+    Failure, KernelChange, KernelError, KernelState, expires_quiescent_templates, is_path_check,
+};
 use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
 use crate::support::format::listed;
 use crate::support::object::Object;
@@ -76,7 +78,11 @@ impl Reconciler {
 
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
             let object = Object::IpvsService(owned.name.clone(), id.to_string());
-            (object, format!("{what} {}", listed(&realservers, MAX_NAMES)))
+            let is_persistent =
+                self.observed.table.get(id).is_some_and(|entry| entry.service.persistence.is_some());
+            let keeps_clients = kind == Kind::DrainStarted && is_persistent && !expires_quiescent_templates();
+            let exception = if keeps_clients { ", except from persistent clients" } else { "" };
+            (object, format!("{what} {}{exception}", listed(&realservers, MAX_NAMES)))
         };
         self.events.record_all(kind, drains, describe, "not listed", cause);
     }

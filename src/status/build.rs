@@ -5,9 +5,11 @@
 //! 3. `problems` finds what an operator has to resolve. The most severe problem determines the health.
 //! 4. `status::findings` adds the passive findings of `lvsd doctor`.
 //!
-//! `ProblemStarts` is the only state carried from one build to the next. It remembers when problems were first detected.
+//! Only times are carried from one build to the next: `ProblemStarts` has those of problems, and `ages` reads the previous status.
 
+mod ages;
 mod cluster;
+mod cut_off;
 mod problems;
 mod routed_vip;
 mod services;
@@ -44,8 +46,8 @@ pub(crate) fn build(
         (Some(cluster_snapshot), Some(config)) => Some(cluster_snapshot.cluster(config, local_traffic)),
         _ => None,
     };
-    let status = Status {
-        snapshot: snapshot.number,
+    let mut status = Status {
+        snapshot: snapshot.previous.snapshot + 1,
         generated_at: snapshot.now,
         counters_at: Some(snapshot.counters_at),
         counters_everywhere_at: oldest_counters_at,
@@ -64,6 +66,11 @@ pub(crate) fn build(
         services,
         checks: services::check_counters(snapshot.checks),
     };
+
+    ages::carry_over(&mut status, &snapshot.previous);
+    if let Some(cluster) = &mut status.cluster {
+        cluster.cut_off = snapshot.cut_off(cluster);
+    }
 
     // The problems and the findings are derived from the rest of the status.
     let (problems, starts) = problems::find(snapshot, &status, starts);

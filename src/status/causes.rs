@@ -103,6 +103,9 @@ fn fault_title<'a>(
     roots: &Roots<'a>,
 ) -> Option<String> {
     match (root, &status.cluster) {
+        (Root::CutOff, Some(cluster)) => {
+            Some(format!("{} is cut off: {}", names(&[&status.node]), cluster.cut_off?.reason()))
+        }
         (Root::Quorum, Some(cluster)) => Some(format!("No quorum: {}", quorum_reason(cluster))),
         (Root::Node(name), _) => Some(format!("{} is silent on all links", names(&[name]))),
         (Root::Hosts(_), _) => title(&roots.members(symptoms), ["fails its checks", "fail their checks"]),
@@ -120,13 +123,14 @@ fn fault<'a>(
 ) -> Option<Cause<'a>> {
     let main = main_symptom(&symptoms)?;
     let effect = match (root, &status.cluster) {
+        (Root::CutOff, Some(cluster)) => effects.of_cut_off(cluster),
         (Root::Quorum, Some(cluster)) => effects.of_quorum(cluster),
         (Root::Node(name), Some(cluster)) => effects.of_node(cluster.node(name)?, &roots.members(&symptoms)),
         (Root::Hosts(_), _) => effects.of_failed(&roots.members(&symptoms)),
         _ => effects.of_problem(main),
     };
     let main_symptoms = symptoms.iter().filter(|symptom| symptom.topic == main.topic);
-    Some(Cause {
+    let mut cause = Cause {
         severity: symptoms.iter().map(|symptom| symptom.severity.level()).max()?,
         title: fault_title(status, root, &symptoms, roots)?,
         subject: Subject::of(&main.object),
@@ -137,7 +141,13 @@ fn fault<'a>(
         command: main.command.clone(),
         runbook: runbooks::name_for(main.topic),
         symptoms,
-    })
+    };
+    if root == Root::CutOff {
+        cause.subject = Subject::of(&Object::Node(status.node.clone()));
+        cause.since = status.cluster.as_ref()?.cut_off?.since;
+        cause.runbook = runbooks::name_for(Topic::Link);
+    }
+    Some(cause)
 }
 
 /// One entry for all realservers that are in a state on purpose.

@@ -46,7 +46,7 @@ pub fn metrics(name: &str) -> &'static [Metric] {
 }
 
 pub(super) fn open_and_availability(service: &Service, delivery: Delivery) -> [f64; 2] {
-    let (level, ..) = delivery.shown(service);
+    let level = delivery.describe(service).level;
     let availability = match level {
         Level::Good | Level::Note => 1.0,
         Level::Warn => 0.5,

@@ -56,6 +56,9 @@ pub struct Cluster {
     /// Why this director does not synchronise its connections.
     #[serde(default)]
     pub sync_error: Option<String>,
+    /// Present while this director reaches nobody, so that its verdicts about other machines mean little.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_off: Option<CutOff>,
     /// The age of the cluster state shown here.
     pub age_seconds: f64,
 }
@@ -65,6 +68,19 @@ impl Cluster {
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name == name)
     }
+}
+
+/// What else a director that hears no other node does not reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CutOff {
+    /// When the last of the nodes and hosts fell silent.
+    pub since: Timestamp,
+    /// The number of ping hosts, of which none answers.
+    pub ping_hosts: usize,
+    /// The number of checked realservers outside the cluster's nodes, of which none answers.
+    pub realservers: usize,
+    /// Whether no interface of a VIP has a carrier.
+    pub no_carrier: bool,
 }
 
 /// In earlier releases, all nodes vote.

@@ -3,6 +3,7 @@
 //! The `state` of a service describes only its realservers, as this director checks them. Clients also need a director with the VIP, and
 //! depend on that director's checks. Only fields of the JSON are used here, so that `lvsd status` and the page agree.
 
+use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 
 use super::cluster::{Cluster, Node, NodeState};
@@ -51,28 +52,42 @@ impl Delivery {
         self.is_outage() && service.state != ServiceState::Down
     }
 
-    /// The level, state and reason to show for a service.
-    #[must_use]
-    pub fn shown(self, service: &Service) -> (Level, &'static str, &str) {
+    /// The part of [`Deliveries::shown`] that does not depend on why a VIP is missing.
+    pub(super) fn describe(self, service: &Service) -> Shown<'_> {
+        let own = Shown {
+            level: service.state.level(),
+            state: service.state.into_str(),
+            reason: &service.reason,
+            since: Some(service.since),
+        };
+        let other = |state, reason| Shown { level: self.level(), state, reason, since: None };
         match self {
             // Clients depend on the checks of the director with the VIP, which has other results.
             Self::Served | Self::Fallback if service.state == ServiceState::Down => {
-                (Level::Warn, "down here", &service.reason)
+                Shown { level: Level::Warn, state: "down here", ..own }
             }
             Self::Doubtful if service.state == ServiceState::Up => {
-                (Level::Warn, "may be failing", "its realservers are up here, but clients may not reach them")
+                other("may be failing", "its realservers are up here, but clients may not reach them")
             }
             Self::Fallback if service.state == ServiceState::Up => {
-                (Level::Warn, "fallback", "only the fallback serves on the director with its vip")
+                other("fallback", "only the fallback serves on the director with its vip")
             }
-            _ if !self.overrules(service) => {
-                (service.state.level(), service.state.into_str(), &service.reason)
-            }
-            Self::Unknown => (Level::Bad, "not served here", "no director is known to answer for its vip"),
-            Self::Unreachable => (Level::Bad, "not served", "no director answers for its vip"),
-            _ => (Level::Bad, "not served", "it is down on the director with its vip"),
+            _ if !self.overrules(service) => own,
+            Self::Unknown => other("not served here", "no director is known to answer for its vip"),
+            Self::Unreachable => other("not served", "no director answers for its vip"),
+            _ => other("not served", "it is down on the director with its vip"),
         }
     }
+}
+
+/// The state of a service as its clients experience it.
+#[derive(Clone, Copy, Debug)]
+pub struct Shown<'a> {
+    pub level: Level,
+    pub state: &'static str,
+    pub reason: &'a str,
+    /// When `state` began, if this director knows that.
+    pub since: Option<Timestamp>,
 }
 
 /// Where the packets for a VIP arrive.
@@ -89,6 +104,9 @@ pub struct Deliveries<'a> {
     vips: FxHashMap<&'a str, Location<'a>>,
     /// The location for services with a firewall mark, which can match the packets for any VIP.
     nearest: Location<'a>,
+    /// Since when each managed VIP without a known owner lacks that owner.
+    unowned: FxHashMap<&'a str, Timestamp>,
+    cluster: Option<&'a Cluster>,
 }
 
 impl<'a> Deliveries<'a> {
@@ -114,7 +132,41 @@ impl<'a> Deliveries<'a> {
             Location::Unknown => 2,
             Location::Nowhere => 3,
         });
-        Self { vips, nearest: nearest.unwrap_or(Location::Here) }
+        let unowned = status.vips.iter().filter(|vip| vip.owner.is_none() && vip.unmanaged_at.is_none());
+        Self {
+            vips,
+            nearest: nearest.unwrap_or(Location::Here),
+            unowned: unowned.map(|vip| (vip.name.as_str(), vip.since)).collect(),
+            cluster: status.cluster.as_ref(),
+        }
+    }
+
+    #[must_use]
+    pub fn shown<'s>(&self, service: &'s Service) -> Shown<'s> {
+        let delivery = self.of(service);
+        let mut shown = delivery.describe(service);
+        if delivery.overrules(service) {
+            shown.since = self.unowned_since(service);
+        }
+        if delivery.is_outage() && self.cluster.is_some_and(|cluster| cluster.cut_off.is_some()) {
+            shown.reason = "this director is cut off from the network";
+        } else if delivery.overrules(service) && self.awaits_quorum(service) {
+            shown.reason = "this director has no quorum, and so cannot own its vip";
+        }
+        shown
+    }
+
+    /// Whether the service lacks a VIP because this director has no quorum.
+    pub(super) fn awaits_quorum(&self, service: &Service) -> bool {
+        self.cluster.is_some_and(|cluster| !cluster.quorate) && self.unowned_since(service).is_some()
+    }
+
+    /// When a VIP of the service last lost its owner, if one has no owner now.
+    fn unowned_since(&self, service: &Service) -> Option<Timestamp> {
+        if service.protocol == "fwm" && matches!(self.nearest, Location::Unknown | Location::Nowhere) {
+            return self.unowned.values().copied().max();
+        }
+        service.vips().filter_map(|vip| self.unowned.get(vip).copied()).max()
     }
 
     #[must_use]

@@ -7,13 +7,13 @@ use strum::{IntoStaticStr, VariantArray};
 
 use super::charts::{new_connections, new_connections_at};
 use super::cluster::{Cluster, Node};
-use super::delivery::{Deliveries, Delivery};
+use super::delivery::{Deliveries, Delivery, Shown};
 use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
 use super::{Finding, Realserver, RoutedVip, Service, Status, Vip, VipMonitor};
 use crate::config::text::operand;
-use crate::support::format::{connection_count, duration, listed, rate, short_age};
+use crate::support::format::{connection_count, count, duration, listed, rate, short_age};
 use crate::support::object::Object;
 
 /// How many existing names `lvsd explain` lists when it is given an unknown one.
@@ -87,7 +87,10 @@ impl fmt::Display for Subject {
 pub struct Explanation<'a> {
     pub level: Level,
     pub state: String,
-    pub since: Timestamp,
+    /// When `state` began, if this director knows that.
+    pub since: Option<Timestamp>,
+    /// `since`, or else the object's last recorded change. The released JSON always has a time.
+    pub last_change: Timestamp,
     pub reason: String,
     /// Details of the explained object, as pairs of label and value.
     pub facts: Vec<(&'a str, String)>,
@@ -96,6 +99,8 @@ pub struct Explanation<'a> {
     pub service: Option<&'a Service>,
     /// What the clients of `service` get.
     pub delivery: Delivery,
+    /// The state in the row of `service`.
+    pub shown: Option<Shown<'a>>,
 }
 
 impl<'a> Explanation<'a> {
@@ -105,11 +110,13 @@ impl<'a> Explanation<'a> {
         Self {
             level,
             state,
-            since,
+            since: Some(since),
+            last_change: since,
             reason,
             facts,
             problems: Vec::new(),
             service: None,
+            shown: None,
             delivery: Delivery::NotOffered,
         }
     }
@@ -142,8 +149,30 @@ impl Status {
         {
             explanation.facts.push(("counters", age));
         }
-        let problems = self.problems.iter().filter(|problem| object.includes(&problem.object));
+        let concerns = self.concerns(object);
+        let problems = self.problems.iter().filter(|problem| concerns(&problem.object));
         Some(Explanation { problems: problems.collect(), ..explanation })
+    }
+
+    /// Selects the objects whose problems explain a subject: its parts, the VIPs of a service, and the cluster if its quorum is missed.
+    pub fn concerns<'a>(&'a self, subject: &'a Subject) -> impl Fn(&Object) -> bool + use<'a> {
+        let service =
+            if subject.kind == SubjectKind::Service { self.service_named(&subject.name) } else { None };
+        let lacks_quorum = self.cluster.as_ref().is_some_and(|cluster| !cluster.quorate);
+        let awaits_quorum = lacks_quorum
+            && match subject.kind {
+                SubjectKind::Service => {
+                    service.is_some_and(|service| Deliveries::new(self).awaits_quorum(service))
+                }
+                SubjectKind::Vip => self.vips.iter().any(|vip| vip.name == subject.name),
+                SubjectKind::Node => subject.name == self.node,
+                SubjectKind::Realserver => false,
+            };
+        let cluster = Object::from("cluster");
+        move |object| match (object, service) {
+            (Object::Vip(name), Some(service)) => service.has_vip(name),
+            _ => subject.includes(object) || (awaits_quorum && *object == cluster),
+        }
     }
 
     pub(super) fn counters_age(&self, now: Timestamp) -> Option<String> {
@@ -189,7 +218,8 @@ impl Status {
 impl Service {
     fn explain(&self, deliveries: &Deliveries<'_>) -> Explanation<'_> {
         let delivery = deliveries.of(self);
-        let (level, state, reason) = delivery.shown(self);
+        let shown = deliveries.shown(self);
+        let Shown { level, state, reason, since } = shown;
         let minimum = match self.min_serving {
             0 => String::new(),
             minimum => format!(", at least {minimum}"),
@@ -206,8 +236,8 @@ impl Service {
             ("traffic", self.total().explain(&new_connections(std::slice::from_ref(self)))),
             ("so far at this director", connection_count(self.connections_total)),
         ];
-        let explanation = Explanation::new(level, state, self.since, reason, facts);
-        Explanation { service: Some(self), delivery, ..explanation }
+        let explanation = Explanation::new(level, state, since.unwrap_or(self.since), reason, facts);
+        Explanation { since, service: Some(self), delivery, shown: Some(shown), ..explanation }
     }
 }
 
@@ -230,6 +260,9 @@ impl Realserver {
         };
         let check = match &self.check {
             None => "none".to_owned(),
+            Some(check) if check.is_timeout() => {
+                format!("{} {}, {} ago", check.code, check.detail, short_age(now, check.at))
+            }
             Some(check) => {
                 let took = duration(check.seconds);
                 let age = short_age(now, check.at);
@@ -276,6 +309,9 @@ impl Vip {
             let fails_monitor = self.monitors.iter().any(|monitor| monitor.fails_on.contains(&node.name));
             let takeover = match self.obstacles.get(&node.name) {
                 Some(why) => format!("cannot take it over: {why}"),
+                None if cluster.is_some_and(|cluster| !cluster.quorate) => {
+                    "needs a quorum to take it over".to_owned()
+                }
                 None if fails_monitor => {
                     "can take it over, but directors with fewer failing monitors come first".to_owned()
                 }
@@ -283,7 +319,8 @@ impl Vip {
             };
             facts.push((node.name.as_str(), takeover));
         }
-        Explanation::new(level, &state, self.since, &self.remark(), facts)
+        let explanation = Explanation::new(level, &state, self.since, &self.remark(), facts);
+        Explanation { since: self.state_since(), ..explanation }
     }
 }
 
@@ -310,7 +347,7 @@ impl RoutedVip {
             let advertises = match director.advertised {
                 Some(true) => "advertises it",
                 Some(false) => "does not advertise it",
-                None => "is not heard",
+                None => "unknown",
             };
             (director.node.as_str(), format!("{advertises}: {}", director.reason))
         }));
@@ -322,15 +359,20 @@ impl Cluster {
     fn explain_node<'a>(&'a self, node: &'a Node, status: &Status) -> Explanation<'a> {
         let owned = status.vips.iter().filter(|vip| vip.owner.as_ref() == Some(&node.name));
         let vip_names = owned.map(|vip| vip.name.as_str()).collect::<Vec<_>>().join(", ");
+        let traffic = if node.is_lost() {
+            "unknown".to_owned()
+        } else {
+            node.traffic.explain(&new_connections_at(status, node))
+        };
         let mut facts = vec![
             ("role", node.role.clone()),
             ("heard", node.heard()),
             ("owns", if vip_names.is_empty() { "no vip".to_owned() } else { vip_names }),
-            ("traffic", node.traffic.explain(&new_connections_at(status, node))),
+            ("traffic", traffic),
         ];
         facts.extend(node.links.iter().map(|link| {
             let state = link.state.into_str();
-            (link.address.as_str(), format!("{state}, {} heartbeats lost", link.lost))
+            (link.address.as_str(), format!("{state}, {} lost", count(link.lost, "heartbeat")))
         }));
         facts.extend(node.faults.iter().map(|(vip, why)| (vip.as_str(), format!("cannot own it: {why}"))));
         let state = node.state;

@@ -54,7 +54,14 @@ impl Headline {
             sentences.push(text.to_owned());
         }
 
+        // A director that is cut off cannot tell whether nodes and realservers have failed.
+        let cut_off = status.cluster.as_ref().and_then(|cluster| cluster.cut_off);
         if let Some(cluster) = &status.cluster
+            && let Some(cut_off) = cut_off
+        {
+            sentences.push(format!("This director is cut off: {}.", cut_off.reason()));
+            sentences.extend(quorum_effect(status, cluster, &deliveries));
+        } else if let Some(cluster) = &status.cluster
             && !cluster.quorate
         {
             sentences.push(format!("There is no quorum: {}.", quorum_reason(cluster)));
@@ -71,7 +78,9 @@ impl Headline {
                 sentences.extend(failures_and_moves(status, cluster, now));
             }
         }
-        sentences.extend(realservers(status));
+        if cut_off.is_none() {
+            sentences.extend(realservers(status));
+        }
 
         // `Delivery` sorts from best to worst.
         let worst = services.keys().last().or_else(|| vips.keys().last());
@@ -243,9 +252,9 @@ fn deaths(cluster: &Cluster, failed_over: &[&Vip], now: Timestamp) -> Option<Str
 
 /// Describes the latest move among these VIPs, if it is recent.
 fn latest_move(mut vips: Vec<&Vip>, now: Timestamp) -> Option<String> {
-    vips.retain(|vip| vip.has_moved() && now.duration_since(vip.since) < RECENT);
-    let latest = vips.iter().map(|vip| vip.since).max()?;
-    vips.retain(|vip| latest.duration_since(vip.since) < SAME_MOVE);
+    vips.retain(|vip| vip.has_moved() && now.duration_since(vip.moved_at()) < RECENT);
+    let latest = vips.iter().map(|vip| vip.moved_at()).max()?;
+    vips.retain(|vip| latest.duration_since(vip.moved_at()) < SAME_MOVE);
     Some(format!("{} {} ago", moves(&vips)?, short_age(now, latest)))
 }
 

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use unicode_width::UnicodeWidthStr;
 
 use super::cluster::{Cluster, Node};
-use super::delivery::{Deliveries, Delivery};
+use super::delivery::{Deliveries, Delivery, Shown};
 use super::explain::{Explanation, Subject};
 use super::headline::Headline;
 use super::wording::Level;
@@ -40,6 +40,9 @@ const REALSERVER: [Column<Realserver>; 10] = [
     ("inactive", Align::Right, |realserver, _| Cell::new(realserver.inactive_everywhere.to_string())),
     ("check", Align::Left, |realserver, now| match &realserver.check {
         None => Cell::new("none"),
+        Some(check) if check.is_timeout() => {
+            Cell::new(format!("{} {}, {} ago", check.code, check.detail, age(now, check.at)))
+        }
         Some(check) => {
             let took = duration(check.seconds);
             let age = age(now, check.at);
@@ -94,8 +97,15 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     if !status.services.is_empty() {
         writer.title("services");
         let deliveries = Deliveries::new(status);
-        let services: Vec<_> =
-            status.services_by_state().into_iter().map(|service| (service, deliveries.of(service))).collect();
+        let services: Vec<_> = status
+            .services_by_state()
+            .into_iter()
+            .map(|service| ServiceRow {
+                service,
+                delivery: deliveries.of(service),
+                shown: deliveries.shown(service),
+            })
+            .collect();
         write_services(&mut writer, &services, now);
         if let Some(age) = status.counters_age(now) {
             writer.line(&[Cell::new(""), Cell::new(format!("counters: {age}"))]);
@@ -124,10 +134,12 @@ pub fn render_explanation(
     events: &[Event],
     now: Timestamp,
 ) -> String {
-    let Explanation { level, state, since, reason, facts, problems, service, delivery } = explanation;
+    let Explanation { level, state, since, reason, facts, problems, service, delivery, shown, .. } =
+        explanation;
     let mut writer = StyledWriter { style: Style::default(), text: String::new() };
-    let since = format!("since {} ({})", instant(since), age(now, since));
-    writer.line(&[Cell::new(object.to_string()), Cell::coloured(level, state), Cell::new(since)]);
+    let mut title = vec![Cell::new(object.to_string()), Cell::coloured(level, state)];
+    title.extend(since.map(|since| Cell::new(format!("since {} ({})", instant(since), age(now, since)))));
+    writer.line(&title);
     if !reason.is_empty() {
         writer.line(&[Cell::new(""), Cell::new(reason)]);
     }
@@ -140,9 +152,11 @@ pub fn render_explanation(
             write_problem(&mut writer, problem, Some(object), now);
         }
     }
-    if let Some(service) = service {
+    if let Some(service) = service
+        && let Some(shown) = shown
+    {
         writer.title("realservers");
-        write_services(&mut writer, &[(service, delivery)], now);
+        write_services(&mut writer, &[ServiceRow { service, delivery, shown }], now);
     }
 
     let events: Vec<&Event> = events.iter().filter(|event| object.includes(&event.object)).collect();
@@ -300,7 +314,7 @@ fn vip_row(vip: &Vip, now: Timestamp) -> Vec<Cell> {
         Cell::new(vip.addresses.join(" ")),
         Cell::new(&vip.interface),
         Cell::coloured(level, location),
-        Cell::new(age(now, vip.since)),
+        Cell::new(vip.state_since().map(|since| age(now, since)).unwrap_or_default()),
         Cell::new(vip.lease()),
         Cell::new(vip.remark()),
     ]
@@ -318,8 +332,14 @@ fn routed_vip_row(vip: &RoutedVip, now: Timestamp) -> Vec<Cell> {
     ]
 }
 
+struct ServiceRow<'a> {
+    service: &'a Service,
+    delivery: Delivery,
+    shown: Shown<'a>,
+}
+
 /// Writes services and their realservers. All services have the same column widths.
-fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], now: Timestamp) {
+fn write_services(writer: &mut StyledWriter, services: &[ServiceRow<'_>], now: Timestamp) {
     let indent = || [Cell::new(""), Cell::new("")].into_iter();
     let titles = REALSERVER.map(|(title, align, _)| Cell { align, ..Cell::new(title) });
     let titles: Vec<Cell> = indent().chain(titles).collect();
@@ -328,11 +348,10 @@ fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], 
         indent().chain(cells).collect()
     };
 
-    let service_rows: Vec<_> =
-        services.iter().map(|(service, delivery)| service_row(service, *delivery, now)).collect();
+    let service_rows: Vec<_> = services.iter().map(|row| service_row(row, now)).collect();
     let realserver_rows: Vec<Vec<_>> = services
         .iter()
-        .map(|(service, _)| service.realservers_by_level().into_iter().map(realserver_row).collect())
+        .map(|row| row.service.realservers_by_level().into_iter().map(realserver_row).collect())
         .collect();
 
     let service_widths = widths(&service_rows);
@@ -348,14 +367,11 @@ fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], 
     }
 }
 
-fn service_row(service: &Service, delivery: Delivery, now: Timestamp) -> Vec<Cell> {
-    let (level, state, reason) = delivery.shown(service);
-    // `service.since` is the start of the service's own state, not of an outage that overrules it.
-    let (since, verb) = if delivery.overrules(service) {
-        (String::new(), "ready")
-    } else {
-        (age(now, service.since), "serving")
-    };
+fn service_row(row: &ServiceRow<'_>, now: Timestamp) -> Vec<Cell> {
+    let service = row.service;
+    let Shown { level, state, reason, since } = row.shown;
+    let since = since.map(|since| age(now, since)).unwrap_or_default();
+    let verb = if row.delivery.overrules(service) { "ready" } else { "serving" };
     let minimum = match service.min_serving {
         0 => String::new(),
         minimum => format!(" (at least {minimum})"),

@@ -1,15 +1,22 @@
 //! The levels of states and the texts about them, for the page and the terminal.
 
+mod realserver;
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use rustc_hash::FxHashSet;
 use strum::IntoStaticStr;
 
-use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
+use super::cluster::{Cluster, CutOff, LeaseState, LinkState, Node, NodeState, SyncDirection};
 use super::{Awaited, Finding, Health, Realserver, RealserverState, Service, ServiceState, Status, Vip};
 use crate::config::text::operand;
-use crate::support::format::{connections, span, truncated};
+use crate::support::format::{connections, count, span, truncated};
+
+pub(crate) use realserver::{CheckResult, health_reason, override_effect};
 
 /// The most names in a sentence, and the most characters of each.
 const MAX_NAMES: usize = 3;
@@ -211,6 +218,11 @@ impl Cluster {
             remarks.push("is being removed".to_owned());
         }
 
+        // The rest is what the node last reported, or matters only while it runs.
+        if !node.state.is_heard() {
+            return remarks.join("; ");
+        }
+
         if node.config_match == Some(false) {
             remarks.push("its file differs".to_owned());
         }
@@ -235,26 +247,39 @@ impl Cluster {
         let unheard =
             self.nodes.iter().filter(|peer| peer.state.is_heard() && !node.peers_heard.contains(&peer.name));
         let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
-        if node.state.is_heard() && !unheard.is_empty() {
+        if !unheard.is_empty() {
             remarks.push(format!("does not hear {}", unheard.join(", ")));
         }
         if let Some(sync) = &node.sync {
-            remarks.extend(sync.sent.effect().map(|effect| format!("{effect} a move there")));
-            remarks.extend(sync.received.effect().map(|effect| format!("{effect} a move here")));
+            remarks.extend(sync.sent.effect("there"));
+            remarks.extend(sync.received.effect("here"));
         }
         if node.late > 0 {
-            remarks.push(format!("late {} times", node.late));
+            remarks.push(format!("late {}", count(node.late, "time")));
         }
         remarks.join("; ")
     }
 }
 
+impl CutOff {
+    /// The evidence, as a sentence about the director.
+    pub(super) fn reason(&self) -> String {
+        let reach = match (self.ping_hosts, self.realservers) {
+            (0, 0) => "reaches no other node",
+            (0, _) => "reaches no other node and no realserver",
+            (_, 0) => "reaches no other node and no ping host",
+            _ => "reaches no other node, no ping host and no realserver",
+        };
+        if self.no_carrier { format!("it has no carrier, and {reach}") } else { format!("it {reach}") }
+    }
+}
+
 impl SyncDirection {
     /// What would happen to the connections if the VIPs moved now. `None` without connections.
-    fn effect(&self) -> Option<String> {
+    fn effect(&self, direction: &str) -> Option<String> {
         let connections = connections(self.connections, self.connections_total);
-        let age = self.last_message_seconds.map(|age| format!(" ({age:.1}s ago)")).unwrap_or_default();
-        (self.connections_total > 0).then(|| format!("{connections}{age} would survive"))
+        let age = self.last_message_seconds.map(|age| format!(" (as of {age:.1}s ago)")).unwrap_or_default();
+        (self.connections_total > 0).then(|| format!("{connections} would survive a move {direction}{age}"))
     }
 }
 
@@ -285,6 +310,13 @@ impl Vip {
         }
     }
 
+    /// Since when [`Self::location`] applies. `None` for the states that can begin without a change of the owner.
+    #[must_use]
+    pub fn state_since(&self) -> Option<Timestamp> {
+        let is_recorded = !self.is_isolated() && !self.pending && self.lease != LeaseState::Releasing;
+        is_recorded.then_some(self.since)
+    }
+
     /// The reason for the VIP's placement, followed by remarks on moves, announcements, NAT rules and conflicts.
     #[must_use]
     pub fn remark(&self) -> String {
@@ -308,7 +340,7 @@ impl Vip {
         }
 
         if let Some(announced) = &self.announced {
-            remarks.push(format!("announced {} times", announced.times));
+            remarks.push(format!("announced {}", count(announced.times, "time")));
             if !announced.asked.is_empty() {
                 let confirmed = announced.confirmed.len();
                 let asked = announced.asked.len();

@@ -1,6 +1,6 @@
 //! Formats times, rates and texts. Makes texts from other hosts safe to display.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
 use jiff::Timestamp;
 
@@ -22,6 +22,11 @@ pub fn connections(synced: u64, total: u64) -> String {
 #[must_use]
 pub fn connection_count(total: u64) -> String {
     format!("{} connection{}", grouped(total), if total == 1 { "" } else { "s" })
+}
+
+/// Formats a number with a noun that has a regular plural, such as `2 services`.
+pub fn count<N: Copy + Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == N::from(1) { "" } else { "s" })
 }
 
 /// Lists at most `max` items and counts the others, such as `a, b and 3 more`.

@@ -232,7 +232,8 @@ impl<K> CheckState<K> {
 
     pub(super) fn last_check(&self) -> Option<LastCheck> {
         let ((at, outcome), streak) = self.latest.clone().zip(self.rise_fall.streak())?;
-        Some(LastCheck { monitor: Arc::clone(&self.monitor), outcome, streak, at })
+        let failing_since = self.failures.map(|failures| failures.first);
+        Some(LastCheck { monitor: Arc::clone(&self.monitor), outcome, streak, at, failing_since })
     }
 }
 

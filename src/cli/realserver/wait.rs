@@ -6,11 +6,10 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cli::check::count;
 use crate::cli::client::{Daemon, TIMEOUT, is_interrupted, within};
 use crate::director::RealserverQuery;
 use crate::status::usage::{DestinationUsage, Usage};
-use crate::support::format::{listed, printable};
+use crate::support::format::{count, listed, printable};
 
 const PATH: &str = "/v1/realserver/usage";
 const MIN_PAUSE: Duration = Duration::from_millis(250);
@@ -174,10 +173,8 @@ impl Goal {
     fn obstacle(self, usage: &DestinationUsage, waited: Duration) -> Option<String> {
         match self {
             Self::Unused if !usage.drained => Some("the drain is not in force".to_owned()),
-            Self::Unused if usage.open > 0 => Some(count(usage.open as usize, "open connection")),
-            Self::Unused if usage.persistent > 0 => {
-                Some(count(usage.persistent as usize, "persistent client"))
-            }
+            Self::Unused if usage.open > 0 => Some(count(usage.open, "open connection")),
+            Self::Unused if usage.persistent > 0 => Some(count(usage.persistent, "persistent client")),
             Self::Serving if usage.not_ready.is_some() => usage.not_ready.clone(),
             // An earlier check may have tested the server before its restart.
             Self::Serving if usage.check_age_seconds.is_some_and(|age| age > waited.as_secs_f64()) => {

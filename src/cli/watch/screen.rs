@@ -301,10 +301,11 @@ impl Screen {
         let loads = self.charts.get(object);
         let load = loads.and_then(|loads| loads.back()).map(|load| rate(*load));
         let chart = loads.map(|loads| sparkline(loads, chart_width));
+        let age = explanation.since.map(|since| short_age(now, since)).unwrap_or_default();
         Some([
             Line::from(self.title(object)),
             Line::styled(plain(&explanation.state), style(explanation.level)),
-            Line::from(short_age(now, explanation.since)).right_aligned(),
+            Line::from(age).right_aligned(),
             Line::from(load.unwrap_or_default()).right_aligned(),
             Line::from(chart.unwrap_or_default()),
             Line::from(plain(&explanation.reason)),
@@ -352,7 +353,7 @@ fn entries(status: &Status) -> Vec<Entry> {
     let deliveries = Deliveries::new(status);
     for service in status.services_by_state() {
         let load = service.total().connections_per_second;
-        let (_, state, _) = deliveries.of(service).shown(service);
+        let state = deliveries.shown(service).state;
         add(SubjectKind::Service, &service.name, state, Some(load));
         for realserver in service.realservers_by_level() {
             let name = realserver_name(&service.name, &realserver.name);

@@ -48,11 +48,19 @@ pub struct ExplainedTerm {
     pub score: String,
 }
 
+/// Describes the terms of a score. A single term is the whole score, so its value is not repeated.
+pub(super) fn describe_terms(terms: &[ExplainedTerm]) -> Vec<String> {
+    let describe = |ExplainedTerm { why, score }: &ExplainedTerm| {
+        if terms.len() == 1 || score == "0" { why.clone() } else { format!("{why}: {score}") }
+    };
+    terms.iter().map(describe).collect()
+}
+
 pub(crate) fn reached(Connectivity { pings, realservers }: Connectivity) -> String {
     let realservers = match realservers {
         0 => "no realservers",
-        1 => "few realservers",
-        _ => "most realservers",
+        1 => "less than half of the realservers",
+        _ => "at least half of the realservers",
     };
     match pings {
         0 => realservers.to_owned(),
@@ -71,11 +79,7 @@ struct Row<'a> {
 
 impl<'a> Row<'a> {
     fn new(candidate: &'a CandidateScores) -> Self {
-        let terms = candidate.terms.iter().map(|term| match term.score.as_str() {
-            "0" => term.why.clone(),
-            score => format!("{} {score}", term.why),
-        });
-        let mut reasons: Vec<String> = terms.collect();
+        let mut reasons = describe_terms(&candidate.terms);
         // If a part of the node's score is "never", that part already says why the node cannot own the VIP.
         let is_vetoed = candidate.terms.iter().any(|term| term.score == "never");
         if !is_vetoed && let Some(obstacle) = &candidate.obstacle {
@@ -86,7 +90,12 @@ impl<'a> Row<'a> {
         }
 
         let connectivity = Connectivity { pings: candidate.pings, realservers: candidate.realservers };
-        let reaches = candidate.reaches.clone().unwrap_or_else(|| reached(connectivity));
+        // The connectivity of an excluded node does not count. A witness measures none, and that of a dead node is outdated.
+        let reaches = if is_vetoed {
+            "-".to_owned()
+        } else {
+            candidate.reaches.clone().unwrap_or_else(|| reached(connectivity))
+        };
         Self { node: &candidate.node, reaches, score: &candidate.score, why: reasons.join(", ") }
     }
 }

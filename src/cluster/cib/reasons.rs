@@ -4,7 +4,7 @@ use failover::placement::Readiness;
 use failover::{Score, VipFault};
 
 use super::cluster_state::ClusterState;
-use super::explanation::{CandidateScores, ExplainedTerm, Explanation};
+use super::explanation::{CandidateScores, ExplainedTerm, Explanation, describe_terms};
 use super::simulate::{Candidate, PredictedPlacement};
 use crate::config::text::operands;
 use crate::support::format::span;
@@ -209,9 +209,8 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
 
 /// Formats a node's placement score with the parts that add up to it.
 fn sum(candidate: &Candidate) -> String {
-    let score = text(candidate.priority.score);
-    let terms = candidate.terms.iter().map(|(why, score)| format!("{why} {}", text(*score)));
-    let terms = terms.collect::<Vec<_>>().join(", ");
+    let CandidateScores { score, terms, .. } = CandidateScores::new(candidate);
+    let terms = describe_terms(&terms).join(", ");
     if terms.is_empty() { score } else { format!("{score} ({terms})") }
 }
 

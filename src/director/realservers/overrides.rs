@@ -7,12 +7,15 @@ use std::time::Instant;
 use jiff::Timestamp;
 
 use super::Realservers;
-use crate::config::{Config, Realserver, VirtualService};
+use crate::config::{Config, PortGroup, Realserver, VirtualService};
 use crate::director::names::stored_name;
 use crate::director::{OverrideCommand, RequestError};
+use crate::kernel::expires_quiescent_templates;
 use crate::realservers::health::has_udp;
 use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
+use crate::realservers::persistence::Persistence;
 use crate::reconcile::Reconciler;
+use crate::status::wording::override_effect;
 use crate::support::events::{Cause, Kind};
 use crate::support::format::instant;
 use crate::support::object::Object;
@@ -62,22 +65,22 @@ impl Realservers {
         }
 
         let mut connections: u32 = 0;
+        let mut persistent = Vec::new();
         for (service, realserver) in members {
             for (id, destination) in service.destinations(realserver.endpoint) {
                 let load = reconciler.load(id, destination)?;
                 connections = connections.saturating_add(load.open(has_udp(service, id)));
+                let group = PortGroup::of(id, &service.marks);
+                persistent.extend(Persistence::of(config, reconciler.observed(), id, group, load.templates));
             }
         }
 
-        let effect = match action {
-            Action::Drain if connections == 1 => "gets no new connections; 1 connection is left".to_owned(),
-            Action::Drain => format!("gets no new connections; {connections} connections are left"),
-            Action::Disable if connections == 1 => "removed; 1 connection was open".to_owned(),
-            Action::Disable => format!("removed; {connections} connections were open"),
-            Action::Enable => "override removed; its checks decide".to_owned(),
-            Action::Weight(weight) => format!("has the weight {weight}"),
-        };
-        let until = new.until.map(|until| format!("; until {}", instant(until))).unwrap_or_default();
+        let persistence = if expires_quiescent_templates() { None } else { Persistence::total(persistent) };
+        let effect = override_effect(action, connections, persistence);
+        let until = new
+            .until
+            .map(|until| format!("; the override lasts until {}", instant(until)))
+            .unwrap_or_default();
         Ok((new, effect + &until))
     }
 

@@ -94,6 +94,7 @@ fn change(director: &Director, number: u8, to: Health) -> HealthChange<Key> {
             outcome,
             streak,
             at: Instant::now(),
+            failing_since: None,
         }),
     }
 }

@@ -82,6 +82,7 @@ impl ClusterSnapshot<'_> {
             storage_error: self.report.storage_error.clone(),
             enforcement_error: self.report.enforcement_error.clone(),
             sync_error: self.sync.error.clone(),
+            cut_off: None,
             age_seconds: self.moment.since(self.report.at).as_secs_f64(),
         }
     }
@@ -101,6 +102,12 @@ impl ClusterSnapshot<'_> {
             None
         };
 
+        let placed_at = self.history.since(Subject::Vip(id));
+        let mut since = placed_at.max(self.history.since(Subject::Lease(id)));
+        if !mine {
+            since = since.max(self.history.since(Subject::Quorum));
+        }
+
         let previous_owner = self.history.previous_owner(id).filter(|node| view.node(*node).is_some());
         let reserved_for = vip_view.and_then(|vip| vip.reserved_for).map(|node| self.names.node(node));
         let is_unmanaged = vip_view.is_some_and(|vip| vip.unmanaged);
@@ -116,7 +123,8 @@ impl ClusterSnapshot<'_> {
             owner: owner.map(|owner| self.names.node(owner)),
             previous_owner: previous_owner.map(|node| self.names.node(node)),
             mine,
-            since: self.history.since(Subject::Vip(id)),
+            since,
+            placed_at: Some(placed_at),
             reason: self.reason(vip_view, mine),
             lease,
             lease_remaining_seconds: remaining.map(|left| left.as_secs_f64()),

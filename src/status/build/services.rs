@@ -7,7 +7,7 @@ use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, fo
 use healthcheck::{
     AgentReport, Audience, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth,
 };
-use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
+use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics, Weight};
 use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
@@ -17,7 +17,10 @@ use crate::realservers::health::{Key, monitors};
 use crate::realservers::names::Deleted;
 use crate::realservers::overrides::{Action, Override};
 use crate::status::summary::Traffic;
-use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ReasonKind, ServiceState};
+use crate::status::wording::{CheckResult, health_reason};
+use crate::status::{
+    self, Check, CheckCounters, Histogram, Persistence, RealserverState, ReasonKind, ServiceState,
+};
 use crate::support::format::span;
 
 /// The number of services and realservers whose status is built without a break. That takes a few milliseconds.
@@ -47,6 +50,20 @@ impl Snapshot<'_> {
 
     pub(super) fn destination(&self, id: ServiceId, endpoint: Endpoint) -> Option<&DestinationCounters> {
         self.counters.get(&id)?.destinations.get(&endpoint)
+    }
+
+    /// The persistent clients that return to a destination although its weight is 0.
+    fn persistence(&self, id: ServiceId, endpoint: Endpoint, state: RealserverState) -> Option<Persistence> {
+        let destination = self.kernel.table.get(&id)?.destinations.get(&endpoint)?;
+        if destination.weight != Weight::QUIESCED || self.expires_quiescent_templates {
+            return None;
+        }
+        let templates = self.destination(id, endpoint).map_or(0, |counters| counters.templates);
+        // Clients that only other directors may know are worth a warning during a drain, but not beside each unused backup.
+        if templates == 0 && state != RealserverState::Draining {
+            return None;
+        }
+        Persistence::of(self.config, self.kernel, id, self.group(id), templates)
     }
 
     fn service(&self, service: &VirtualService) -> status::Service {
@@ -227,7 +244,7 @@ impl Snapshot<'_> {
         let still_serves = entries.iter().any(|entry| entry.drain_left.is_none());
         let drain_left =
             if still_serves { None } else { entries.iter().filter_map(|entry| entry.drain_left).max() };
-        let (state, reason) = match drain_left {
+        let (state, mut reason) = match drain_left {
             None => (RealserverState::Up, format_compact!("{cause}; serves until enough others do")),
             Some(left) => {
                 let left = span(left.as_secs());
@@ -235,6 +252,12 @@ impl Snapshot<'_> {
                 (RealserverState::Draining, reason)
             }
         };
+        let persistence = Persistence::total(
+            entries.iter().filter_map(|entry| self.persistence(entry.service, entry.endpoint, state)),
+        );
+        if let Some(persistence) = persistence {
+            reason = format_compact!("{reason}; meanwhile {persistence}");
+        }
         Some(status::Realserver {
             name,
             address: endpoint.to_compact_string(),
@@ -254,6 +277,7 @@ impl Snapshot<'_> {
             inactive_everywhere: 0,
             connections_total: all_counters().map(|counters| counters.total).sum(),
             source_ports_used: None,
+            persistence,
             check: None,
             path: None,
             overrides: Vec::new(),
@@ -267,7 +291,7 @@ impl Snapshot<'_> {
         let entry = self.kernel.table.get(ids.first()?)?;
         Some(status::Service {
             forward: realserver.forward.to_string(),
-            reason: "deleted from the file; gets no new connections".to_owned(),
+            reason: "deleted from the file; gets no new clients".to_owned(),
             realservers: vec![realserver],
             ..self.addresses_and_counters(name, &ids, &entry.service)
         })
@@ -294,20 +318,27 @@ impl Snapshot<'_> {
 
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
         let path_remark = match &path {
-            Some(path) if is_up && !path.works => {
-                Some(format_compact!("but {} {}", path.check.code, path.check.detail))
-            }
+            Some(path) if is_up && !path.works => Some(format_compact!(
+                "through the vip, it fails with {} {}",
+                path.check.code,
+                path.check.detail
+            )),
             _ => None,
         };
         let is_overloaded =
             all_counters().any(|counters| matches!(counters.overload, Overload::Reached { .. }));
-        let overload_remark = is_overloaded.then(|| "has reached upper_threshold".into());
+        let overload_remark = is_overloaded.then(|| "it has reached upper_threshold".into());
         let override_remarks = in_force.notable().map(|entry| self.override_remark(entry));
+        let destinations = service.destinations(realserver.endpoint);
+        let persistence = Persistence::total(
+            destinations.filter_map(|(id, endpoint)| self.persistence(id, endpoint, state)),
+        );
         let mut remarks = path_remark
             .into_iter()
             .chain(overload_remark)
             .chain(override_remarks)
             .chain(self.agent_remark(&key))
+            .chain(persistence.map(|persistence| persistence.to_compact_string()))
             .peekable();
 
         // Omit the generic reason for an overridden realserver, since the operator's name or the agent's report is more specific.
@@ -323,7 +354,10 @@ impl Snapshot<'_> {
         let commanded_at =
             in_force.state.filter(|entry| entry.action != Action::Enable).and_then(|entry| entry.at);
         let overridden_at = self.health.overridden_at(&service.name, &realserver.name);
-        let changed_at = target.map(|target| target.since).max(overridden_at);
+        let mut changed_at = target.map(|target| target.since).max(overridden_at);
+        if state == RealserverState::Failing {
+            changed_at = changed_at.max(last_check.and_then(|check| check.failing_since));
+        }
 
         status::Realserver {
             name: realserver.name.as_str().into(),
@@ -351,6 +385,7 @@ impl Snapshot<'_> {
             } else {
                 None
             },
+            persistence,
             check: last_check.map(|check| Box::new(self.check(check, realserver))),
             path,
             overrides: in_force.notable().map(override_status).collect(),
@@ -421,22 +456,15 @@ fn realserver_state(
         healthcheck::Status::Held => RealserverState::Held,
     };
 
-    let (reason, kind) = match (state, failed_check) {
-        (RealserverState::Failing | RealserverState::Down | RealserverState::Held, Some(last_check)) => {
-            let outcome = &last_check.outcome;
-            let reason = format_compact!(
-                "{}: {} {} ({})",
-                member.reason,
-                outcome.code,
-                outcome.detail,
-                last_check.streak
-            );
-            (reason, ReasonKind::QuotesCheck)
-        }
-        (RealserverState::Up, _) if is_unmonitored => ("not monitored".into(), ReasonKind::Other),
-        _ if member.reason == Reason::Passing => (member.reason.to_compact_string(), ReasonKind::ChecksPass),
-        _ => (member.reason.to_compact_string(), ReasonKind::Other),
-    };
+    if is_unmonitored && matches!(member.reason, Reason::Passing | Reason::SlowStart) {
+        return (state, "not monitored".into(), ReasonKind::Other);
+    }
+    let result = last_check.map(|check| CheckResult {
+        code: check.outcome.code,
+        detail: &check.outcome.detail,
+        streak: check.streak,
+    });
+    let (reason, kind) = health_reason(member.reason, result);
     (state, reason, kind)
 }
 

@@ -1,6 +1,7 @@
 //! All that the status is built from.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use healthcheck::{Counters, TargetHealth};
@@ -20,11 +21,11 @@ use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::handshakes::Handshakes;
 use crate::status::source_ports::SourcePorts;
-use crate::status::{ActiveConfig, Finding};
+use crate::status::{ActiveConfig, Finding, Status};
 
 /// The state of a director's components at one moment, from which the status is built.
 pub(crate) struct Snapshot<'a> {
-    pub(crate) number: u64,
+    pub(crate) previous: Arc<Status>,
     pub(crate) now: Timestamp,
     /// The time of the snapshot on the monotonic clock.
     pub(crate) instant: Instant,
@@ -53,6 +54,7 @@ pub(crate) struct Snapshot<'a> {
 
     pub(crate) kernel: &'a KernelState,
     pub(crate) host: kernel::Host,
+    pub(crate) expires_quiescent_templates: bool,
     pub(crate) overflows: Overflows,
     pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
     /// Since when and why a state file cannot be written.

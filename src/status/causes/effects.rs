@@ -8,23 +8,57 @@ use crate::status::cluster::{Cluster, Node};
 use crate::status::code::Code;
 use crate::status::delivery::{Deliveries, Delivery};
 use crate::status::headline::{by_delivery, moves, predicate, quorum_effect};
+use crate::status::impairment::Impairment;
 use crate::status::wording::{clause, joined, names};
-use crate::status::{Finding, RealserverState, Service, Status, Topic, Vip};
+use crate::status::{Finding, Persistence, RealserverState, Service, Status, Topic, Vip};
 use crate::support::format::{connection_count, duration, short_age};
 use crate::support::object::Object;
 
 pub(super) struct Effects<'a> {
     status: &'a Status,
     deliveries: Deliveries<'a>,
-    services: FxHashMap<&'a str, Delivery>,
+    services: FxHashMap<&'a str, Outlook>,
+}
+
+/// What the failure of realservers leaves of a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outlook {
+    Clients(Delivery),
+    /// The service lacks its VIP, so its outage has another cause.
+    WithoutVip {
+        has_realservers: bool,
+    },
+}
+
+impl Outlook {
+    fn of(service: &Service, deliveries: &Deliveries<'_>) -> Self {
+        match deliveries.of(service) {
+            Delivery::Unknown | Delivery::Unreachable => {
+                Self::WithoutVip { has_realservers: Impairment::of(service).is_none() }
+            }
+            delivery => Self::Clients(delivery),
+        }
+    }
 }
 
 impl<'a> Effects<'a> {
     pub(super) fn new(status: &'a Status) -> Self {
         let deliveries = Deliveries::new(status);
-        let services =
-            status.services.iter().map(|service| (&*service.name, deliveries.of(service))).collect();
+        let services = status
+            .services
+            .iter()
+            .map(|service| (&*service.name, Outlook::of(service, &deliveries)))
+            .collect();
         Self { status, deliveries, services }
+    }
+
+    pub(super) fn of_cut_off(&self, cluster: &Cluster) -> String {
+        let clients = if cluster.quorate {
+            "Clients probably do not reach it either.".to_owned()
+        } else {
+            self.of_quorum(cluster)
+        };
+        format!("The fault is probably in its own network connection. {clients}")
     }
 
     pub(super) fn of_quorum(&self, cluster: &Cluster) -> String {
@@ -39,7 +73,7 @@ impl<'a> Effects<'a> {
         let outage = self.unanswered(|vip| vip.was_lost_with(node));
 
         let moved_vips: Vec<_> = vips.iter().filter(|vip| vip.failed_over_from(node)).collect();
-        let longest_gap = moved_vips.iter().map(|vip| vip.since.duration_since(node.since)).max();
+        let longest_gap = moved_vips.iter().map(|vip| vip.moved_at().duration_since(node.since)).max();
         let failover = moves(&moved_vips).zip(longest_gap).map(|(moved, gap)| {
             format!("{moved}, {} after the last heartbeat.", duration(gap.as_secs_f64()))
         });
@@ -62,13 +96,17 @@ impl<'a> Effects<'a> {
     pub(super) fn of_failed(&self, members: &[Member<'_>]) -> String {
         let mut services: Vec<_> = members.iter().map(|member| member.service).collect();
         services.dedup_by_key(|service| std::ptr::from_ref::<Service>(service));
-        let is_held = members.iter().any(|member| member.realserver.state == RealserverState::Held);
+        let has_vip =
+            |service: &Service| matches!(self.services.get(&*service.name), Some(Outlook::Clients(_)));
+        let is_held = members
+            .iter()
+            .any(|member| member.realserver.state == RealserverState::Held && has_vip(member.service));
         let held =
             is_held.then(|| "Failing realservers still get clients, because too few others work.".to_owned());
 
         let state = if let [service] = services[..]
             && service.serving > 0
-            && self.services.get(&*service.name) == Some(&Delivery::Served)
+            && self.services.get(&*service.name) == Some(&Outlook::Clients(Delivery::Served))
         {
             let name = names(&[&service.name]);
             let configured = service.configured().count();
@@ -95,7 +133,23 @@ impl<'a> Effects<'a> {
 
     /// Says what the clients of some services get, the worst first.
     fn states<'n>(&self, services: impl Iterator<Item = &'n str>) -> Option<String> {
-        let groups = by_delivery(services.filter_map(|name| Some((*self.services.get(name)?, name))));
+        let mut with_vip = Vec::new();
+        let mut ready = Vec::new();
+        let mut empty = Vec::new();
+        for name in services {
+            match self.services.get(name) {
+                Some(Outlook::Clients(delivery)) => with_vip.push((*delivery, name)),
+                Some(Outlook::WithoutVip { has_realservers: true }) => ready.push(name),
+                Some(Outlook::WithoutVip { has_realservers: false }) => empty.push(name),
+                None => {}
+            }
+        }
+        let without_vip = [
+            clause(&empty, ["has no working realserver.", "have no working realservers."]),
+            clause(&ready, ["has other realservers that work.", "have other realservers that work."]),
+        ];
+
+        let groups = by_delivery(with_vip.into_iter());
         let sentences = groups.iter().rev().map(|(delivery, names)| {
             let predicate = if *delivery == Delivery::Served {
                 ["is still served", "are still served"]
@@ -104,7 +158,7 @@ impl<'a> Effects<'a> {
             };
             clause(names, predicate).map(|clause| clause + ".")
         });
-        joined(sentences, " ")
+        joined(sentences.chain(without_vip), " ")
     }
 
     fn unanswered(&self, test: impl Fn(&Vip) -> bool) -> Option<String> {
@@ -142,5 +196,8 @@ pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
         Some(end) => format!(" An override ends in {}.", short_age(end, now)),
         None => String::new(),
     };
-    format!("Out of service on purpose, with {open} still open.{expiry}")
+    match Persistence::total(realservers().filter_map(|realserver| realserver.persistence)) {
+        Some(persistence) => format!("Closed to new clients, with {open} still open; {persistence}.{expiry}"),
+        None => format!("Out of service on purpose, with {open} still open.{expiry}"),
+    }
 }

@@ -30,6 +30,8 @@ pub(super) fn members(status: &Status) -> impl Iterator<Item = Member<'_>> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Root<'a> {
+    /// This director reaches nobody.
+    CutOff,
     Quorum,
     /// A silent node.
     Node(&'a str),
@@ -141,6 +143,15 @@ impl<'a> Roots<'a> {
 
     /// The root that a problem can have in common with others. `None` if the problem stands alone.
     fn shared_root(&self, problem: &'a Finding) -> Option<Root<'a>> {
+        let root = self.apparent_root(problem);
+        let is_cut_off = self.status.cluster.as_ref().is_some_and(|cluster| cluster.cut_off.is_some());
+        let needs_network =
+            root.is_some() || matches!(problem.topic, Topic::Unowned | Topic::Takeover | Topic::Path);
+        if is_cut_off && needs_network { Some(Root::CutOff) } else { root }
+    }
+
+    /// The shared root of a problem if this director's own network works.
+    fn apparent_root(&self, problem: &'a Finding) -> Option<Root<'a>> {
         match (problem.topic, &problem.object) {
             (Topic::Quorum, _) => Some(Root::Quorum),
             (Topic::SilentNode, Object::Node(name)) => self.lost_node(|node| node.name == *name),

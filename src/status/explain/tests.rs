@@ -1,5 +1,5 @@
 use super::*;
-use crate::status::sample::{Scenario, now, rich};
+use crate::status::sample::{Scenario, before, now, rich};
 
 fn object(text: &str) -> Subject {
     Subject::of(&text.into()).unwrap()
@@ -53,7 +53,7 @@ fn explanations_have_the_reason_and_the_facts() {
             "realserver http/litstat2",
             "down",
             "3 checks failed",
-            ("last check", "L4TOUT no answer within 3s after 3.0s, 2s ago"),
+            ("last check", "L4TOUT no answer within 3s, 2s ago"),
         ),
         (
             "vip spare",
@@ -135,4 +135,16 @@ fn a_failing_monitor_and_a_missing_counter_are_explained() {
         let facts = status.explain(&object(name), now()).unwrap().facts;
         assert!(facts.iter().any(|it| it.0 == key && it.1.starts_with(start)), "{facts:?}");
     }
+}
+
+#[test]
+fn a_service_without_a_quorum_blames_the_quorum() {
+    let status = Scenario::NoQuorum.with(|it| it.services[0].vip = None);
+    for name in ["service http", "vip public"] {
+        let explanation = status.explain(&object(name), now()).unwrap();
+        assert!(explanation.reason.contains("no quorum"), "{explanation:?}");
+        assert!(explanation.problems[0].what.starts_with("no quorum"), "{explanation:?}");
+        assert_eq!(explanation.since, Some(before(39)));
+    }
+    assert!(status.explain(&object("service https"), now()).unwrap().problems.is_empty());
 }

@@ -36,11 +36,7 @@ impl<'a> ObjectPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, subject: &'a Subject, range: Range) -> Self {
         let explanation = cx.status.explain(subject, cx.now);
         let service = explanation.as_ref().and_then(|explanation| explanation.service);
-        let is_vip_of_service = |object: &Object| match (object, service) {
-            (Object::Vip(name), Some(service)) => service.has_vip(name),
-            _ => false,
-        };
-        let concerns = |object: &Object| subject.includes(object) || is_vip_of_service(object);
+        let concerns = cx.status.concerns(subject);
         Self {
             cx,
             subject,
@@ -56,17 +52,6 @@ impl<'a> ObjectPage<'a> {
                 .filter(|event| subject.includes(&event.object))
                 .take(MAX_EVENTS)
                 .collect(),
-        }
-    }
-
-    /// Whether `since` is the start of the shown state. The loss of a quorum or of a VIP's owner does not change it.
-    fn knows_start(&self, explanation: &Explanation<'_>) -> bool {
-        match explanation.service {
-            Some(service) => !explanation.delivery.overrules(service),
-            None if self.subject.kind == SubjectKind::Vip => {
-                !self.cx.deliveries.of_vip(&self.subject.name).is_outage()
-            }
-            None => true,
         }
     }
 

@@ -8,6 +8,7 @@ use super::context::Context;
 use super::limits::{Limited, short, worst};
 use super::plot::Strip;
 use crate::status::charts::{amount, connections, new_connections, open_connections};
+use crate::status::delivery::Shown;
 use crate::status::filter::Filter;
 use crate::status::history::Window;
 use crate::status::wording::Level;
@@ -65,7 +66,7 @@ impl<I> Candidate<'_, I> {
 impl<'a> Rows<'a> {
     pub(super) fn new(cx: &'a Context<'a>, window: &Window<'_>, filter: &Filter, expand: Expand) -> Self {
         let candidates = cx.status.services.iter().filter_map(|service| {
-            let (level, state, _) = cx.deliveries.of(service).shown(service);
+            let Shown { level, state, .. } = cx.deliveries.shown(service);
             let realservers = matching(service, state, filter)?;
             let worst_realserver = realservers.clone().map(Realserver::level).max().unwrap_or(Level::Good);
             Some(Candidate { service, level, state, realservers, worst_realserver })

@@ -6,7 +6,7 @@ use super::context::Context;
 use crate::status::Service;
 use crate::status::charts::{amount, new_connections, open_connections};
 use crate::status::cluster::{Cluster, NodeState};
-use crate::status::delivery::Delivery;
+use crate::status::delivery::{Delivery, Shown};
 use crate::status::wording::Level;
 
 pub(super) struct Tile {
@@ -73,7 +73,7 @@ fn services(cx: &Context<'_>) -> Tile {
         if delivery == Delivery::NotOffered {
             return None;
         }
-        let (level, state, _) = delivery.shown(service);
+        let Shown { level, state, .. } = cx.deliveries.shown(service);
         Some(CountedObject { is_working: delivery == Delivery::Served, level, state })
     });
     count("Services", "/services", "served", offered)

@@ -5,6 +5,7 @@ use rustc_hash::FxHashMap;
 use super::context::Context;
 use super::limits::{Limited, worst};
 use crate::status::cluster::{Cluster, Node, NodeState};
+use crate::status::delivery::Shown;
 use crate::status::wording::Level;
 use crate::status::{RoutedVipDirector, Service, Status, Vip};
 
@@ -91,7 +92,7 @@ pub(super) fn paths<'a>(cx: &Context<'a>) -> Limited<VipPath<'a>> {
 fn services_by_vip<'a>(cx: &Context<'a>) -> FxHashMap<Option<&'a str>, Vec<ServiceBox<'a>>> {
     let mut by_vip: FxHashMap<_, Vec<_>> = FxHashMap::default();
     for service in &cx.status.services {
-        let (level, state, _) = cx.deliveries.of(service).shown(service);
+        let Shown { level, state, .. } = cx.deliveries.shown(service);
         for vip in service.vips() {
             by_vip.entry(Some(vip)).or_default().push(ServiceBox { service, level, state });
         }

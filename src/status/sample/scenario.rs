@@ -1,13 +1,14 @@
-//! Four states of one cluster with 3 directors, 8 services and 40 realservers, as `lb2` sees them.
+//! States of one cluster with 3 directors, 8 services and 40 realservers, as `lb2` sees them.
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{before, cluster, node, realserver, rich, service, sync};
-use crate::status::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, Sync};
+use crate::realservers::ServiceReason;
+use crate::status::cluster::{Cluster, CutOff, LeaseState, LinkState, Node, NodeState, Sync};
 use crate::status::summary::Traffic;
 use crate::status::{
-    Check, Health, Override, Realserver, RealserverState, ReasonKind, Service, ServiceState, Status, Vip,
-    build,
+    Check, Health, Override, Persistence, Realserver, RealserverState, ReasonKind, Service, ServiceState,
+    Status, Vip, build,
 };
 use crate::support::events::{Event, Kind};
 
@@ -36,6 +37,10 @@ pub(crate) enum Scenario {
     DirectorDead,
     /// lb1 has died 300 s ago, and lb3 40 s ago.
     NoQuorum,
+    /// lb2 has reached nobody for 40 s.
+    CutOff,
+    /// `media/media2` has been draining for 480 s, and still has persistent clients.
+    PersistentDrain,
 }
 
 impl Scenario {
@@ -56,6 +61,14 @@ impl Scenario {
                 fail(&mut status.services[2], 2);
                 drain(&mut status.services[3], 1);
             }
+            Self::CutOff => cut_off(&mut status),
+            Self::PersistentDrain => {
+                drain(&mut status.services[3], 1);
+                let persistence = Persistence { clients: Some(12), timeout_seconds: 600 };
+                let it = &mut status.services[3].realservers[1];
+                it.reason = format!("{}; {persistence}", it.reason).into();
+                it.persistence = Some(persistence);
+            }
             Self::DirectorDead => kill(&mut status, 0, 25),
             Self::NoQuorum => {
                 kill(&mut status, 0, 300);
@@ -74,7 +87,7 @@ impl Scenario {
         const FILE: &str = "/etc/lvsd/lvsd.toml";
         const EXPIRED: &str = "no majority renewed the lease of lb2 in time; released";
         const FAILED: &str = "L7STS 503 Service Unavailable after 4 ms (3 failures in a row); removed";
-        const DEGRADED: &str = "degraded: 4 of 5 realservers serve, 1 fail; it was up for 3d 1h";
+        const DEGRADED: &str = "degraded: 4 of 5 realservers serve, 1 fails; it was up for 3d 1h";
         const MOVED: &str = "moved from lb1 to lb2: lb1 has no connection to the DC";
         let failover = |ago| {
             [
@@ -93,7 +106,7 @@ impl Scenario {
             (UPTIME, Kind::VipAcquired, "vip internal", "acquired by lb2", "cluster"),
         ];
         match self {
-            Self::Healthy => {}
+            Self::Healthy | Self::CutOff | Self::PersistentDrain => {}
             Self::RealserverDown => all.extend([
                 (480, Kind::OverrideChanged, "media/media2", "drained by alice on lb1", "operator"),
                 (290, Kind::Applied, FILE, "1 change", "reload"),
@@ -237,7 +250,7 @@ pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
     for vip in &mut status.vips {
         vip.obstacles.insert(name.into(), "it is not heard".into());
         if !cluster.quorate {
-            place(vip, None, vip.since, "no quorum, so the owner is unknown");
+            place(vip, None, noticed, "no quorum, so the owner is unknown");
             vip.lease = LeaseState::Requested;
             vip.previous_owner = None;
         } else if vip.owner.as_deref() == Some(name) {
@@ -267,12 +280,31 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
     }));
     service.serving -= 1;
     service.since = it.since;
-    (service.state, service.reason) = match service.serving {
-        0 => (ServiceState::Down, "no realserver serves".into()),
-        serving => {
-            (ServiceState::Degraded, format!("{serving} of 5 realservers serve, {} fail", 5 - serving))
-        }
+    let reason = match usize::try_from(service.serving).unwrap() {
+        0 => ServiceReason::NoRealserver,
+        serving => ServiceReason::Serving { serving, all: 5, failing: 5 - serving, waiting: 0 },
     };
+    service.state = reason.state();
+    service.reason = reason.to_string();
+}
+
+pub(crate) fn cut_off(status: &mut Status) {
+    kill(status, 0, 40);
+    kill(status, 2, 40);
+    for service in &mut status.services {
+        (0..5).for_each(|position| fail(service, position));
+        service.since = before(35);
+        for it in &mut service.realservers {
+            it.since = service.since;
+            it.reason = "its checks fail: L4TOUT no connection within 1s (12 failures in a row)".into();
+            let check = it.check.as_mut().unwrap();
+            check.code = "L4TOUT".into();
+            check.detail = "no connection within 1s".into();
+            check.seconds = 1.0;
+        }
+    }
+    status.cluster.as_mut().unwrap().cut_off =
+        Some(CutOff { since: before(39), ping_hosts: 1, realservers: 40, no_carrier: false });
 }
 
 fn drain(service: &mut Service, position: usize) {

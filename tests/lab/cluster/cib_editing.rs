@@ -68,7 +68,7 @@ fn an_edited_document_is_previewed_and_replaced() {
     until("explain names the location", || {
         let (_, message, _) = lvsd(&cluster, 2, &["vip", "explain", "web"]);
         message.starts_with(&format!(
-            "web is on {}, because the score of {} is 500 (location away 500",
+            "web is on {}, because the score of {} is 500 (location away",
             NAMES[1], NAMES[1]
         ))
     });

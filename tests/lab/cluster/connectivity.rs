@@ -74,6 +74,15 @@ fn the_vip_moves_to_the_best_connected_director() {
     drop_packets(&cluster.nodes[second], "output", "tcp dport 80");
     until_moved(&cluster, second);
     watcher.assert_one_owner();
+
+    let view = || cluster.status(second).cluster.expect("a cluster");
+    cluster.drop_heartbeats(second, &["input", "output"]);
+    until("the director hears no other node", || view().votes == 1);
+    assert_eq!(view().cut_off, None, "the router answers");
+    drop_packets(&cluster.router, "input", "meta l4proto icmp");
+    until("the director knows that it is cut off", || {
+        view().cut_off.is_some_and(|it| it.ping_hosts == 1 && it.realservers > 0)
+    });
 }
 
 /// Fails on the directors whose addresses are the names of files.

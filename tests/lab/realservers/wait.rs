@@ -38,10 +38,15 @@ fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
 
     topology.client.request(&format!("{VIP}:443")).unwrap();
     let text = director.expect_exit(2, "realserver drain shop rs1 --wait --timeout 1s");
-    assert!(text.contains("; 0 connections are left") && text.contains("1 persistent client"), "{text}");
+    let effect = "gets no new clients; 0 connections are left; 1 persistent client still comes, until";
+    assert!(text.contains(effect) && text.contains(": 1 persistent client"), "{text}");
+    until("the status names the persistent client", || {
+        status().services[1].realservers[0].reason.contains("1 persistent client still comes")
+    });
     assert!(director.expect_exit(1, "realserver drain shop rs1 --wait --for 1s").contains("not in force"));
     topology.director.set_sysctl("ipv4/vs/expire_quiescent_template", "1");
-    director.expect_exit(0, "realserver drain shop rs1 --wait --timeout 1s");
+    let text = director.expect_exit(0, "realserver drain shop rs1 --wait --timeout 1s");
+    assert!(text.contains("gets no new connections"), "{text}");
 
     for command in ["drain rs2 --keep 1", "enable rs2"] {
         let before = Timestamp::now();

@@ -158,8 +158,8 @@ const KEY_NAMES: [&str; KEYS.len()] = {
 
 const MONITOR: Schema = Schema {
     title: "monitor",
-    help: "write monitor = \"tcp\", or monitor = { type = \"http\", path = \"/\" }; \"none\" watches nothing, which has \
-           to be said",
+    help: "write monitor = \"tcp\", or monitor = { type = \"http\", path = \"/\" }; for no checks, write \
+           monitor = \"none\"",
     keys: &KEY_NAMES,
 };
 

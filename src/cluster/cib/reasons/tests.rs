@@ -27,14 +27,14 @@ fn the_explanation_names_the_deciding_reason() {
             "",
             no_change,
             "web",
-            "web is on a, because the score of a is 200 (prefers a 200), and that of b is 0",
+            "web is on a, because the score of a is 200 (prefers a), and that of b is 0",
         ),
         (
             "stickiness",
             "",
             no_change,
             "mail",
-            "mail is on b, because the score of b is 100 (stickiness 100), and that of a is 0",
+            "mail is on b, because the score of b is 100 (stickiness), and that of a is 0",
         ),
         (
             "a move",
@@ -48,7 +48,7 @@ fn the_explanation_names_the_deciding_reason() {
             "",
             |view| view.nodes[0].status.connectivity.pings = 0,
             "web",
-            "web moves from a to b, because b reaches 1 ping host and most realservers, and a reaches most realservers",
+            "web moves from a to b, because b reaches 1 ping host and at least half of the realservers, and a reaches at least half of the realservers",
         ),
         (
             "no connectivity",
@@ -129,7 +129,7 @@ fn the_explanation_names_the_deciding_reason() {
             "",
             |view| view.quorate = false,
             "web",
-            "this node has no quorum; with a quorum, web stays on a, because the score of a is 200 (prefers a 200), \
+            "this node has no quorum; with a quorum, web stays on a, because the score of a is 200 (prefers a), \
              and that of b is 0",
         ),
     ];
@@ -149,7 +149,7 @@ fn the_placement_without_a_node_is_explained() {
     );
     assert_eq!(
         sentence(&all.without(id(2)), "web"),
-        "without c, web stays on a, because the score of a is 200 (prefers a 200), and that of b is 0"
+        "without c, web stays on a, because the score of a is 200 (prefers a), and that of b is 0"
     );
     let two = cluster_state(TEXT, |view| view.nodes[2].state = NodeState::Dead);
     assert_eq!(
@@ -165,15 +165,13 @@ fn the_table_has_every_term_and_its_sum() {
     let explanation = |text: &str| cluster_state(text, |_| {}).explain()[0].to_string();
     assert_eq!(
         explanation(&text),
-        "web is on a, because the score of a is 200 (prefers a 200), and that of b is 0 (failed 2 times 0)\n  \
-         node  reaches                           score  why\n  \
-         a     1 ping host and most realservers    200  prefers a 200\n  \
-         b     1 ping host and most realservers      0  failed 2 times\n  \
-         c     1 ping host and most realservers  never  is a witness never\n"
+        "web is on a, because the score of a is 200 (prefers a), and that of b is 0 (failed 2 times)\n  \
+         node  reaches                                           score  why\n  \
+         a     1 ping host and at least half of the realservers    200  prefers a\n  \
+         b     1 ping host and at least half of the realservers      0  failed 2 times\n  \
+         c     -                                                 never  is a witness\n"
     );
-    assert!(
-        explanation(&standby).contains("b     1 ping host and most realservers  never  is in standby never")
-    );
+    assert!(explanation(&standby).contains("  never  is in standby: never, failed 2 times"));
 }
 
 #[test]

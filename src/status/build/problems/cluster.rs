@@ -15,6 +15,11 @@ fn show_daemon(node: &str) -> String {
     format!("ssh {} systemctl status lvsd", operand(&node))
 }
 
+/// The command that shows why a node is silent. A director that is cut off cannot ask the node.
+fn explain_silence(cluster: &Cluster, node: &Node) -> String {
+    if cluster.cut_off.is_some() { "ip -brief address".to_owned() } else { show_daemon(&node.name) }
+}
+
 impl ProblemList<'_> {
     /// Adds the problems of the cluster, its nodes and its VIPs. `file` is the path of the configuration.
     pub(super) fn cluster(&mut self, cluster: &Cluster, vips: &[Vip], is_witness: bool, file: &str) {
@@ -22,7 +27,7 @@ impl ProblemList<'_> {
         self.membership(cluster, has_vips);
         self.voters(cluster);
         for node in &cluster.nodes {
-            self.node(node, file);
+            self.node(cluster, node, file);
         }
         for vip in vips {
             self.vip(cluster, vip);
@@ -74,13 +79,13 @@ impl ProblemList<'_> {
         let silent_voter = cluster.nodes.iter().find(|node| node.voter && !node.state.is_heard());
         let silent_node = cluster.nodes.iter().find(|node| !node.state.is_heard());
         let command = match silent_voter.or(silent_node) {
-            Some(node) => show_daemon(&node.name),
+            Some(node) => explain_silence(cluster, node),
             None => "lvsd events".to_owned(),
         };
         self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
     }
 
-    fn node(&mut self, node: &Node, file: &str) {
+    fn node(&mut self, cluster: &Cluster, node: &Node, file: &str) {
         let object = || Object::Node(node.name.clone());
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),
@@ -90,7 +95,14 @@ impl ProblemList<'_> {
         };
         if let Some(what) = silence {
             let topic = if node.is_lost() { Topic::SilentNode } else { Topic::LateNode };
-            self.add(topic, Health::Degraded, object(), what.to_owned(), show_daemon(&node.name), node.since);
+            self.add(
+                topic,
+                Health::Degraded,
+                object(),
+                what.to_owned(),
+                explain_silence(cluster, node),
+                node.since,
+            );
         }
         if !node.state.is_heard() {
             return;
@@ -199,7 +211,7 @@ impl ProblemList<'_> {
             let directors = cluster.nodes.iter().filter(|node| node.role == "director");
             let obstacles = directors.map(|node| match vip.obstacles.get(&node.name) {
                 Some(why) => format!("{}: {why}", node.name),
-                None => format!("{}: can own it", node.name),
+                None => format!("{} can own it", node.name),
             });
             let what = format!("no owner: {}", obstacles.collect::<Vec<_>>().join("; "));
             self.add(
