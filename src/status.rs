@@ -488,7 +488,12 @@ impl Realserver {
         matches!(self.state, RealserverState::Down | RealserverState::Held) && !self.other_role
     }
 
-    const fn level(&self) -> wording::Level {
+    /// Whether an operator has drained or disabled the realserver.
+    pub(crate) fn is_taken_out(&self) -> bool {
+        self.overrides.iter().any(|entry| matches!(entry.action.as_str(), "drain" | "disable"))
+    }
+
+    pub(crate) const fn level(&self) -> wording::Level {
         if self.other_role { wording::Level::Note } else { self.state.level() }
     }
 

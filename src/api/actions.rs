@@ -58,7 +58,7 @@ pub(super) fn router(director: mpsc::Sender<Request>, guard: Guard) -> ApiRouter
             "Drains, disables or enables a realserver, or sets its weight. On the control socket, the header `From` names the user",
             |query: OverrideQuery, user| {
                 let dry_run = query.dry_run;
-                let command = OperatorCommand::Override(realserver::command(query, user)?);
+                let command = OperatorCommand::Override(vec![realserver::command(query, user)?]);
                 Ok(Action { command, dry_run })
             },
         )
@@ -135,13 +135,15 @@ pub(super) async fn run(
     authorize(token, &command)?;
     let token_name = token.map(|token| token.name.clone());
     let message = match command {
-        OperatorCommand::Override(mut command) => {
+        OperatorCommand::Override(mut commands) => {
             if let Some(name) = &token_name {
                 // The header `From` cannot imitate this name, which has a space.
-                command.user = Some(format!("token {name}"));
+                for command in &mut commands {
+                    command.user = Some(format!("token {name}"));
+                }
             }
             let Overridden { done, message, warnings } =
-                ask(director, |reply| Request::SetOverride { command, token: token_name, reply }).await?;
+                ask(director, |reply| Request::SetOverride { commands, token: token_name, reply }).await?;
             return Ok(OverrideReply { done, message, warnings });
         }
         OperatorCommand::Standby { node, standby } => {
@@ -160,17 +162,18 @@ fn authorize(token: Option<&Token>, command: &OperatorCommand) -> Result<(), Fai
     let limit = match (role, command) {
         (TokenRole::Operate, _) => return Ok(()),
         // A local override can make one director worse than the others, and so move a VIP.
-        (
-            TokenRole::Maintain(services),
-            OperatorCommand::Override(OverrideCommand { service, is_local: false, .. }),
-        ) => {
+        (TokenRole::Maintain(services), OperatorCommand::Override(commands))
+            if commands.iter().all(|command| !command.is_local) =>
+        {
             let covers_all_services = services.is_empty();
             // An override without a service also applies to services that get the realserver later.
-            let is_listed = service.as_ref().is_some_and(|service| services.contains(service));
-            if covers_all_services || is_listed {
+            let is_listed = |command: &OverrideCommand| {
+                command.service.as_ref().is_some_and(|service| services.contains(service))
+            };
+            if covers_all_services || commands.iter().all(is_listed) {
                 return Ok(());
             }
-            "is only for some services; name one of them in `service`, or use another token"
+            "is only for some services; name one of them in `service`, select only their realservers, or use another token"
         }
         (TokenRole::Maintain(_), _) => {
             "can only maintain realservers, on all directors alike; use a token with the role `operate`"

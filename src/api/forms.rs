@@ -2,13 +2,16 @@
 //!
 //! No page contains a token. The prediction comes with a random ticket instead, which confirms only that command, and only once.
 
+mod fields;
+mod selection;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use askama::Template;
 use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, Response};
 use axum::routing::get;
@@ -16,24 +19,29 @@ use axum::{Extension, Json, Router};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use jiff::Timestamp;
 use ring::rand::{SystemRandom, generate};
-use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::realserver::{self, OverrideQuery, OverrideReply, RealserverState};
+use super::realserver::OverrideReply;
 use super::server::{StreamFlag, render};
 use super::status::{StatusApi, internal_error};
 use super::tokens::Tokens;
 use super::{Failure, actions, failure};
 use crate::config::TokenDigest;
 use crate::director::{MoveTarget, OperatorCommand, Prediction, Request};
+use crate::status::cluster::NodeState;
 use crate::status::explain::{Explanation, Subject, SubjectKind};
 use crate::status::{Status, page};
 use crate::support::format::printable;
 use crate::support::threads::lock;
 
+use fields::{Fields, MAX_REALSERVERS, Target};
+use selection::Selection;
+
 /// The maximum size of a submitted form, in bytes.
 const MAX_BODY: usize = 4096;
+/// The same for the form that also has the names of realservers.
+const MAX_SELECTION_BODY: usize = MAX_BODY + 256 * MAX_REALSERVERS;
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 /// The maximum number of unconfirmed predictions. A further one displaces the oldest.
 const MAX_TICKETS: usize = 256;
@@ -53,19 +61,6 @@ struct Ticket {
     command: OperatorCommand,
 }
 
-/// A submitted form. Browsers send unused fields as empty text.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Fields {
-    action: String,
-    weight: String,
-    #[serde(rename = "for")]
-    duration: String,
-    node: String,
-    token: String,
-    ticket: String,
-}
-
 enum Step {
     /// The form, with the reason why its last submission failed.
     Choose(Option<String>),
@@ -78,7 +73,8 @@ enum Step {
 #[template(path = "api/forms.html")]
 struct FormPage<'a> {
     status: &'a Status,
-    subject: &'a Subject,
+    target: &'a Target,
+    selection: Selection<'a>,
     explanation: Option<Explanation<'a>>,
     fields: &'a Fields,
     step: &'a Step,
@@ -88,37 +84,51 @@ pub(super) fn router(api: StatusApi, director: mpsc::Sender<Request>, tokens: Ar
     let mut router = Router::new();
     for kind in [SubjectKind::Realserver, SubjectKind::Node, SubjectKind::Vip] {
         let show = async move |State(forms): State<Forms>, Path(name)| {
-            forms.show(Subject { kind, name }, Fields::default(), Ok(Step::Choose(None))).await
+            forms.show(Target::One(Subject { kind, name }), Fields::default(), Ok(Step::Choose(None))).await
         };
         let submit = async move |State(forms): State<Forms>,
                                  Path(name),
                                  Extension(connection): Extension<StreamFlag>,
                                  body: Bytes| {
-            let subject = Subject { kind, name };
-            let fields = serde_urlencoded::from_bytes::<Fields>(&body).unwrap_or_default();
-            let step = if fields.ticket.is_empty() {
-                forms.predict(&subject, &fields, &connection).await
-            } else {
-                forms.confirm(&fields.ticket, &connection).await
-            };
-            forms.show(subject, fields, step).await
+            forms.submit(Target::One(Subject { kind, name }), &body, &connection).await
         };
         let methods = get(show).post(submit).layer(DefaultBodyLimit::max(MAX_BODY));
         router = router.route(&format!("/action/{}/{{*name}}", kind.into_str()), methods);
     }
+
+    let show = async |State(forms): State<Forms>, RawQuery(query): RawQuery| {
+        let fields = Fields::parse(query.unwrap_or_default().as_bytes());
+        forms.show(Target::Selection, fields, Ok(Step::Choose(None))).await
+    };
+    let submit =
+        async |State(forms): State<Forms>, Extension(connection): Extension<StreamFlag>, body: Bytes| {
+            forms.submit(Target::Selection, &body, &connection).await
+        };
+    let methods = get(show).post(submit).layer(DefaultBodyLimit::max(MAX_SELECTION_BODY));
+    router = router.route("/action/realservers", methods);
     router.with_state(Forms { api, director, tokens, tickets: Arc::default() })
 }
 
 impl Forms {
+    async fn submit(&self, target: Target, body: &[u8], connection: &StreamFlag) -> Response {
+        let fields = Fields::parse(body);
+        let step = if fields.ticket.is_empty() {
+            self.predict(&target, &fields, connection).await
+        } else {
+            self.confirm(&fields.ticket, connection).await
+        };
+        self.show(target, fields, step).await
+    }
+
     /// Predicts the effects of the submitted action, and stores a ticket with which the operator can confirm it.
     async fn predict(
         &self,
-        subject: &Subject,
+        target: &Target,
         fields: &Fields,
         connection: &StreamFlag,
     ) -> Result<Step, Failure> {
         let token = self.tokens.admit(TokenDigest::of(&fields.token), connection).await?;
-        let mut command = fields.command(subject).map_err(|why| failure(StatusCode::BAD_REQUEST, why))?;
+        let mut command = fields.command(target).map_err(|why| failure(StatusCode::BAD_REQUEST, why))?;
         let prediction = actions::predict(&self.director, command.clone(), Some(&token)).await?;
 
         // The best other director can be a different one by the time of the confirmation.
@@ -162,7 +172,7 @@ impl Forms {
         tickets.remove(index).filter(|ticket| ticket.issued.elapsed() < TICKET_LIFETIME)
     }
 
-    async fn show(&self, subject: Subject, fields: Fields, step: Result<Step, Failure>) -> Response {
+    async fn show(&self, target: Target, mut fields: Fields, step: Result<Step, Failure>) -> Response {
         let (code, step) = match step {
             Ok(Step::Done(reply)) => (reply.status(), Step::Done(reply)),
             Ok(step) => (StatusCode::OK, step),
@@ -175,12 +185,25 @@ impl Forms {
 
         let status = self.api.status().await;
         render(move || {
-            let explanation = status.explain(&subject, Timestamp::now());
-            let form =
-                FormPage { status: &status, subject: &subject, explanation, fields: &fields, step: &step };
+            let mut explanation = None;
+            if let Target::One(subject) = &target {
+                explanation = status.explain(subject, Timestamp::now());
+                if subject.kind == SubjectKind::Realserver {
+                    fields.names = [subject.name.clone()].into();
+                }
+            }
+            let selection = Selection::new(&status, &fields);
+            let form = FormPage {
+                status: &status,
+                target: &target,
+                selection,
+                explanation,
+                fields: &fields,
+                step: &step,
+            };
             let is_unsubmitted = matches!(step, Step::Choose(None));
             let code = if is_unsubmitted && !form.exists() { StatusCode::NOT_FOUND } else { code };
-            let title = printable(&format!("Actions for {subject}"));
+            let title = printable(&form.title());
             let html = form.render().and_then(|main| page::plain(&status, &title, &printable(&main)));
             // With `no-referrer`, browsers would submit the form with `Origin: null`.
             let headers =
@@ -191,72 +214,64 @@ impl Forms {
     }
 }
 
-impl Fields {
-    fn command(&self, Subject { kind, name }: &Subject) -> Result<OperatorCommand, String> {
-        Ok(match (kind, self.action.as_str()) {
-            (SubjectKind::Realserver, "drain" | "enable" | "weight") => {
-                let query = self.override_query(name)?;
-                OperatorCommand::Override(realserver::command(query, None)?)
-            }
-            (SubjectKind::Node, action @ ("standby" | "online")) => {
-                OperatorCommand::Standby { node: Some(name.clone()), standby: action == "standby" }
-            }
-            (SubjectKind::Vip, "move") => {
-                let target = non_empty(&self.node).map_or(MoveTarget::Elsewhere, MoveTarget::Node);
-                OperatorCommand::Move { vip: name.clone(), target }
-            }
-            (SubjectKind::Vip, "release") => {
-                OperatorCommand::Move { vip: name.clone(), target: MoveTarget::Anywhere }
-            }
-            _ => return Err("choose one of the actions".to_owned()),
-        })
-    }
-
-    fn override_query(&self, name: &str) -> Result<OverrideQuery, &'static str> {
-        let (service, realserver) = name.split_once('/').ok_or("name the realserver as SERVICE/NAME")?;
-        let mut query = OverrideQuery {
-            service: Some(service.to_owned()),
-            realserver: realserver.to_owned(),
-            ..OverrideQuery::default()
-        };
-        if self.action == "drain" {
-            query.state = Some(RealserverState::Drain);
-        }
-        if self.action == "weight" {
-            let weight = self
-                .weight
-                .trim()
-                .parse()
-                .map_err(|_| "enter the new weight as a whole number, such as 5")?;
-            query.weight = Some(weight);
-        }
-        if self.action != "enable" {
-            query.duration = non_empty(&self.duration);
-        }
-        Ok(query)
-    }
-}
-
-/// The trimmed text of a form field, unless it is empty.
-fn non_empty(field: &str) -> Option<String> {
-    let text = field.trim();
-    if text.is_empty() { None } else { Some(text.to_owned()) }
-}
-
 impl FormPage<'_> {
+    fn title(&self) -> String {
+        match self.target {
+            Target::One(subject) => format!("Actions for {subject}"),
+            Target::Selection => "Actions for realservers".to_owned(),
+        }
+    }
+
+    const fn kind(&self) -> SubjectKind {
+        match self.target {
+            Target::One(subject) => subject.kind,
+            Target::Selection => SubjectKind::Realserver,
+        }
+    }
+
+    const fn is_selection(&self) -> bool {
+        matches!(self.target, Target::Selection)
+    }
+
+    /// The action that the operator has chosen, or else the one that fits the state.
+    fn action(&self) -> &str {
+        if !self.fields.action.is_empty() {
+            return &self.fields.action;
+        }
+        match self.target {
+            Target::One(Subject { kind: SubjectKind::Node, name }) => {
+                let node = self.status.cluster.as_ref().and_then(|cluster| cluster.node(name));
+                let is_standby = node.is_some_and(|node| node.state == NodeState::Standby);
+                if is_standby { "online" } else { "standby" }
+            }
+            Target::One(Subject { kind: SubjectKind::Vip, name }) => {
+                let is_pinned =
+                    self.status.vips.iter().any(|vip| vip.name == *name && vip.moved_to.is_some());
+                if is_pinned { "release" } else { "move" }
+            }
+            _ if self.selection.is_taken_out() => "enable",
+            _ => "drain",
+        }
+    }
+
     /// A standalone director is not among the nodes of its status, but its standby withdraws routed VIPs.
     fn exists(&self) -> bool {
-        let is_this_node = self.subject.kind == SubjectKind::Node && self.subject.name == self.status.node;
+        let Target::One(subject) = self.target else { return true };
+        let is_this_node = subject.kind == SubjectKind::Node && subject.name == self.status.node;
         self.explanation.is_some() || is_this_node
     }
 
     /// Why the page has no form.
     fn obstacle(&self) -> Option<String> {
+        let Target::One(subject) = self.target else {
+            let is_empty = self.selection.candidates.is_empty();
+            return is_empty.then(|| "No realserver is selected. Select some under Services.".to_owned());
+        };
         if !self.exists() {
-            return Some(self.status.missing(self.subject));
+            return Some(self.status.missing(subject));
         }
-        let is_routed = self.status.routed_vips.iter().any(|vip| vip.name == self.subject.name);
-        match self.subject.kind {
+        let is_routed = self.status.routed_vips.iter().any(|vip| vip.name == subject.name);
+        match subject.kind {
             SubjectKind::Vip if is_routed => Some(
                 "A routed VIP has no owner. To withdraw it from a director, put that node into standby."
                     .to_owned(),

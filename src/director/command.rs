@@ -15,6 +15,7 @@ pub enum MoveTarget {
 pub struct Overridden {
     /// `false` if the override is [pending](super::RequestError::Pending): it is in force, but not on all directors.
     pub done: bool,
+    /// One line for each realserver that the command has named.
     pub message: String,
     /// A sentence for each service that the command has left without a realserver.
     pub warnings: Vec<String>,

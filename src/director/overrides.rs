@@ -4,12 +4,13 @@
 //! it goes into this director's state file.
 
 use std::collections::BTreeSet;
+use std::iter::zip;
 use std::time::{Duration, Instant};
 
 use healthcheck::Reason;
 
 use super::cluster::ClusterMember;
-use super::cluster::overrides::{Accepted, Confirmation, SharedCommand, Unshared};
+use super::cluster::overrides::{Accepted, Batch, Confirmation, SharedCommand, Unshared};
 use super::command::Overridden;
 use super::error::Reply;
 use super::{Director, RequestError};
@@ -17,7 +18,7 @@ use crate::config::{Config, VirtualService};
 use crate::realservers::ServiceState;
 use crate::realservers::minimum::Minimum;
 use crate::realservers::overrides::bindings::Change;
-use crate::realservers::overrides::{Action, Override, Overrides};
+use crate::realservers::overrides::{Action, Override, Overrides, any_affects};
 use crate::reconcile::Reconciler;
 use crate::status::findings::Code;
 use crate::support::events::{Cause, Kind, MAX_EVENTS};
@@ -39,26 +40,24 @@ pub struct OverrideCommand {
 }
 
 impl Director {
+    /// Carries out all commands, or none.
     pub(super) fn set_override(
         &mut self,
-        command: OverrideCommand,
+        commands: Vec<OverrideCommand>,
         token: Option<String>,
         reply: Reply<Overridden>,
     ) {
-        let keep = command.keep;
-        let (new, effect) =
-            match self.realservers.check_override(&self.config, &self.reconciler, &self.node, command) {
-                Ok(checked) => checked,
-                Err(refusal) => {
-                    let _ = reply.send(Err(refusal));
-                    return;
-                }
-            };
-        let minimum = keep.map(|count| self.minimum(count, &new));
-        let accepted = Accepted { new, effect, minimum, token, reply };
+        let batch = match self.check_batch(commands) {
+            Ok(batch) => batch,
+            Err(refusal) => {
+                let _ = reply.send(Err(refusal));
+                return;
+            }
+        };
+        let accepted = Accepted { batch, token, reply };
 
         let level = self.reconciler.state().cluster_format_level;
-        let mut why_unshared = if accepted.new.is_local {
+        let mut why_unshared = if accepted.batch.is_local() {
             Unshared::Unwanted
         } else if let Some(member) = &mut self.cluster {
             let Some(obstacle) = member.sharing_obstacle(level) else {
@@ -71,7 +70,7 @@ impl Director {
             Unshared::Alone
         };
 
-        if let Some(minimum) = &accepted.minimum
+        if let Some(minimum) = &accepted.batch.minimum
             && let Err(too_few) = minimum.check(&shared_overrides(self.cluster.as_ref()))
         {
             why_unshared = Unshared::TooFew(too_few);
@@ -79,7 +78,21 @@ impl Director {
         self.finish_override(SharedCommand { accepted, result: Err(why_unshared) });
     }
 
-    pub(super) fn minimum(&self, count: usize, new: &Override) -> Minimum {
+    pub(super) fn check_batch(&self, commands: Vec<OverrideCommand>) -> Result<Batch, RequestError> {
+        let keep = commands.iter().filter_map(|command| command.keep).max();
+        let mut new = Vec::new();
+        let mut effects = Vec::new();
+        for command in commands {
+            let (checked, effect) =
+                self.realservers.check_override(&self.config, &self.reconciler, &self.node, command)?;
+            new.push(checked);
+            effects.push(effect);
+        }
+        let minimum = keep.map(|count| self.minimum(count, &new));
+        Ok(Batch { new, effects, minimum })
+    }
+
+    fn minimum(&self, count: usize, new: &[Override]) -> Minimum {
         Minimum::new(
             count,
             new,
@@ -91,7 +104,7 @@ impl Director {
 
     /// Answers an operator's realserver override command. An override that the cluster has not stored applies only to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
-        let Accepted { new, effect, minimum, token, reply } = accepted;
+        let Accepted { batch: Batch { new, effects, minimum }, token, reply } = accepted;
         let scope = match &result {
             Ok(confirmation) => scope(confirmation),
             Err(why) => {
@@ -104,10 +117,14 @@ impl Director {
             }
         };
 
-        let object = new.target();
-        let what = format!("{effect}; {scope}");
-        let message = format!("{object}: {what}");
-        self.events.record_command(object.clone(), &what, token.as_deref());
+        let mut lines = Vec::new();
+        for (entry, effect) in zip(&new, effects) {
+            let object = entry.target();
+            let what = format!("{effect}; {scope}");
+            lines.push(format!("{object}: {what}"));
+            self.events.record_command(object, &what, token.as_deref());
+        }
+        let message = lines.join("\n");
         self.update_overrides(true);
 
         let warnings = self.outage_warnings(&new);
@@ -116,7 +133,10 @@ impl Director {
                 let _ = reply.send(Ok(Overridden { done: true, message, warnings }));
             }
             Ok(_) | Err(Unshared::Unchanged(_)) => {
-                let message = RequestError::Pending { object: object.into(), why: scope }.to_string();
+                let pending = |entry: &Override| {
+                    RequestError::Pending { object: entry.target().into(), why: scope.clone() }.to_string()
+                };
+                let message = new.iter().map(pending).collect::<Vec<_>>().join("\n");
                 let _ = reply.send(Ok(Overridden { done: false, message, warnings }));
             }
             Err(_) => {
@@ -131,8 +151,8 @@ impl Director {
     }
 
     /// Warns about the services that have no realserver now that `new` is in force.
-    fn outage_warnings(&self, new: &Override) -> Vec<String> {
-        if matches!(new.action, Action::Enable | Action::Weight(1..)) {
+    fn outage_warnings(&self, new: &[Override]) -> Vec<String> {
+        if new.iter().all(|entry| matches!(entry.action, Action::Enable | Action::Weight(1..))) {
             return Vec::new();
         }
         let health = self.realservers.health();
@@ -152,10 +172,7 @@ impl Director {
             ))
         };
 
-        let is_affected = |service: &&VirtualService| {
-            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
-        };
-        self.config.services.iter().filter(is_affected).filter_map(warning).collect()
+        self.config.services.iter().filter(|service| any_affects(new, service)).filter_map(warning).collect()
     }
 
     /// Records an event for each override that a new configuration has carried over or ended. The status shows those that have ended.
@@ -216,9 +233,16 @@ pub(super) fn shared_overrides(cluster: Option<&ClusterMember>) -> Overrides {
     cluster.map(|member| member.overrides.committed.clone()).unwrap_or_default()
 }
 
-/// Saves a realserver override in this director's state file, once for each service that it applies to.
-fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &Override) {
+/// Saves realserver overrides in this director's state file, with one write.
+fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &[Override]) {
     let mut local = reconciler.state().overrides.clone();
+    for entry in new {
+        set_for_each_service(config, &mut local, entry);
+    }
+    reconciler.set_overrides(local, reconciler.state().override_bindings.clone());
+}
+
+fn set_for_each_service(config: &Config, local: &mut Overrides, new: &Override) {
     let mut targets = BTreeSet::new();
     for (service, realserver) in config.realservers() {
         if new.applies_to(service, realserver) {
@@ -237,5 +261,4 @@ fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &Override) {
     for (service, realserver) in targets {
         local.set(Override { service: Some(service), realserver, is_local: true, ..new.clone() });
     }
-    reconciler.set_overrides(local, reconciler.state().override_bindings.clone());
 }

@@ -1,5 +1,6 @@
 //! Predicts the effect of an operator's command on a realserver, a node or a VIP, and changes nothing.
 
+use std::iter::zip;
 use std::time::Instant;
 
 use jiff::Timestamp;
@@ -8,11 +9,12 @@ use super::overrides::shared_overrides;
 use super::{Director, MoveTarget, OverrideCommand, Prediction, RequestError};
 use crate::config::VirtualService;
 use crate::realservers::capacity::Capacity;
+use crate::realservers::overrides::{Override, any_affects, any_applies};
 
 /// A command that has a dry run.
 #[derive(Clone, Debug)]
 pub enum OperatorCommand {
-    Override(OverrideCommand),
+    Override(Vec<OverrideCommand>),
     Standby { node: Option<String>, standby: bool },
     Move { vip: String, target: MoveTarget },
 }
@@ -22,7 +24,7 @@ impl Director {
     pub(super) fn predict(&self, command: OperatorCommand) -> Result<Prediction, RequestError> {
         let member = || self.cluster.as_ref().ok_or(RequestError::Alone);
         let pending = match command {
-            OperatorCommand::Override(command) => return self.predict_override(command),
+            OperatorCommand::Override(commands) => return self.predict_override(commands),
             OperatorCommand::Standby { node, standby } if self.is_standalone_node(node.as_deref()) => {
                 let effects = vec![format!("{}: {}", self.node, self.standby_effect(standby)?)];
                 let mut warnings = Vec::new();
@@ -37,49 +39,60 @@ impl Director {
         pending.predict(&member()?.cluster_state())
     }
 
-    fn predict_override(&self, command: OverrideCommand) -> Result<Prediction, RequestError> {
-        let keep = command.keep;
-        let (new, effect) =
-            self.realservers.check_override(&self.config, &self.reconciler, &self.node, command)?;
+    fn predict_override(&self, commands: Vec<OverrideCommand>) -> Result<Prediction, RequestError> {
+        let batch = self.check_batch(commands)?;
+        let new = batch.new.as_slice();
         let state = self.reconciler.state();
         let shared = shared_overrides(self.cluster.as_ref());
-        if let Some(count) = keep {
-            self.minimum(count, &new).check(&shared)?;
+        if let Some(minimum) = &batch.minimum {
+            minimum.check(&shared)?;
         }
 
-        let mut prediction =
-            Prediction { effects: vec![format!("{}: {effect}", new.target())], ..Prediction::default() };
-        if !new.is_local
+        let effects = zip(new, &batch.effects).map(|(entry, effect)| format!("{}: {effect}", entry.target()));
+        let mut prediction = Prediction { effects: effects.collect(), ..Prediction::default() };
+        if !batch.is_local()
             && let Some(member) = &self.cluster
             && let Some(obstacle) = member.sharing_obstacle(state.cluster_format_level)
         {
-            if let Some(refusal) = obstacle.refusal(keep.is_some()) {
+            if let Some(refusal) = obstacle.refusal(batch.minimum.is_some()) {
                 return Err(refusal);
             }
             prediction.warnings.push(format!("the command would apply {obstacle}"));
         }
 
         let mut overrides = state.overrides.with(&shared, Timestamp::now());
-        overrides.set(new.clone());
-        let affected_services = self.config.services.iter().filter(|service| {
-            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
-        });
+        for entry in new {
+            overrides.set(entry.clone());
+        }
+        let affected_services = self.config.services.iter().filter(|service| any_affects(new, service));
         let health_before = self.realservers.health();
         let mut health_after = health_before.clone();
         health_after.update(Instant::now(), affected_services.clone(), &overrides);
 
         for service in affected_services {
             let lowest_capacity = |health| {
-                Capacity::of(service, &new, health)
-                    .min_by_key(|capacity| (capacity.working, capacity.serving))
+                Capacity::of(service, new, health).min_by_key(|capacity| (capacity.working, capacity.serving))
             };
             if let Some(before) = lowest_capacity(health_before)
                 && let Some(after) = lowest_capacity(&health_after)
             {
-                prediction.add_capacity_change(service, &new.realserver, &before, &after);
+                prediction.add_capacity_change(service, &name_within(service, new), &before, &after);
             }
         }
         Ok(prediction)
+    }
+}
+
+/// How a sentence about a service refers to its realservers that get these overrides.
+fn name_within(service: &VirtualService, new: &[Override]) -> String {
+    if let [only] = new {
+        return only.realserver.clone();
+    }
+    let selected: Vec<_> =
+        service.realservers.iter().filter(|realserver| any_applies(new, service, realserver)).collect();
+    match selected[..] {
+        [only] => only.name.to_string(),
+        _ => format!("the {} selected ones", selected.len()),
     }
 }
 

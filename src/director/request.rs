@@ -66,7 +66,8 @@ pub enum Request {
         reply: Reply<Prediction>,
     },
     SetOverride {
-        command: OverrideCommand,
+        /// The commands take effect together or not at all.
+        commands: Vec<OverrideCommand>,
         /// The name of the token, if the command came through the status page.
         token: Option<String>,
         reply: Reply<Overridden>,
@@ -152,7 +153,7 @@ impl Director {
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::Predict { command, reply } => answer(reply, self.predict(command)),
-            Request::SetOverride { command, token, reply } => self.set_override(command, token, reply),
+            Request::SetOverride { commands, token, reply } => self.set_override(commands, token, reply),
             Request::NameConnections { reply } => answer(reply, self.connection_names()),
             Request::ListFailedChecks { reply } => answer(reply, Ok(self.failed_checks().await)),
             Request::ReadUsage { query, reply } => self.read_usage(&query, reply),

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::capacity::Capacity;
 use super::health::HealthTracker;
-use super::overrides::{Override, Overrides};
+use super::overrides::{Override, Overrides, any_affects};
 use crate::config::text::operand;
 use crate::config::{Config, Name, VirtualService};
 
@@ -25,7 +25,7 @@ pub struct TooFew {
 /// The condition of one command. It owns its data, so that it can be tested again with each version of the cluster's document.
 pub struct Minimum {
     count: usize,
-    new: Override,
+    new: Vec<Override>,
     /// The services that the command affects.
     services: Vec<VirtualService>,
     health: HealthTracker,
@@ -37,23 +37,24 @@ impl Minimum {
     #[must_use]
     pub fn new(
         count: usize,
-        new: &Override,
+        new: &[Override],
         config: &Config,
         health: &HealthTracker,
         local: Overrides,
     ) -> Self {
-        let is_affected = |service: &&VirtualService| {
-            service.realservers.iter().any(|realserver| new.applies_to(service, realserver))
-        };
-        let services: Vec<_> = config.services.iter().filter(is_affected).cloned().collect();
-        Self { count, new: new.clone(), health: health.restricted_to(&services), services, local }
+        let services: Vec<_> =
+            config.services.iter().filter(|service| any_affects(new, service)).cloned().collect();
+        Self { count, new: new.to_vec(), health: health.restricted_to(&services), services, local }
     }
 
     /// Tests the condition with these overrides of the cluster.
     pub fn check(&self, shared: &Overrides) -> Result<(), TooFew> {
         let mut overrides = self.local.with(shared, Timestamp::now());
         // The command follows all overrides that the cluster has stored meanwhile.
-        overrides.set(Override { at: Some(overrides.next_time(Timestamp::now())), ..self.new.clone() });
+        let at = Some(overrides.next_time(Timestamp::now()));
+        for new in &self.new {
+            overrides.set(Override { at, ..new.clone() });
+        }
         let mut health = self.health.clone();
         health.update(Instant::now(), &self.services, &overrides);
         for service in &self.services {
@@ -83,7 +84,7 @@ mod tests {
             let drain = r#"{ "realserver": "10.0.0.1", "action": "drain", "is_local": false }"#;
             let drain = serde_json::from_str(drain).unwrap();
             let health = HealthTracker::default();
-            let minimum = Minimum::new(2, &drain, &config, &health, Overrides::default());
+            let minimum = Minimum::new(2, &[drain], &config, &health, Overrides::default());
             assert_eq!(minimum.check(&Overrides::default()).map_err(|it| it.left), expected);
         }
     }

@@ -93,6 +93,18 @@ pub fn selects(
     }
 }
 
+/// Whether one of `overrides` applies to a realserver.
+#[must_use]
+pub fn any_applies(overrides: &[Override], service: &VirtualService, realserver: &Realserver) -> bool {
+    overrides.iter().any(|command| command.applies_to(service, realserver))
+}
+
+/// Whether one of `overrides` applies to any realserver of a service.
+#[must_use]
+pub fn any_affects(overrides: &[Override], service: &VirtualService) -> bool {
+    service.realservers.iter().any(|realserver| any_applies(overrides, service, realserver))
+}
+
 impl Override {
     #[must_use]
     pub fn applies_to(&self, service: &VirtualService, realserver: &Realserver) -> bool {

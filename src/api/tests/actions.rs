@@ -15,6 +15,7 @@ use crate::director::{Overridden, Prediction};
 
 const DRAIN: &str = "/v1/realserver?service=http&realserver=a&override=drain";
 const FORM: &str = "/action/realserver/http/litstat3";
+const SELECTION: &str = "/action/realservers";
 /// The callers, in the order of their rights. Those from `READ` on are names of tokens.
 const CALLERS: [&str; 7] = ["nobody", "wrong", "password", "reader", "limited", "maintainer", "operator"];
 const READ: usize = 3;
@@ -107,13 +108,11 @@ async fn answer(mut inbox: mpsc::Receiver<Request>, events: Events) {
         let (what, token, reply) = match request {
             Request::SetStandby { standby, token, reply, .. } => (format!("standby {standby}"), token, reply),
             Request::MoveVip { target, token, reply, .. } => (format!("{target:?}"), token, reply),
-            Request::SetOverride { command, token, reply } => {
-                events.record_command(
-                    "",
-                    &format!("{:?} {:?}", command.action, command.duration),
-                    token.as_deref(),
-                );
-                let done = command.realserver != "pending";
+            Request::SetOverride { commands, token, reply } => {
+                let actions: Vec<_> =
+                    commands.iter().map(|it| format!("{:?} {:?}", it.action, it.duration)).collect();
+                events.record_command("", &actions.join(", "), token.as_deref());
+                let done = commands[0].realserver != "pending";
                 drop(reply.send(Ok(Overridden { done, message: String::new(), warnings: Vec::new() })));
                 continue;
             }
@@ -243,6 +242,8 @@ async fn each_form_predicts_and_then_acts_once() {
         (FORM, "action=drain&weight=&for=2h", LIMITED, "Drain Some(7200s)"),
         (FORM, "action=weight&weight=5&for=", LIMITED, "Weight(5) None"),
         ("/action/realserver/https/a", "action=enable&weight=5&for=2h", MAINTAIN, "Enable None"),
+        (SELECTION, "action=drain&name=http/a&name=http/b&name=http/a", LIMITED, "Drain None, Drain None"),
+        (SELECTION, "action=enable&name=http/a&name=https/a", MAINTAIN, "Enable None, Enable None"),
         ("/action/node/litsha21", "action=standby", OPERATE, "standby true"),
         ("/action/node/litsha21", "action=online", OPERATE, "standby false"),
         ("/action/vip/web", "action=move&node=", OPERATE, "Node(\"predicted\")"),
@@ -282,6 +283,13 @@ async fn wrong_input_is_explained() {
     for (fields, expected, part) in table {
         let (status, page) = server.submit(FORM, fields, "operator").await;
         assert!(status == expected && page.contains(part) && !page.contains("<x>"), "{status} {page}");
+    }
+    let too_many: Vec<_> = (0..201).map(|number| format!("name=http/{number}")).collect();
+    for (names, part) in
+        [("", "0 realservers are"), ("name=<x>", "SERVICE/NAME"), (&too_many.join("&"), "1 to 200")]
+    {
+        let (status, page) = server.submit(SELECTION, &format!("action=drain&{names}"), "operator").await;
+        assert!(status == 400 && page.contains(part) && !page.contains("<x>"), "{status} {page}");
     }
     assert_eq!(send(server.request("get", "/action/vip/no", "nobody")).await.0, 404);
     assert_eq!(send(server.request("post", &format!("{DRAIN}&dryrun=true"), "operator")).await.0, 400);

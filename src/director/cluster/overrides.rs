@@ -76,12 +76,23 @@ impl Unshared {
     }
 }
 
+/// Valid realserver overrides that take effect together or not at all.
+pub(in crate::director) struct Batch {
+    pub(in crate::director) new: Vec<Override>,
+    /// A sentence for the operator about the effect of each override in `new`.
+    pub(in crate::director) effects: Vec<String>,
+    pub(in crate::director) minimum: Option<Minimum>,
+}
+
+impl Batch {
+    pub(in crate::director) fn is_local(&self) -> bool {
+        self.new.iter().any(|new| new.is_local)
+    }
+}
+
 /// A realserver override command that has passed validation.
 pub(in crate::director) struct Accepted {
-    pub(in crate::director) new: Override,
-    /// A sentence about the effect of the realserver override, for the operator.
-    pub(in crate::director) effect: String,
-    pub(in crate::director) minimum: Option<Minimum>,
+    pub(in crate::director) batch: Batch,
     /// The name of the token, if the command came through the status page.
     pub(in crate::director) token: Option<String>,
     pub(in crate::director) reply: Reply<Overridden>,
@@ -208,11 +219,11 @@ impl ClusterMember {
         let me = self.me;
         let mut peers = self.peer_reports.clone();
         self.overrides.commands.spawn(async move {
-            let version =
-                match store(&mut proposer, &accepted.new, accepted.minimum.as_ref(), &dispensable).await {
-                    Ok(version) => version,
-                    Err(why) => return SharedCommand { accepted, result: Err(why) },
-                };
+            let Batch { new, minimum, .. } = &accepted.batch;
+            let version = match store(&mut proposer, new, minimum.as_ref(), &dispensable).await {
+                Ok(version) => version,
+                Err(why) => return SharedCommand { accepted, result: Err(why) },
+            };
 
             let deadline = Instant::now() + CONFIRMATION;
             loop {
@@ -309,22 +320,24 @@ fn obsolete_overrides(committed: &Overrides, config: &Config, is_settled: bool) 
     obsolete
 }
 
-/// Commits a realserver override to the CIB. Removes the `dispensable` overrides if there is no room otherwise.
+/// Commits realserver overrides to the CIB, in one edit. Removes the `dispensable` overrides if there is no room otherwise.
 ///
 /// The cluster commits an edit only on top of the version that it was made from, so `minimum` sees each concurrent command.
 async fn store(
     proposer: &mut Proposer,
-    new: &Override,
+    new: &[Override],
     minimum: Option<&Minimum>,
     dispensable: &BTreeSet<Override>,
 ) -> Result<Version, Unshared> {
-    let limit =
-        if new.action == Action::Enable { document::MAX_BYTES } else { document::MAX_BYTES - RESERVE };
+    let only_enables = new.iter().all(|entry| entry.action == Action::Enable);
+    let limit = if only_enables { document::MAX_BYTES } else { document::MAX_BYTES - RESERVE };
     // An edit has no return value, and runs again after a conflict. Its last run leaves its refusal here.
     let refusal = Mutex::new(None);
     let add = |overrides: &mut Overrides| {
         let mut changed = overrides.clone();
-        changed.set(Override { at: new.at.map(|at| overrides.next_time(at)), ..new.clone() });
+        for entry in new {
+            changed.set(Override { at: entry.at.map(|at| overrides.next_time(at)), ..entry.clone() });
+        }
         if document::size(&changed) > limit {
             changed.retain(|entry| !dispensable.contains(entry));
         }

@@ -528,7 +528,7 @@ async fn a_prediction_agrees_with_the_table_after_the_command() {
         director.on_health_changes(&[change]);
         director.set("web", "10.0.0.3", first).await.unwrap();
         let command = OverrideCommand { action, ..overrides::drain(Some("web"), "10.0.0.3") };
-        let text = format!("{:?}", director.predict(OperatorCommand::Override(command)).unwrap());
+        let text = format!("{:?}", director.predict(OperatorCommand::Override(vec![command])).unwrap());
 
         director.set("web", "10.0.0.3", action).await.unwrap();
         let weights: Vec<_> = machine.table().into_iter().map(|(_, weight)| weight).collect();

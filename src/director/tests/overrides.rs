@@ -9,7 +9,7 @@ impl Director {
     /// Runs a command that does not wait for a cluster.
     async fn run_override(&mut self, command: OverrideCommand) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
-        self.set_override(command, None, reply);
+        self.set_override(vec![command], None, reply);
         result.await.unwrap().map(|it| it.message)
     }
 
@@ -190,11 +190,10 @@ async fn a_pending_command_warns_about_the_last_realserver() {
     let mut director = machine.start(&[(1, &[1])]).await.unwrap();
     let command = drain(None, "10.0.0.1");
     director.run_override(command.clone()).await.unwrap();
-    let (new, effect) =
-        director.realservers.check_override(&director.config, &director.reconciler, "a", command).unwrap();
+    let batch = director.check_batch(vec![command]).unwrap();
     let (reply, answer) = oneshot::channel();
     director.finish_override(SharedCommand {
-        accepted: Accepted { new, effect, minimum: None, token: None, reply },
+        accepted: Accepted { batch, token: None, reply },
         result: Ok(Confirmation { late: vec!["b".into()], ..Confirmation::default() }),
     });
     let Overridden { done, message, warnings } = answer.await.unwrap().unwrap();
@@ -208,7 +207,7 @@ async fn a_prediction_counts_realservers_and_changes_nothing() {
     let mut director = machine.start(&[(1, &[1, 2, 3]), (2, &[2]), (3, &[1])]).await.unwrap();
     director.set("s1", "10.0.0.3", Action::Drain).await.unwrap();
     let before = (weights(&machine), director.events.totals());
-    let predict = |command| director.predict(OperatorCommand::Override(command));
+    let predict = |command| director.predict(OperatorCommand::Override(vec![command]));
     let table = [
         ("10.0.0.2", Action::Drain, "1 of 3 realservers would serve (now 2)", "0% of their weight (now 50%)"),
         ("10.0.0.2", Action::Weight(3), "2 of 3", "75% of their weight (now 50%)"),
@@ -232,4 +231,32 @@ async fn a_prediction_counts_realservers_and_changes_nothing() {
     // Tokens for some services rely on this: an address does not lead out of the named service.
     assert!(matches!(predict(drain(Some("s2"), "10.0.0.3:80")), Err(RequestError::Unknown { .. })));
     assert_eq!((weights(&machine), director.events.totals()), before);
+}
+
+#[tokio::test]
+async fn several_realservers_are_predicted_and_drained_together_or_not_at_all() {
+    let machine = Machine::new();
+    let mut director = machine.start(&[(1, &[1, 2]), (2, &[1, 2])]).await.unwrap();
+    let valid =
+        vec![drain(Some("s1"), "10.0.0.1"), drain(Some("s1"), "10.0.0.2"), drain(Some("s2"), "10.0.0.2")];
+
+    let Prediction { effects, warnings, .. } =
+        director.predict(OperatorCommand::Override(valid.clone())).unwrap();
+    assert!(effects[3].contains("0 of 2 realservers would serve (now 2), and the 2 selected"), "{effects:?}");
+    assert!(effects[4].contains("1 of 2 realservers would serve (now 2), and 10.0.0.2"), "{effects:?}");
+    assert_eq!(warnings, ["service s1 would have no working realserver"]);
+
+    let mut with_unknown = valid.clone();
+    with_unknown.push(drain(Some("s2"), "10.0.0.9"));
+    let (reply, answer) = oneshot::channel();
+    director.set_override(with_unknown, None, reply);
+    assert!(matches!(answer.await.unwrap(), Err(RequestError::Unknown { .. })));
+    assert_eq!(weights(&machine), [1, 1, 1, 1]);
+
+    let (reply, answer) = oneshot::channel();
+    director.set_override(valid, None, reply);
+    let Overridden { message, warnings, .. } = answer.await.unwrap().unwrap();
+    assert_eq!(weights(&machine), [0, 0, 1, 0]);
+    assert_eq!(message.lines().count(), 3, "{message}");
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
 }

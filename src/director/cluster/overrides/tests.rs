@@ -34,8 +34,13 @@ async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
         reports.send_modify(|report| Arc::make_mut(report).view.document = document.clone());
         Ok(document.version())
     });
+    let too_many: Vec<_> = (1000..1020).map(|number| command(number, Action::Drain)).collect();
+    let before = document::read(proposer.committed().cib());
+    assert!(matches!(store(&mut proposer, &too_many, None, &[].into()).await, Err(Unshared::Full)));
+    assert_eq!(document::read(proposer.committed().cib()), before, "no part of a batch is stored");
+
     let mut number = 1000;
-    while store(&mut proposer, &command(number, Action::Drain), None, &[].into()).await.is_ok() {
+    while store(&mut proposer, &[command(number, Action::Drain)], None, &[].into()).await.is_ok() {
         number += 1;
     }
     let stored = |proposer: &Proposer| document::read(proposer.committed().cib());
@@ -45,9 +50,9 @@ async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
         stored(&proposer).iter().count()
     );
 
-    store(&mut proposer, &command(0, Action::Enable), None, &[].into()).await.unwrap();
+    store(&mut proposer, &[command(0, Action::Enable)], None, &[].into()).await.unwrap();
     let drain = command(number, Action::Drain);
-    assert!(matches!(store(&mut proposer, &drain, None, &[].into()).await, Err(Unshared::Full)));
+    assert!(matches!(store(&mut proposer, &[drain], None, &[].into()).await, Err(Unshared::Full)));
     let enables = stored(&proposer).iter().filter(|it| it.action == Action::Enable).cloned().collect();
-    store(&mut proposer, &command(999, Action::Drain), None, &enables).await.unwrap();
+    store(&mut proposer, &[command(999, Action::Drain)], None, &enables).await.unwrap();
 }

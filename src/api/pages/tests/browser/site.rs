@@ -69,14 +69,12 @@ async fn answer(mut requests: mpsc::Receiver<Request>, recorder: mpsc::Unbounded
                     destination: None,
                 })));
             }
-            Request::SetOverride { command, token, reply } => {
-                let message = format!(
-                    "{:?} {}/{} by {}",
-                    command.action,
-                    command.service.unwrap(),
-                    command.realserver,
-                    token.unwrap()
-                );
+            Request::SetOverride { commands, token, reply } => {
+                let token = token.unwrap();
+                let lines = commands.into_iter().map(|it| {
+                    format!("{:?} {}/{} by {token}", it.action, it.service.unwrap(), it.realserver)
+                });
+                let message = lines.collect::<Vec<_>>().join("\n");
                 recorder.send(message.clone()).unwrap();
                 drop(reply.send(Ok(Overridden { done: true, message, warnings: Vec::new() })));
             }
