@@ -1,5 +1,7 @@
 //! Predicts the effect of `lvsd release` from the status. The route has no dry run: earlier daemons would ignore the parameter.
 
+use tokio::time::error::Elapsed;
+
 use crate::cli::client::{self, Daemon};
 use crate::reconcile::state::{self, Found, Store};
 use crate::status::cluster::Cluster;
@@ -12,7 +14,11 @@ pub(super) async fn warnings(daemon: &Daemon) -> Vec<String> {
     match client::within(client::TIMEOUT, daemon.get("/v1/status", &())).await {
         Ok(status) => effects(&status),
         Err(error) if client::is_absent(&error) => Vec::from_iter(effect_without_daemon()),
-        Err(error) => vec![format!("cannot tell whether this node serves clients: {error:#}")],
+        Err(error) if error.is::<Elapsed>() => {
+            vec!["the daemon is slow to answer, and may serve clients".to_owned()]
+        }
+        // The command itself reports other failures, such as a missing permission.
+        Err(_) => Vec::new(),
     }
 }
 
