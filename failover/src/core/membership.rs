@@ -381,9 +381,13 @@ impl Membership {
 
     /// The lowest protocol feature level ([format level](crate::wire)) among this node and the peers that were ever heard.
     pub(super) fn format_level(&self, env: &Env) -> u8 {
-        let heard =
-            env.settings.others().filter_map(|node| self.peer(node)).filter(|peer| peer.heard.is_some());
-        heard.map(|peer| format_level(peer.sequence)).fold(FORMAT_LEVEL, u8::min)
+        env.settings.others().filter_map(|node| self.format_level_of(node)).fold(FORMAT_LEVEL, u8::min)
+    }
+
+    /// `None` unless the node is a peer that was ever heard.
+    pub(super) fn format_level_of(&self, node: NodeId) -> Option<u8> {
+        let peer = self.peer(node).filter(|peer| peer.heard.is_some())?;
+        Some(format_level(peer.sequence))
     }
 
     /// The state of each node for the placement of VIPs, in the order of node ids. The `own` arguments supply the report for this node.

@@ -14,7 +14,7 @@ use crate::reachability::Reachabilities;
 use crate::types::{
     MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
 };
-use crate::wire::{FORMAT_LEVEL, format_level};
+use crate::wire::FORMAT_LEVEL;
 
 /// The lowest [format level](crate::wire) at which nodes ignore the parts of a heartbeat that they do not know.
 const ADDITIONS_LEVEL: u8 = 1;
@@ -223,7 +223,6 @@ impl Core {
         };
         let heard = if is_me { Some(now) } else { peer.and_then(|peer| peer.heard) };
         let silence = heard.map(|heard| now.since(heard));
-        let heard_peer = peer.filter(|peer| peer.heard.is_some());
         let links = peer.map(|peer| &peer.links[..]).unwrap_or_default().iter();
         let links = links.map(|link| LinkView {
             up: link.is_up(now, settings.deadtime),
@@ -244,7 +243,7 @@ impl Core {
             lease,
             document,
             status: status.unwrap_or_default(),
-            format_level: heard_peer.map_or(FORMAT_LEVEL, |peer| format_level(peer.sequence)),
+            format_level: self.membership.format_level_of(node).unwrap_or(FORMAT_LEVEL),
             links: links.collect(),
         }
     }
