@@ -1,7 +1,7 @@
 //! The command line: parses the arguments and dispatches each `Command` to its module.
 //!
 //! - `run` starts the daemon.
-//! - `status`, `watch`, `events`, `explain`, `doctor`, `drill`, `operator`, `realserver` and `cib` talk to a running daemon. `client` sends
+//! - `status`, `list`, `watch`, `events`, `explain`, `doctor`, `drill`, `operator`, `realserver` and `cib` talk to a running daemon. `client` sends
 //!   their HTTP requests over the control socket, from a single-threaded runtime on the calling thread.
 //! - `check`, `import`, `compare`, `route` and `realserver::setup` need no daemon. `plan` and `report` use the daemon if it runs.
 //! - `connections` reads the kernel, and gets only names from the daemon.
@@ -27,6 +27,7 @@ mod guesses;
 mod help;
 mod import;
 mod ipvs;
+mod list;
 mod migrate;
 mod names;
 mod node_option;
@@ -146,36 +147,36 @@ enum Command {
     },
     /// Print the status, problems first.
     ///
-    /// Exit status: 0 healthy, 2 problems, 1 no answer. Only the problems of this director count, not those under `PROBLEMS ON`
-    /// another node.
+    /// A terminal gets each cause once and short rows, and a pipe gets everything. Exit status: 0 healthy, 2 problems, 1 no answer or
+    /// unknown name. Only the problems that this director finds count; with NAME, only those of that object.
     Status(status::Options),
     /// Examine this director, its peers and the path to each realserver.
     ///
     /// Each finding says what is wrong, what clients notice, and the command that corrects it. Exit status: 0 no findings, 2 findings,
     /// 1 error.
     Doctor(doctor::Options),
-    /// Drain, disable or enable a realserver, set its weight, or set up its network.
+    /// List, drain, disable or enable realservers, or set their weight or network.
     ///
-    /// All but `setup` override the file and the checks on all directors of the cluster, also after restarts.
+    /// All but `list` and `setup` override the file and the checks on all directors of the cluster, also after restarts.
     Realserver {
         #[command(subcommand)]
         command: realserver::Command,
     },
-    /// Form a cluster, and add or remove nodes while it serves.
+    /// Show or form a cluster, and add or remove nodes while it serves.
     Cluster {
         #[command(subcommand)]
         command: cluster::Command,
         #[command(flatten)]
         format: Format,
     },
-    /// Put a cluster node into standby, or bring it back online.
+    /// List the nodes, put one into standby, or bring it back online.
     Node {
         #[command(subcommand)]
         command: operator::NodeCommand,
         #[command(flatten)]
         format: Format,
     },
-    /// Move a VIP, keep it on its node, or explain its placement.
+    /// List the VIPs, move one, keep it on its node, or explain its placement.
     Vip {
         #[command(subcommand)]
         command: operator::VipCommand,

@@ -11,7 +11,7 @@
 //! - `usage` is not part of the status: the figures of one realserver, read on demand for `lvsd realserver --wait`.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
 //! - `delivery` decides whether the clients of a service are served, and `headline` says so in a sentence.
-//! - `causes` groups the problems by their root cause, each with one of the `runbooks`.
+//! - `causes` groups the problems by their root cause, each with one of the `runbooks`. `reported_cause` is their JSON.
 //! - `config_history` is what the page shows of earlier configurations.
 //! - `history` keeps seven days of the values listed in `charts`.
 //!
@@ -36,6 +36,7 @@ pub mod impairment;
 pub(crate) mod metrics;
 pub(crate) mod page;
 pub(crate) mod redundancy;
+mod reported_cause;
 mod routed_vip;
 pub mod runbooks;
 #[cfg(test)]
@@ -64,6 +65,8 @@ use summary::Traffic;
 pub use crate::realservers::ServiceState;
 pub use crate::realservers::persistence::Persistence;
 pub use finding::{Diagnosis, Finding, Problem, Topic};
+pub use reported_cause::ReportedCause;
+pub(crate) use reported_cause::WithCauses;
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -88,6 +91,13 @@ pub struct Status {
     #[serde(with = "finding::AsProblems")]
     #[schemars(with = "Vec<finding::Problem>")]
     pub problems: Vec<Finding>,
+    /// The root causes of `problems`, worst first, and then any maintenance; at most 100. Absent in earlier releases.
+    // Inside the daemon, this field and the next stay `None`: `WithCauses` adds them to each answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub causes: Option<Vec<ReportedCause>>,
+    /// The number of further causes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub causes_omitted: Option<usize>,
     /// The findings of the tests of `lvsd doctor` that send no packets. They do not affect `health`.
     #[serde(default)]
     pub findings: Vec<Finding>,
@@ -119,6 +129,8 @@ impl Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             health: Health::Ok,
             problems: Vec::new(),
+            causes: None,
+            causes_omitted: None,
             findings: Vec::new(),
             config: ActiveConfig::of(config, now),
             cluster: None,
@@ -127,6 +139,12 @@ impl Status {
             services: Vec::new(),
             checks: CheckCounters::default(),
         }
+    }
+
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        let local_node = self.cluster.as_ref().and_then(|cluster| cluster.node(&self.node));
+        local_node.is_some_and(|node| node.role == "witness")
     }
 }
 

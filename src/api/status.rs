@@ -24,7 +24,7 @@ use super::tokens::Tokens;
 use crate::director::Request;
 use crate::status::config_history::PublicVersion;
 use crate::status::history::History;
-use crate::status::{Health, Status, metrics};
+use crate::status::{Health, Status, WithCauses, metrics};
 use crate::support::events::{Event, Events};
 use crate::support::format::truncated;
 use crate::support::watchdog::Watchdog;
@@ -198,7 +198,11 @@ pub(super) fn internal_error(error: impl fmt::Display) -> StatusCode {
 
 async fn show_status(State(api): State<StatusApi>) -> Response {
     let status = api.status().await;
-    render(move || Json(&*status).into_response()).await
+    render(move || {
+        let events = api.events.latest(usize::MAX);
+        Json(WithCauses::new(&status, &events, (api.clock)())).into_response()
+    })
+    .await
 }
 
 /// Renders each chunk when the client can take it. A slow client therefore keeps its status in memory, but neither the text nor a thread.

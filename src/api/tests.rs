@@ -173,7 +173,10 @@ async fn all_formats_have_the_same_numbers() {
         let request = client.get(format!("http://{address}{path}")).header("Accept", accepted);
         request.send().await.unwrap().text().await.unwrap()
     };
-    assert_eq!(serde_json::from_str::<Status>(&get("/v1/status", "*/*").await).unwrap(), status);
+    let received: Status = serde_json::from_str(&get("/v1/status", "*/*").await).unwrap();
+    let explained: usize = received.causes.iter().flatten().map(|cause| cause.problem_count).sum();
+    assert_eq!(explained, status.problems.len());
+    assert_eq!(Status { causes: None, causes_omitted: None, ..received }, status);
     let page = get("/", "text/html").await;
     let text = get("/", "text/plain").await;
     let metrics = get("/metrics", "*/*").await;

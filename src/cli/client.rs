@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use crate::api::Reply;
 use crate::cluster::former::Removal;
 use crate::reconcile::state::Store;
+use crate::status::Status;
 use crate::support::threads;
 
 /// How long the daemon may take to answer with its status.
@@ -146,6 +147,10 @@ pub(super) fn converse<T>(
         }
         anyhow!("no daemon answers at {socket}; is `lvsd run` running? (--socket selects another socket)")
     })
+}
+
+pub(super) fn fetch_status(socket: &Path) -> anyhow::Result<Status> {
+    converse(socket, async |daemon| within(TIMEOUT, daemon.get("/v1/status", &())).await)
 }
 
 /// Waits for an answer. Fails if the daemon takes longer than `timeout`.

@@ -12,11 +12,14 @@ use serde::Serialize;
 
 use super::apply::print_reply;
 use super::client::converse;
+use super::list;
 use super::output::Format;
 use crate::api::{AddressesQuery, RemoveLinkQuery, RemoveQuery, ReplaceNodeQuery};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
+    /// Print the quorum, the nodes and their links.
+    Status,
     /// Turn this director into a cluster of one, while it serves.
     ///
     /// Adds the cluster to the configuration file, creates keys, turns `lvsd apply` on, and restarts the daemon. VIPs and connections stay.
@@ -103,6 +106,7 @@ pub(super) fn cluster(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     match command {
+        Command::Status => list::cluster(socket, format),
         Command::Init(options) => founding::init(socket, options, format),
         Command::Recover { yes } => founding::recover(socket, yes, format),
         Command::Token { witness } => token::token(socket, witness, format),

@@ -1,4 +1,4 @@
-//! `lvsd explain` and `lvsd vip explain`.
+//! `lvsd explain`, `lvsd status NAME` and `lvsd vip explain`.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
@@ -10,24 +10,27 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::client::{Daemon, converse, within};
+use super::client::{Daemon, TIMEOUT, converse, within};
 use super::events::of_all_starts;
 use super::names;
-use super::output::print_json;
+use super::output::{self, Format, print_json};
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
-use crate::config::text::operand;
+use crate::config::text::{nearest, operand};
 use crate::director::{FailedCheck, RealserverQuery};
 use crate::realservers::names::is_named;
 use crate::status::explain::{self, Subject, SubjectKind};
-use crate::status::text::{explain_routed_vip, render_explanation};
-use crate::status::{Finding, Problem, Realserver, RoutedVip, Status};
+use crate::status::text::{Style, explain_routed_vip, render_explanation};
+use crate::status::wording::Level;
+use crate::status::{Finding, Health, Problem, Realserver, RoutedVip, Status};
 use crate::support::events::Event;
 use crate::support::format::printable_json;
 use crate::support::object::Object;
 
 /// How long `lvsd explain` waits for the requests of failed checks.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most typing errors in a name for which `lvsd status NAME` suggests the right one.
+const MAX_TYPOS: usize = 2;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -63,19 +66,75 @@ pub(super) fn explain(
         "a {} has only one name; leave the last word out",
         kind.into_str()
     );
-    let Answers { status, events, failed_checks } =
-        converse(socket, async |daemon| fetch(daemon, kind).await)?;
+    let answers = converse(socket, async |daemon| fetch(daemon, kind).await)?;
     let subjects = match (kind, realserver) {
         (SubjectKind::Realserver, Some(realserver)) => {
-            realservers(&status, &names::realserver(Some(name), realserver)?)
+            realservers(&answers.status, &names::realserver(Some(name), realserver)?)
         }
-        (SubjectKind::Realserver, None) => realservers(&status, &names::realserver(None, name)?),
+        (SubjectKind::Realserver, None) => realservers(&answers.status, &names::realserver(None, name)?),
         _ => vec![Subject { kind, name }],
     };
+    print_explanations(&answers, &subjects, Format { json }, output::style())?;
+    Ok(ExitCode::SUCCESS)
+}
 
+/// Explains the objects of any kind that have this name, and returns their health.
+pub(super) fn by_name(socket: &Path, name: &str, format: Format, style: Style) -> anyhow::Result<Health> {
+    // A realserver needs all answers.
+    let answers = converse(socket, async |daemon| {
+        within(CHECKS_TIMEOUT + TIMEOUT, fetch(daemon, SubjectKind::Realserver)).await
+    })?;
+    let status = &answers.status;
+    let kinds = [SubjectKind::Node, SubjectKind::Vip, SubjectKind::Service];
+    let mut subjects = kinds.map(|kind| Subject { kind, name: name.to_owned() }).to_vec();
+    subjects.extend(realservers(status, &names::realserver(None, name.to_owned())?));
+    subjects.retain(|subject| status.explain(subject, status.generated_at).is_some());
+    ensure!(
+        !subjects.is_empty(),
+        "there is no service, realserver, vip or node {name:?}; {}",
+        advice_for_unknown(status, name)
+    );
+    print_explanations(&answers, &subjects, format, style)
+}
+
+fn advice_for_unknown(status: &Status, name: &str) -> String {
+    let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+    let mut known: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    known.extend(status.vips.iter().map(|vip| vip.name.as_str()));
+    known.extend(status.routed_vips.iter().map(|vip| vip.name.as_str()));
+    for service in &status.services {
+        known.push(&service.name);
+        known.extend(service.realservers.iter().map(|realserver| realserver.name.as_str()));
+    }
+    if status.is_witness() {
+        "a witness knows only nodes and vips, which `lvsd status` lists".to_owned()
+    } else if name == status.node {
+        "this director is in no cluster, so run `lvsd status` without a name".to_owned()
+    } else if let Some(similar) = nearest(name, known, MAX_TYPOS) {
+        format!("did you mean `lvsd status {}`?", operand(&similar))
+    } else {
+        "`lvsd status --all` lists them".to_owned()
+    }
+}
+
+/// A VIP without a quorum has no problem of its own, so the state counts too.
+fn health_of(explanation: &explain::Explanation<'_>) -> Health {
+    let of_state = if explanation.level == Level::Bad { Health::Degraded } else { Health::Ok };
+    explanation.problems.iter().map(|problem| problem.severity).fold(of_state, Health::max)
+}
+
+/// Returns the worst health among the subjects.
+fn print_explanations(
+    answers: &Answers,
+    subjects: &[Subject],
+    format: Format,
+    style: Style,
+) -> anyhow::Result<Health> {
+    let Answers { status, events, failed_checks } = answers;
     let now = Timestamp::now();
+    let mut health = Health::Ok;
     let mut explained = Vec::new();
-    for subject in &subjects {
+    for subject in subjects {
         let mut explanation = status.explain(subject, now).with_context(|| status.missing(subject))?;
         let failed_check = failed_checks
             .iter()
@@ -83,17 +142,20 @@ pub(super) fn explain(
         if let Some(check) = failed_check {
             explanation.facts.push(("failed request", check.request.clone()));
         }
+        health = health.max(health_of(&explanation));
         explained.push((subject, explanation));
     }
 
-    if json {
+    if format.json {
         let objects: Vec<_> =
-            explained.iter().map(|(subject, explanation)| to_json(subject, explanation, &events)).collect();
+            explained.iter().map(|(subject, explanation)| to_json(subject, explanation, events)).collect();
         print_json(&objects)?;
     } else {
         let texts: Vec<_> = explained
             .into_iter()
-            .map(|(subject, explanation)| render_explanation(explanation, subject, &events, now))
+            .map(|(subject, explanation)| {
+                render_explanation(status, explanation, subject, events, now, style)
+            })
             .collect();
         io::stdout().write_all(texts.join("\n").as_bytes())?;
         if status.cluster.is_some()
@@ -102,7 +164,7 @@ pub(super) fn explain(
             print_pointer(&format!("To compare the directors: lvsd vip explain {}", operand(&vip.name)))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(health)
 }
 
 /// Names a related command on a terminal. Scripts get the released output.

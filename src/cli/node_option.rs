@@ -98,6 +98,8 @@ impl<'a> Invocation<'a> {
                 ..,
             ]
             | ["vip", "explain"]
+            | ["vip" | "node" | "realserver", "list"]
+            | ["cluster", "status"]
             | ["cib", "query" | "verify" | "diff"] => Use::Warn,
             ["log-level"] if self.text("level").is_none() => Use::Warn,
             ["realserver", "setup"] if !self.has_flag("apply") && !self.has_flag("undo") => Use::Warn,

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::client::{self, converse};
 use super::output::{Format, exit_status, print_json};
-use super::{danger, drill, explain};
+use super::{danger, drill, explain, list};
 use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
 use crate::cluster::{self, sync};
 use crate::kernel::nat::RulesThread;
@@ -28,6 +28,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(super) enum NodeCommand {
+    /// List the nodes of the cluster with their states.
+    List,
     /// Move all VIPs away from a node, and place none there. It also withdraws routed VIPs.
     Standby(NodeName),
     /// Let a node own and advertise VIPs again.
@@ -44,6 +46,8 @@ pub(super) struct NodeName {
 
 #[derive(Subcommand)]
 pub(super) enum VipCommand {
+    /// List the VIPs with their owners.
+    List,
     /// Move a VIP to another node. It stays there until `lvsd vip release`.
     Move {
         /// The name of the VIP.
@@ -108,6 +112,7 @@ pub(super) fn alert(socket: &Path, command: AlertCommand, format: Format) -> any
 
 pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyhow::Result<ExitCode> {
     let query = match command {
+        NodeCommand::List => return list::nodes(socket, format),
         NodeCommand::Standby(NodeName { node }) => NodeQuery { node, standby: true, dry_run: false },
         NodeCommand::Online(NodeName { node }) => NodeQuery { node, standby: false, dry_run: false },
     };
@@ -116,6 +121,7 @@ pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyho
 
 pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {
+        VipCommand::List => list::vips(socket, format),
         VipCommand::Move { vip, node } => {
             post_move(socket, format, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false })
         }

@@ -1,13 +1,18 @@
-//! The output of `--json`.
+//! Standard output: the size of its terminal, and `--json`.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use terminal_size::{Height, Width, terminal_size_of};
 
 use crate::config::{Diagnostic, Place, Severity};
+use crate::status::text::Style;
 use crate::support::format::printable_json;
+
+/// For terminals that do not report their size, such as serial consoles.
+const DEFAULT_WIDTH: usize = 80;
 
 // `--json` for a command and all its subcommands. A doc comment would replace the description of that command.
 #[derive(Args, Clone, Copy)]
@@ -15,6 +20,31 @@ pub(super) struct Format {
     /// Print JSON.
     #[arg(long, global = true)]
     pub(super) json: bool,
+}
+
+/// Text in a pipe has no colours, and does not wrap.
+pub(super) fn style() -> Style {
+    let out = io::stdout();
+    Style { colour: super::colour(&out), width: out.is_terminal().then(screen_width) }
+}
+
+pub(super) fn screen_width() -> usize {
+    if let Some((Width(width), _)) = terminal_size_of(io::stdout()) {
+        return width.into();
+    }
+    // watch(1) reads from a pipe, and sets this variable.
+    let columns = std::env::var("COLUMNS").ok().and_then(|text| text.parse::<usize>().ok());
+    columns.filter(|columns| *columns > 0).unwrap_or(DEFAULT_WIDTH)
+}
+
+pub(super) fn screen_height() -> Option<usize> {
+    terminal_size_of(io::stdout()).map(|(_, Height(height))| height.into())
+}
+
+pub(super) fn print_text(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    out.flush()
 }
 
 /// Prints a value as one line of JSON.

@@ -12,8 +12,8 @@ use clap::{Args, Subcommand};
 
 use super::client::{Daemon, converse};
 use super::danger;
-use super::names;
-use super::output::{exit_status, print_json};
+use super::output::{Format, exit_status, print_json};
+use super::{list, names};
 use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 use crate::director::RealserverQuery;
 use crate::support::format::printable;
@@ -21,6 +21,13 @@ use wait::{Goal, Wait};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
+    /// List the realservers with their states.
+    List {
+        /// The name of the service; by default all services.
+        service: Option<String>,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Send no new clients to a realserver; open connections and persistent clients stay.
     ///
     /// Exit status: 0 done, 1 refused, 2 drained, but still in use at the timeout.
@@ -116,6 +123,7 @@ pub(super) struct Limit {
 
 pub(super) fn run(socket: &Path, command: Command) -> anyhow::Result<ExitCode> {
     let action = match command {
+        Command::List { service, format } => return list::realservers(socket, service, format),
         Command::Setup(options) => return setup::setup(&options.with_plain_names()?),
         Command::Drain { removal, wait, patience } => {
             let mut action = removal.action(RealserverState::Drain)?;

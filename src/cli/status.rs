@@ -1,21 +1,27 @@
 //! `lvsd status`.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
 use jiff::Timestamp;
-use terminal_size::{Width, terminal_size};
 
-use super::client::{self, TIMEOUT, within};
+use super::client::fetch_status;
+use super::explain;
+use super::output::{self, Format, print_text};
 use super::watch::{self, REFRESH};
-use crate::status::text::{self, Style};
+use crate::status::text::{self, Style, overview};
 use crate::status::{Health, Status};
 use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {
+    /// Explain only the service, realserver, VIP or node with this name.
+    #[arg(conflicts_with = "watch")]
+    name: Option<String>,
+    #[command(flatten)]
+    layout: Layout,
     /// Print JSON; with `--watch`, one object per line.
     #[arg(long)]
     json: bool,
@@ -24,52 +30,66 @@ pub(super) struct Options {
     watch: bool,
 }
 
+#[derive(Args)]
+struct Layout {
+    /// Print every problem and realserver with all details, as in a pipe.
+    #[arg(short, long, conflicts_with_all = ["short", "json", "watch"])]
+    all: bool,
+    /// Print causes and short rows, as on a terminal.
+    #[arg(long, conflicts_with_all = ["json", "watch"])]
+    short: bool,
+}
+
+impl Layout {
+    /// The style of the short layout, or `None` for the full one.
+    fn short_style(&self) -> Option<Style> {
+        let is_short = self.short || (!self.all && io::stdout().is_terminal());
+        is_short.then(|| Style { width: Some(output::screen_width()), ..output::style() })
+    }
+}
+
 /// Runs `lvsd status`. The exit status depends on the problems that the daemon reports.
 pub(super) fn status(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
+    if let Some(name) = &options.name {
+        let style = options.layout.short_style().unwrap_or_else(|| Style { width: None, ..output::style() });
+        return explain::by_name(socket, name, Format { json: options.json }, style).map(exit_status);
+    }
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     if options.watch && !options.json && is_interactive {
         return watch::watch(socket);
     }
     if !options.watch {
-        let status = fetch(socket)?;
-        print(&render(&status, options)?)?;
-        return Ok(match status.health {
-            Health::Ok => ExitCode::SUCCESS,
-            Health::Degraded | Health::Critical => ExitCode::from(2),
-        });
+        let status = fetch_status(socket)?;
+        print_text(&render(&status, options)?)?;
+        return Ok(exit_status(status.health));
     }
 
     loop {
-        let text = match fetch(socket) {
+        let text = match fetch_status(socket) {
             Ok(status) => render(&status, options)?,
             // Keep watching after an error, since the daemon may come back.
             Err(error) if !options.json => format!("{error:#}\n"),
             Err(error) => return Err(error),
         };
-        print(&text)?;
+        print_text(&text)?;
         std::thread::sleep(REFRESH);
     }
 }
 
-fn fetch(socket: &Path) -> anyhow::Result<Status> {
-    client::converse(socket, async |daemon| within(TIMEOUT, daemon.get("/v1/status", &())).await)
-}
-
-fn print(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.flush()
+fn exit_status(health: Health) -> ExitCode {
+    match health {
+        Health::Ok => ExitCode::SUCCESS,
+        Health::Degraded | Health::Critical => ExitCode::from(2),
+    }
 }
 
 fn render(status: &Status, options: &Options) -> anyhow::Result<String> {
     if options.json {
         return Ok(printable_json(&serde_json::to_string(status)?) + "\n");
     }
-    let out = io::stdout();
-    let width = match terminal_size() {
-        Some((Width(width), _)) if out.is_terminal() => Some(usize::from(width)),
-        _ => None,
-    };
-    let style = Style { colour: super::colour(&out), width };
-    Ok(text::render(status, Timestamp::now(), style))
+    let now = Timestamp::now();
+    Ok(match options.layout.short_style() {
+        Some(style) => overview::render(status, now, style, output::screen_height()),
+        None => text::render(status, now, output::style()),
+    })
 }

@@ -55,6 +55,8 @@ pub(crate) fn build(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Health::Ok,
         problems: Vec::new(),
+        causes: None,
+        causes_omitted: None,
         findings: Vec::new(),
         config: ActiveConfig {
             error: snapshot.rejected.map(|(_, why)| why.clone()),

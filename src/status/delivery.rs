@@ -201,6 +201,18 @@ impl<'a> Deliveries<'a> {
         }
     }
 
+    /// The owner of a VIP in the same words on all directors.
+    pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
+        let level = self.of_vip(&vip.name).level();
+        if level == Level::Good
+            && let Some(owner) = &vip.owner
+        {
+            return (level, format!("on {owner}"));
+        }
+        let (_, location) = vip.location();
+        (level, location)
+    }
+
     /// Whether a director answers for a VIP, whatever the state of its services.
     #[must_use]
     pub fn of_vip(&self, name: &str) -> Delivery {

@@ -38,15 +38,13 @@ impl Headline {
         let vip_names =
             status.vips.iter().map(|vip| &*vip.name).chain(status.routed_vips.iter().map(|vip| &*vip.name));
         let vips = by_delivery(vip_names.map(|name| (deliveries.of_vip(name), name)));
-        let local_node = status.cluster.as_ref().and_then(|cluster| cluster.node(&status.node));
-        let is_witness = local_node.is_some_and(|node| node.role == "witness");
 
         let mut sentences = if services.is_empty() {
             describe(&vips, "VIP", vip_predicate)
         } else {
             describe(&services, "service", predicate)
         };
-        if is_witness {
+        if status.is_witness() {
             sentences.push("This witness does not know the state of services.".to_owned());
         } else if sentences.is_empty() {
             let text =

@@ -327,6 +327,8 @@ pub(crate) fn rich() -> Status {
             ),
             problem(Health::Degraded, "realserver http/litstat2", "no answer within 3s; look at it"),
         ],
+        causes: None,
+        causes_omitted: None,
         findings: vec![Finding {
             code: "backup_only".into(),
             object: "host".into(),

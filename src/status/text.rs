@@ -1,7 +1,16 @@
 //! The status as text, for `lvsd status` and for HTTP clients that accept only text.
+//!
+//! This file has the full layout, which pipes and HTTP get, and the explanations. `overview` is the short status for terminals, and `lists`
+//! has its tables for single kinds of objects.
+
+mod cards;
+pub mod lists;
+mod objects;
+pub mod overview;
+mod table;
+mod writer;
 
 use jiff::Timestamp;
-use unicode_width::UnicodeWidthStr;
 
 use super::cluster::{Cluster, Node};
 use super::delivery::{Deliveries, Delivery, Shown};
@@ -10,7 +19,10 @@ use super::headline::Headline;
 use super::wording::Level;
 use super::{Diagnosis, Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
 use crate::support::events::Event;
-use crate::support::format::{age, duration, instant, rate, short_digest, truncated};
+use crate::support::format::{age, duration, instant, rate, short_digest};
+
+use objects::Objects;
+use writer::{Align, Cell, StyledWriter, widths};
 
 /// The maximum number of events that `lvsd explain` shows.
 const MAX_EVENTS: usize = 20;
@@ -54,12 +66,11 @@ const REALSERVER: [Column<Realserver>; 10] = [
 
 #[must_use]
 pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
-    let mut writer = StyledWriter { style, text: String::new() };
+    let mut writer = StyledWriter::new(style);
     writer.line(&summary(status, now));
     writer.line(&[Cell::new(Headline::of(status, now).to_string())]);
-    if let Some(error) = &status.config.error {
-        let error = format!("the current file was refused: {error}");
-        writer.line(&[Cell::coloured(Level::Warn, error)]);
+    if let Some(refusal) = refusal(status) {
+        writer.line(&[refusal]);
     }
 
     if !status.problems.is_empty() {
@@ -123,28 +134,30 @@ pub fn explain(
     now: Timestamp,
 ) -> Result<String, String> {
     let explanation = status.explain(object, now).ok_or_else(|| status.missing(object) + "\n")?;
-    Ok(render_explanation(explanation, object, events, now))
+    Ok(render_explanation(status, explanation, object, events, now, Style::default()))
 }
 
-/// `events` are the recent events of all objects, newest first.
+/// `events` are the recent events of all objects, newest first. With a width, texts wrap and realservers get short rows.
 #[must_use]
 pub fn render_explanation(
+    status: &Status,
     explanation: Explanation<'_>,
     object: &Subject,
     events: &[Event],
     now: Timestamp,
+    style: Style,
 ) -> String {
     let Explanation { level, state, since, reason, facts, problems, service, delivery, shown, .. } =
         explanation;
-    let mut writer = StyledWriter { style: Style::default(), text: String::new() };
+    let mut writer = StyledWriter::new(style);
     let mut title = vec![Cell::new(object.to_string()), Cell::coloured(level, state)];
     title.extend(since.map(|since| Cell::new(format!("since {} ({})", instant(since), age(now, since)))));
     writer.line(&title);
     if !reason.is_empty() {
-        writer.line(&[Cell::new(""), Cell::new(reason)]);
+        writer.indented(1, reason);
     }
     let facts = facts.into_iter().map(|(name, value)| vec![Cell::new(""), Cell::new(name), Cell::new(value)]);
-    writer.table(&facts.collect::<Vec<_>>());
+    writer.table_with_text(&facts.collect::<Vec<_>>());
 
     if !problems.is_empty() {
         writer.title("problems");
@@ -155,8 +168,13 @@ pub fn render_explanation(
     if let Some(service) = service
         && let Some(shown) = shown
     {
-        writer.title("realservers");
-        write_services(&mut writer, &[ServiceRow { service, delivery, shown }], now);
+        if style.width.is_some() {
+            writer.separate();
+            Objects::new(status, now).write_realservers(&mut writer, std::slice::from_ref(service));
+        } else {
+            writer.title("realservers");
+            write_services(&mut writer, &[ServiceRow { service, delivery, shown }], now);
+        }
     }
 
     let events: Vec<&Event> = events.iter().filter(|event| object.includes(&event.object)).collect();
@@ -170,7 +188,7 @@ pub fn render_explanation(
                 Cell::new(&event.what),
             ]
         };
-        writer.table(&events.iter().take(MAX_EVENTS).map(row).collect::<Vec<_>>());
+        writer.table_with_text(&events.iter().take(MAX_EVENTS).map(row).collect::<Vec<_>>());
     }
     writer.text
 }
@@ -180,7 +198,7 @@ pub fn render_explanation(
 pub fn explain_routed_vip(vip: &RoutedVip) -> String {
     let advertisers: Vec<&str> = vip.advertisers().collect();
     let advertisers = if advertisers.is_empty() { "no director".to_owned() } else { advertisers.join(", ") };
-    let mut writer = StyledWriter { style: Style::default(), text: String::new() };
+    let mut writer = StyledWriter::new(Style::default());
     writer.line(&[Cell::new(format!("{} is advertised by {advertisers}", vip.name))]);
 
     let answer = |value: Option<bool>, yes, no| match value {
@@ -218,6 +236,11 @@ fn summary(status: &Status, now: Timestamp) -> [Cell; 4] {
     ]
 }
 
+fn refusal(status: &Status) -> Option<Cell> {
+    let error = status.config.error.as_ref()?;
+    Some(Cell::coloured(Level::Warn, format!("the current file was refused: {error}")))
+}
+
 /// Writes a problem and its suggested command. Omits the command if it is just `lvsd explain` for the object being `explained`.
 fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option<&Subject>, now: Timestamp) {
     writer.line(&[
@@ -226,7 +249,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
         Cell::new(problem.object.to_string()),
         Cell::new(format!("since {} ({})", instant(problem.since), age(now, problem.since))),
     ]);
-    writer.line(&[Cell::new(""), Cell::new(""), Cell::new(&problem.what)]);
+    writer.indented(2, &problem.what);
     let is_repeated = explained.is_some_and(|object| object.command() == problem.command);
     if !problem.command.is_empty() && !is_repeated {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(format!("# {}", problem.command))]);
@@ -237,7 +260,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
 #[must_use]
 pub fn diagnosis(Diagnosis { findings, skipped, notes, .. }: &Diagnosis, colour: bool) -> String {
     // Set no terminal width: a suggested command that is cut off could do harm.
-    let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
+    let mut writer = StyledWriter::new(Style { colour, width: None });
     let count = match findings.len() {
         0 => Cell::coloured(Level::Good, "no findings"),
         1 => Cell::coloured(Level::Warn, "1 finding"),
@@ -265,9 +288,7 @@ fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect
     for line in [what.clone(), format!("clients: {effect}")] {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
     }
-    // A suggested command can list all realservers, and must not be cut off after `Cell::MAX` characters.
-    let command = Cell { text: truncated(&format!("# {command}"), usize::MAX), ..Cell::new("") };
-    writer.line(&[Cell::new(""), Cell::new(""), command]);
+    writer.line(&[Cell::new(""), Cell::new(""), Cell::whole(&format!("# {command}"))]);
 }
 
 fn write_cluster(writer: &mut StyledWriter, cluster: &Cluster, now: Timestamp) {
@@ -387,124 +408,6 @@ fn service_row(row: &ServiceRow<'_>, now: Timestamp) -> Vec<Cell> {
         Cell::new(format!("{} conn/s", rate(service.total().connections_per_second))),
         Cell::new(reason),
     ]
-}
-
-#[derive(Clone, Copy)]
-enum Align {
-    Left,
-    Right,
-}
-
-struct Cell {
-    /// The cell's text, free of control characters even if it came from another host.
-    text: String,
-    level: Option<Level>,
-    align: Align,
-}
-
-impl Cell {
-    /// The maximum length of a table cell's text, in characters.
-    const MAX: usize = 500;
-
-    fn new(text: impl AsRef<str>) -> Self {
-        Self { text: truncated(text.as_ref(), Self::MAX), level: None, align: Align::Left }
-    }
-
-    fn coloured(level: Level, text: impl AsRef<str>) -> Self {
-        Self { level: Some(level), ..Self::new(text) }
-    }
-}
-
-/// The width of each column of a table.
-fn widths<'a>(rows: impl IntoIterator<Item = &'a Vec<Cell>>) -> Vec<usize> {
-    let mut widths = Vec::new();
-    for row in rows {
-        widths.resize(widths.len().max(row.len()), 0);
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.text.width().max(*width);
-        }
-    }
-    widths
-}
-
-struct StyledWriter {
-    style: Style,
-    text: String,
-}
-
-impl StyledWriter {
-    /// The space between the columns of a table.
-    const GAP: &'static str = "  ";
-    /// The indentation of the continuation lines of a wrapped table row.
-    const INDENT: usize = 8;
-
-    fn title(&mut self, title: &str) {
-        self.text.extend(["\n", &truncated(title, Cell::MAX).to_uppercase(), "\n"]);
-    }
-
-    /// Writes a line of styled text outside any table, without wrapping it.
-    fn line(&mut self, cells: &[Cell]) {
-        for (index, cell) in cells.iter().enumerate() {
-            if index > 0 {
-                self.text.push_str(Self::GAP);
-            }
-            self.write(cell);
-        }
-        self.text.push('\n');
-    }
-
-    fn table(&mut self, rows: &[Vec<Cell>]) {
-        let widths = widths(rows);
-        for row in rows {
-            self.row(row, &widths);
-        }
-    }
-
-    /// Writes a table row. A cell that would exceed the width of the terminal starts a continuation line.
-    fn row(&mut self, cells: &[Cell], widths: &[usize]) {
-        let end = self.style.width.unwrap_or(usize::MAX);
-        let mut column = 0;
-        // Spaces are written only before text, so that no line ends with padding.
-        let mut spaces = 0;
-        for (cell, &width) in cells.iter().zip(widths) {
-            let size = cell.text.width();
-            let padding = width.saturating_sub(size);
-            let (before, after) = match cell.align {
-                Align::Left => (0, padding),
-                Align::Right => (padding, 0),
-            };
-            spaces += before;
-            if size > 0 {
-                if column > 0 && column + spaces + size > end {
-                    self.text.push('\n');
-                    column = 0;
-                    spaces = Self::INDENT;
-                }
-                self.text.extend(std::iter::repeat_n(' ', spaces));
-                self.write(cell);
-                column += spaces + size;
-                spaces = 0;
-            }
-            spaces += after + Self::GAP.len();
-        }
-        self.text.push('\n');
-    }
-
-    fn write(&mut self, cell: &Cell) {
-        let level = if self.style.colour { cell.level } else { None };
-        let Some(level) = level else {
-            self.text.push_str(&cell.text);
-            return;
-        };
-        // The ANSI codes for green, cyan, yellow and bold red.
-        let colour = match level {
-            Level::Good => "32",
-            Level::Note => "36",
-            Level::Warn => "33",
-            Level::Bad => "1;31",
-        };
-        self.text.extend(["\x1b[", colour, "m", &cell.text, "\x1b[0m"]);
-    }
 }
 
 #[cfg(test)]

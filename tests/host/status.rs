@@ -13,6 +13,7 @@ use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::status::{Finding, Health, Status, Topic};
 use lvsd::support::events::Events;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 fn status(health: Health) -> Status {
@@ -61,6 +62,24 @@ fn output(mut command: Command) -> (Option<i32>, String, String) {
     (status.code(), text(stdout), text(stderr))
 }
 
+/// Reads a status in which each problem is a cause of its own.
+fn without_causes(json: &str) -> Status {
+    let status: Status = serde_json::from_str(json).expect("a status");
+    assert_eq!(status.causes.as_ref().map(Vec::len), Some(status.problems.len()));
+    Status { causes: None, causes_omitted: None, ..status }
+}
+
+/// The status of the director `a`, whose witness `c` is dead.
+fn cluster() -> Status {
+    serde_json::from_str(include_str!("../../src/director/tests/golden/cluster.json")).expect("a status")
+}
+
+fn run(socket: &Path, line: &str) -> (Option<i32>, String, String) {
+    let mut command = crate::lvsd_command();
+    command.arg("--socket").arg(socket).args(line.split(' '));
+    output(command)
+}
+
 #[test]
 fn the_exit_status_reflects_the_health() {
     for (health, expected, beginning) in [
@@ -76,7 +95,7 @@ fn the_exit_status_reflects_the_health() {
 
             let (code, stdout, _) = output(lvsd(socket, &["--json"]));
             assert_eq!(code, Some(expected), "{health:?}");
-            assert_eq!(serde_json::from_str::<Status>(&stdout).unwrap(), status(health));
+            assert_eq!(without_causes(&stdout), status(health));
             assert!(!stdout.contains(|c: char| c != '\n' && c.is_control()), "{stdout:?}");
         });
     }
@@ -118,9 +137,79 @@ fn watch_repeats_the_status() {
         let mut child = lvsd(socket, &["--watch", "--json"]).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         for line in lines.take(2) {
-            assert_eq!(serde_json::from_str::<Status>(&line.unwrap()).unwrap(), status(Health::Ok));
+            assert_eq!(without_causes(&line.unwrap()), status(Health::Ok));
         }
         child.kill().unwrap();
         child.wait().unwrap();
+    });
+}
+
+#[test]
+fn a_terminal_gets_the_short_layout_and_a_pipe_the_full_one() {
+    with_daemon(cluster(), |socket| {
+        let on_terminal = |option: &str, no_colour: &str| {
+            let line = format!("\"$LVSD\" --socket \"$SOCKET\" status {option}");
+            let mut script = Command::new("script");
+            script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+            script.env("LVSD", env!("CARGO_BIN_EXE_lvsd")).env("SOCKET", socket);
+            script.env("SHELL", "/bin/sh").env("NO_COLOR", no_colour);
+            output(script)
+        };
+        for ((code, stdout, _), heading) in [
+            (on_terminal("", "1"), "\nSERVICE "),
+            (on_terminal("--all", "1"), "\nSERVICES"),
+            (run(socket, "status"), "\nSERVICES"),
+            (run(socket, "status --short"), "\nSERVICE "),
+        ] {
+            assert_eq!(code, Some(2), "{stdout}");
+            assert!(stdout.contains(heading) && !stdout.contains('\x1b'), "{stdout}");
+        }
+        let (_, coloured, _) = on_terminal("", "");
+        assert!(coloured.contains("\x1b[1;31mdead"), "{coloured}");
+    });
+}
+
+#[test]
+fn a_name_selects_an_object_of_any_kind() {
+    let mut status = cluster();
+    status.problems.clear();
+    with_daemon(status, |socket| {
+        // (name, exit status, output)
+        for (name, expected, part) in [
+            ("http", 0, "service http  up"),
+            ("10.0.0.1:80", 0, "realserver http/10.0.0.1  up"),
+            ("mail", 2, "vip mail  no owner"),
+            ("c", 2, "node c  dead"),
+            ("anycats", 1, "did you mean `lvsd status anycast`?"),
+        ] {
+            let (code, stdout, stderr) = output(lvsd(socket, &[name]));
+            assert_eq!(code, Some(expected), "{name}: {stderr}");
+            assert!(stdout.starts_with(part) || stderr.contains(part), "{stdout}{stderr}");
+        }
+    });
+}
+
+#[test]
+fn lists_have_tables_and_json_and_only_warn_about_another_node() {
+    with_daemon(cluster(), |socket| {
+        // (command, first word, JSON pointer, value)
+        for (line, word, pointer, expected) in [
+            ("vip list", "VIP ", "/2/name", json!("anycast")),
+            ("node list", "NODE ", "/2/state", json!("dead")),
+            ("realserver list http", "REALSERVER ", "/0/service", json!("http")),
+            ("cluster status", "quorate ", "/votes", json!(2)),
+        ] {
+            let (code, stdout, stderr) = run(socket, &format!("{line} --node b"));
+            assert_eq!(code, Some(0), "{line}: {stderr}");
+            assert!(stdout.starts_with(word) && stderr.starts_with("warning: "), "{stdout}{stderr}");
+            let (_, stdout, _) = run(socket, &format!("{line} --json"));
+            assert_eq!(serde_json::from_str::<Value>(&stdout).unwrap().pointer(pointer), Some(&expected));
+        }
+        let (code, _, stderr) = run(socket, "realserver list smtp");
+        assert!(code == Some(1) && stderr.contains("the services are http"), "{stderr}");
+    });
+    with_daemon(status(Health::Ok), |socket| {
+        let (code, stdout, stderr) = run(socket, "node list");
+        assert!(code == Some(0) && stdout.is_empty() && stderr.contains("no cluster"), "{stdout}{stderr}");
     });
 }

@@ -19,6 +19,7 @@ use super::Answer;
 use crate::status::delivery::Deliveries;
 use crate::status::explain::{Subject, SubjectKind};
 use crate::status::filter::Filter;
+use crate::status::headline::Headline;
 use crate::status::history::realserver_name;
 use crate::status::wording::Level;
 use crate::status::{Finding, Status, text};
@@ -242,7 +243,9 @@ impl Screen {
     }
 
     fn draw_overview(&self, frame: &mut Frame<'_>, status: &Status, area: Rect, now: Timestamp) {
-        let problems = problems(status, now);
+        let headline = Headline::of(status, now);
+        let mut problems = problems(status, now);
+        problems.insert(0, Line::styled(plain(&headline.clients), style(headline.level)));
         let events = self.events.iter().take(MAX_EVENTS).map(event_line);
         let events: Vec<Line<'_>> =
             if area.height < MIN_HEIGHT_FOR_EVENTS { Vec::new() } else { events.collect() };
@@ -364,11 +367,12 @@ fn entries(status: &Status) -> Vec<Entry> {
     entries
 }
 
-/// The problems that this director reports, followed by the problems that only other directors report.
+/// The causes that this director reports, followed by the problems that only other directors report.
 fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
     let mut all = Vec::new();
-    for problem in &status.problems {
-        all.push((None, problem));
+    // The daemon of an earlier release reports only problems.
+    if status.causes.is_none() {
+        all.extend(status.problems.iter().map(|problem| (None, problem)));
     }
     for (node, problems) in status.problems_elsewhere() {
         for problem in problems {
@@ -383,10 +387,17 @@ fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
             Span::from(format!("  {}  {}", short_age(now, problem.since), plain(&problem.what))),
         ])
     };
-    let mut lines: Vec<Line<'_>> = all.iter().take(MAX_PROBLEMS).map(line).collect();
-    let more = all.len() - lines.len();
+    let causes = status.causes.as_deref().unwrap_or_default();
+    let cause_lines = causes.iter().map(|cause| {
+        Line::from(vec![
+            Span::styled(plain(&cause.title), style(cause.level())),
+            Span::from(format!("  {}  {}", short_age(now, cause.since), plain(&cause.effect))),
+        ])
+    });
+    let mut lines: Vec<Line<'_>> = cause_lines.chain(all.iter().map(line)).take(MAX_PROBLEMS).collect();
+    let more = causes.len() + status.causes_omitted.unwrap_or_default() + all.len() - lines.len();
     if more > 0 {
-        lines.push(Line::from(format!("and {more} more problems")));
+        lines.push(Line::from(format!("and {more} more")));
     }
     lines
 }

@@ -49,16 +49,8 @@ impl<'a> Context<'a> {
         self.status.cluster.iter().flat_map(Cluster::directors)
     }
 
-    /// The owner of a VIP in the same words on all directors.
     pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
-        let level = self.deliveries.of_vip(&vip.name).level();
-        if level == Level::Good
-            && let Some(owner) = &vip.owner
-        {
-            return (level, format!("on {owner}"));
-        }
-        let (_, location) = vip.location();
-        (level, location)
+        self.deliveries.location(vip)
     }
 
     /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.

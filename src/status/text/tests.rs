@@ -1,3 +1,5 @@
+use unicode_width::UnicodeWidthStr;
+
 use super::*;
 use crate::status::sample::{hostile, now, rich, routed_vip};
 

@@ -87,6 +87,9 @@ fn a_failure_is_visible_in_every_output() {
     for word in ["rs2", "L4CON connection refused"] {
         assert!(message.contains(word), "{word} in {message}");
     }
+    let short = String::from_utf8(director.lvsd(["status", "--short"]).stdout).unwrap();
+    assert_eq!(short.matches("L4CON").count(), 1, "{short}");
+    assert!(short.contains("rs2 fails its checks"), "{short}");
     let json = director.lvsd(["status", "--json"]);
     assert_eq!(json.status.code(), Some(2), "{json:?}");
     assert_eq!(serde_json::from_slice::<Status>(&json.stdout).unwrap().health, Health::Degraded);

@@ -3,8 +3,8 @@ use ratatui::backend::TestBackend;
 use ratatui::buffer::Cell;
 
 use super::*;
-use crate::status::RealserverState;
-use crate::status::sample::{before, hostile, many, now, rich};
+use crate::status::sample::{Scenario, before, hostile, many, now, rich};
+use crate::status::{RealserverState, WithCauses};
 use crate::support::events::{Events, Kind};
 
 fn screen(status: Status) -> Screen {
@@ -63,6 +63,15 @@ fn everything_is_on_a_large_screen() {
     ] {
         assert_contains(&lines, part);
     }
+}
+
+#[test]
+fn the_sentence_about_clients_precedes_one_line_for_each_cause() {
+    let status = WithCauses::new(&Scenario::NoQuorum.status(), &[], now()).received();
+    assert!(status.problems.len() > 1);
+    let lines = lines(&screen(status), 80, 24);
+    assert!(lines[1].starts_with("No service is served"), "{lines:?}");
+    assert!(lines[2].starts_with("No quorum") && lines[3].is_empty(), "{lines:?}");
 }
 
 #[test]
