@@ -54,6 +54,8 @@ run_block() {
     client:*) ip netns exec client chroot /mnt bash -ec "$text" ;;
     # This command asks its question only on a terminal.
     *'lvsd cluster init'*) in_machine "$1" env NO_COLOR=1 script --quiet --return --command "$text" /dev/null <<<yes ;;
+    # A reader sees the layout for terminals.
+    *$'\nlvsd status'*) in_machine "$1" env NO_COLOR=1 script --quiet --return --command "$text" /dev/null </dev/null ;;
     *) in_machine "$1" bash -ec "cd; $text" ;;
     esac >"$2.real" 2>&1 || status=$?
     cat "$2.real"
