@@ -8,6 +8,7 @@ use super::context::Context;
 use super::limits::{Limited, long, short};
 use crate::status::Finding;
 use crate::status::causes::{Cause, causes};
+use crate::status::wording::Level;
 use crate::support::object::Object;
 
 const MAX_CAUSES: usize = 6;
@@ -38,6 +39,20 @@ impl<'a> Cards<'a> {
             list.push((symptoms, cause));
         }
         Self { cx, list, more }
+    }
+
+    /// The state of the realservers on a card about maintenance, if an operator can enable some. A drain can also come from an agent.
+    fn state_to_enable(&self, cause: &Cause<'_>) -> Option<&'static str> {
+        if !self.cx.has_actions || cause.severity != Level::Note {
+            return None;
+        }
+        let services = &self.cx.status.services;
+        let (service_name, name) = cause.subject.as_ref()?.name.split_once('/')?;
+        let service = services.iter().find(|service| service.name == service_name)?;
+        let state = service.realservers.iter().find(|realserver| realserver.name == name)?.state;
+        let mut all = services.iter().flat_map(|service| &service.realservers);
+        all.any(|realserver| realserver.state == state && realserver.is_taken_out())
+            .then_some(state.into_str())
     }
 }
 

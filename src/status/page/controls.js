@@ -1,4 +1,4 @@
-// The buttons that copy commands, the key for the filter, and anchors.
+// The buttons that copy commands, the key for the filter, tooltips, and anchors.
 
 document.documentElement.classList.add("scripted");
 
@@ -22,6 +22,15 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
   filter.focus();
 });
+
+/** Gives the cell under the pointer its whole text as a tooltip, if its line is too short for it. */
+function explainCell() {
+  const cell = document.querySelector(".realservers tr > :hover");
+  if (cell instanceof HTMLElement && cell.scrollWidth > cell.clientWidth) cell.title = cell.innerText;
+}
+
+document.addEventListener("pointerover", explainCell);
+document.addEventListener("refreshed", explainCell);
 
 /** Expands what the anchor names. If the overview has no room for it, opens the page that has it. */
 function followAnchor() {

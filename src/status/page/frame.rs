@@ -12,7 +12,12 @@ use crate::status::{Health, Status};
 use crate::support::format::{instant, printable, short_digest};
 
 const STYLE: &str = concat!(include_str!("page.css"), include_str!("parts.css"), include_str!("chart.css"));
-const SCRIPT: &str = concat!(include_str!("chart.js"), include_str!("controls.js"), include_str!("live.js"));
+const SCRIPT: &str = concat!(
+    include_str!("chart.js"),
+    include_str!("controls.js"),
+    include_str!("selection.js"),
+    include_str!("live.js")
+);
 /// A snapshot is normally less than a second old.
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(10);
 const NAVIGATION: [(&str, &str); 5] = [

@@ -45,6 +45,7 @@ function showLines() {
   }
   const focused = document.activeElement;
   replaceChildren(page, next.content);
+  document.dispatchEvent(new Event("refreshed"));
   // An element loses the focus when it moves.
   if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
   document.title = about.title ?? "";

@@ -106,6 +106,10 @@ impl Chart {
         self.highest <= 0.0
     }
 
+    fn has_values(&self) -> bool {
+        self.total.iter().any(Option::is_some)
+    }
+
     /// The labels of the value axis, with their distances from the top in percent.
     fn scale(&self) -> [(u8, String); 3] {
         let value = |y: u8| axes::ceiling(self.highest) * f64::from(100 - y) / 100.0;

@@ -7,13 +7,13 @@ use askama::Template;
 use super::context::Context;
 use super::limits::{Limited, short, worst};
 use super::plot::Strip;
-use crate::status::charts::{amount, connections, new_connections, open_connections};
+use crate::status::charts::{amount, connections, estimate, new_connections, open_connections};
 use crate::status::delivery::Shown;
 use crate::status::filter::Filter;
 use crate::status::history::Window;
 use crate::status::wording::Level;
 use crate::status::{Check, Realserver, RealserverState, ReasonKind, Service};
-use crate::support::format::duration;
+use crate::support::format::{duration, span};
 
 const MAX_SERVICES: usize = 50;
 /// The most realservers in the tables of all services together.
@@ -21,6 +21,8 @@ const MAX_REALSERVERS: usize = 60;
 /// The most realservers in the table of a service that shares the list with others.
 const MAX_OF_SERVICE: usize = 10;
 const MAX_SQUARES: usize = 16;
+/// Stands for a figure that is not known.
+const DASH: &str = "\u{2013}";
 
 #[derive(Template)]
 #[template(path = "status/page/rows.html")]
@@ -107,7 +109,7 @@ impl Row<'_> {
         if self.table.is_counted {
             [new_connections(std::slice::from_ref(self.service)), amount(open_connections(self.service))]
         } else {
-            ["\u{2013}"; 2].map(str::to_owned)
+            [DASH; 2].map(str::to_owned)
         }
     }
 }
@@ -161,6 +163,22 @@ impl<'a> Table<'a> {
     fn share(&self, realserver: &Realserver) -> f64 {
         (connections(realserver) * 100.0 / self.total.max(1.0)).round()
     }
+}
+
+/// The new connections per second at all directors.
+fn rate(realserver: &Realserver) -> String {
+    let Some(rate) = realserver.figures.rate_everywhere else { return DASH.to_owned() };
+    estimate(rate.into(), || realserver.effective_weight > 0 && connections(realserver) > 0.0)
+}
+
+/// The connections so far at this director. The kernel counts only for realservers in its table.
+#[expect(clippy::cast_precision_loss, reason = "the page shows at most four digits")]
+fn total_here(realserver: &Realserver) -> String {
+    if realserver.in_kernel { amount(realserver.connections_total as f64) } else { DASH.to_owned() }
+}
+
+fn downtime(realserver: &Realserver) -> String {
+    realserver.figures.downtime_seconds.map_or_else(|| DASH.to_owned(), span)
 }
 
 /// Whether the reason says more than the state and the check do.

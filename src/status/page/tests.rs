@@ -183,7 +183,11 @@ fn a_row_says_nothing_twice_whatever_the_words_of_the_reason() {
         it.reason = "words about L7STS".into();
         it.reason_kind = kind;
         let page = body(&status, &overview(""));
-        assert_eq!(["words about", "<td>L7STS"].map(|it| page.contains(it)), expected, "{state:?} {kind:?}");
+        assert_eq!(
+            ["words about", "L7STS <bdi>"].map(|it| page.contains(it)),
+            expected,
+            "{state:?} {kind:?}"
+        );
     }
 }
 
@@ -317,4 +321,28 @@ fn a_healthy_replica_is_no_fault_in_the_tile_of_realservers() {
     let tile = tiles.iter().find(|tile| tile.title == "Realservers").unwrap();
     assert_eq!(tile.level, Some(Level::Note));
     assert_eq!(tile.note, "1 in another role");
+}
+
+#[test]
+fn a_row_has_rate_total_and_downtime() {
+    let page = body(&Scenario::RealserverDown.status(), &service("api"));
+    assert_shows(&page, &["<td>2/2<td>54<td>273<td>", "<td>4.7k<td>0s<td>", "<td>\u{2013}<td>4m 12s<td>"]);
+}
+
+#[test]
+fn a_pinned_vip_is_marked() {
+    for view in [overview(""), CLUSTER] {
+        let mut status = Scenario::Healthy.status();
+        assert!(!body(&status, &view).contains("pinned"));
+        status.vips.iter_mut().for_each(|vip| vip.moved_to = Some("lb1".into()));
+        assert_shows(&body(&status, &view), &[">pinned<", ">pinned to lb1<"]);
+    }
+}
+
+#[test]
+fn only_the_drain_of_an_operator_can_be_enabled() {
+    let mut status = Scenario::RealserverDown.status();
+    assert_eq!(body(&status, &overview("")).matches(">Enable</a>").count(), 2, "card and row");
+    status.services[3].realservers[1].overrides.clear();
+    assert!(!body(&status, &overview("")).contains(">Enable</a>"));
 }

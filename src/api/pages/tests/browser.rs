@@ -2,6 +2,7 @@
 
 mod audit;
 mod controls;
+mod forms;
 mod origins;
 mod screens;
 mod site;

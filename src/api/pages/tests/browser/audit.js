@@ -26,6 +26,16 @@ function layoutFaults() {
     ids.add(element.id);
   }
   for (const table of document.querySelectorAll("table")) if (!table.tHead) add("no header", table);
+  for (const head of document.querySelectorAll(":is(.versions, .realservers) thead")) {
+    if (getComputedStyle(head).position === "absolute") add("figures without visible headings", head);
+  }
+  for (const row of document.querySelectorAll(".realservers tr")) {
+    if (row.getBoundingClientRect().height > 38) add("more than one line", row);
+  }
+  for (const figure of document.querySelectorAll("figure")) {
+    const { right } = figure.getBoundingClientRect();
+    for (const label of figure.querySelectorAll(".times text")) if (label.getBoundingClientRect().right > right) add("clipped", label);
+  }
   // On a phone, `innerWidth` grows with the content.
   const { scrollWidth, clientWidth } = document.documentElement;
   if (scrollWidth > clientWidth) {

@@ -41,7 +41,7 @@ async fn the_anchor_of_an_omitted_service_leads_to_its_page() {
 
 /// Presses the tab key until an element has the focus, which must be visible all the way.
 async fn tab_to(browser: &Browser, selector: &str) {
-    for _ in 0..40 {
+    for _ in 0..60 {
         browser.press(TAB).await;
         assert_ne!(
             browser.run("return getComputedStyle(document.activeElement).outlineStyle").await,
@@ -79,7 +79,7 @@ async fn use_pointer(browser: &Browser) {
     assert_eq!(browser.run("return document.querySelector('output').textContent").await, "");
 }
 
-async fn submit_token(browser: &Browser, secret: &str) {
+pub(super) async fn submit_token(browser: &Browser, secret: &str) {
     browser.click("[name=token]").await;
     browser.press(&format!("{secret}{ENTER}")).await;
 }
