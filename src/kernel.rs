@@ -76,7 +76,7 @@ pub(crate) use connection_sample::sample_connections;
 pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
 pub use connection_table::connections;
 pub(crate) use counters::expires_quiescent_templates;
-pub use counters::{Counters, DestinationCounters, DestinationLoad, ServiceCounters};
+pub use counters::{Counters, DestinationCounters, DestinationLoad, ServiceCounters, ServiceLoad};
 pub use error::{KernelError, error_text};
 pub(crate) use expiry::clients::Clients;
 pub use host::Host;
@@ -195,9 +195,9 @@ pub trait Kernel: Send + 'static {
         Duration::ZERO
     }
 
-    /// Reads one IPVS destination now. The cached state stays, so that [`has_changed`](Self::has_changed) misses no drift.
-    fn load(&mut self, _service: ServiceId, _destination: Endpoint) -> Result<DestinationLoad, KernelError> {
-        Ok(DestinationLoad::default())
+    /// Reads the destinations of one IPVS service now. The cached state stays, so that [`has_changed`](Self::has_changed) misses no drift.
+    fn load(&mut self, _service: ServiceId) -> Result<ServiceLoad, KernelError> {
+        Ok(ServiceLoad::default())
     }
 
     /// The timeouts of IPVS connections. `None` if they cannot be read.

@@ -336,13 +336,9 @@ impl Reconciler {
         &self.paths.examined
     }
 
-    /// Reads the weight and the connections of an IPVS destination from the kernel.
-    pub fn load(
-        &self,
-        service: ServiceId,
-        destination: Endpoint,
-    ) -> Result<kernel::DestinationLoad, KernelError> {
-        self.kernel.lock().load(service, destination)
+    /// Reads the weights and the connections of an IPVS service's destinations from the kernel.
+    pub fn load(&self, service: ServiceId) -> Result<kernel::ServiceLoad, KernelError> {
+        self.kernel.lock().load(service)
     }
 
     /// Saves whether this director, which has no cluster, is in standby.

@@ -3,7 +3,7 @@
 //! The override goes into the cluster's document, which each director reads. Without a majority, or if a node could not read the document,
 //! it goes into this director's state file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::zip;
 use std::time::{Duration, Instant};
 
@@ -82,9 +82,15 @@ impl Director {
         let keep = commands.iter().filter_map(|command| command.keep).max();
         let mut new = Vec::new();
         let mut effects = Vec::new();
+        let mut loads = BTreeMap::new();
         for command in commands {
-            let (checked, effect) =
-                self.realservers.check_override(&self.config, &self.reconciler, &self.node, command)?;
+            let (checked, effect) = self.realservers.check_override(
+                &self.config,
+                &self.reconciler,
+                &self.node,
+                command,
+                &mut loads,
+            )?;
             new.push(checked);
             effects.push(effect);
         }

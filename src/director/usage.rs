@@ -116,7 +116,7 @@ impl Director {
         realserver: &Realserver,
         id: ServiceId,
     ) -> Result<DestinationUsage, KernelError> {
-        let load = self.reconciler.load(id, service.destination(id, realserver.endpoint))?;
+        let load = self.reconciler.load(id)?.of(service.destination(id, realserver.endpoint));
         let member = self.realservers.health().realserver(&service.name, &realserver.name);
         let not_ready = member.and_then(|member| match (member.status, member.entry) {
             (Status::Up, TableEntry::Serving { .. }) if load.weight == 0 => {

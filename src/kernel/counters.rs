@@ -43,8 +43,20 @@ pub(crate) fn expires_quiescent_templates() -> bool {
     read_sysctl("ipv4/vs/expire_quiescent_template") > Some(0)
 }
 
+/// The destinations of an IPVS service, which the kernel lists only all together.
+#[derive(Debug, Default)]
+pub struct ServiceLoad(pub(super) Vec<DestinationListing>);
+
+impl ServiceLoad {
+    #[must_use]
+    pub fn of(&self, destination: Endpoint) -> DestinationLoad {
+        let listing = self.0.iter().find(|listing| listing.endpoint == destination);
+        listing.map(DestinationLoad::new).unwrap_or_default()
+    }
+}
+
 impl DestinationLoad {
-    pub(super) fn new(listing: &DestinationListing) -> Self {
+    fn new(listing: &DestinationListing) -> Self {
         let ignores_templates = listing.persistent > 0 && expires_quiescent_templates();
         Self {
             weight: listing.destination.weight.get(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Endpoint, Op, ServiceId, Timeouts};
+use ipvs::{Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
 use super::expiry;
@@ -23,7 +23,7 @@ use super::table_poll::TablePoll;
 use super::vip_routes::{self, Addition, RoutingEntry};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, DestinationLoad, Failure, Kernel, KernelError};
+use super::{Applied, Counters, Failure, Kernel, KernelError, ServiceLoad};
 use crate::config::Interface;
 
 /// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
@@ -369,13 +369,9 @@ impl Kernel for Linux {
         self.table.counters_at.elapsed()
     }
 
-    fn load(&mut self, service: ServiceId, destination: Endpoint) -> Result<DestinationLoad, KernelError> {
+    fn load(&mut self, service: ServiceId) -> Result<ServiceLoad, KernelError> {
         let listing = self.table.ipvs.list_service(service).map_err(KernelError::new)?;
-        let mut destinations = listing.iter().flat_map(|service| &service.destinations);
-        Ok(destinations
-            .find(|server| server.endpoint == destination)
-            .map(DestinationLoad::new)
-            .unwrap_or_default())
+        Ok(ServiceLoad(listing.map(|service| service.destinations).unwrap_or_default()))
     }
 
     fn timeouts(&mut self) -> Option<Timeouts> {

@@ -1,16 +1,18 @@
 //! Validates the commands of operators for realservers, and puts overrides into force.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Instant;
 
+use ipvs::ServiceId;
 use jiff::Timestamp;
 
 use super::Realservers;
 use crate::config::{Config, PortGroup, Realserver, VirtualService};
 use crate::director::names::stored_name;
 use crate::director::{OverrideCommand, RequestError};
-use crate::kernel::expires_quiescent_templates;
+use crate::kernel::{ServiceLoad, expires_quiescent_templates};
 use crate::realservers::health::has_udp;
 use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
 use crate::realservers::persistence::Persistence;
@@ -22,12 +24,14 @@ use crate::support::object::Object;
 
 impl Realservers {
     /// Returns the realserver override for an operator's command on the director `node`, and a sentence about its effect.
+    /// The commands of a batch share `loads`, so that the kernel lists each service only once.
     pub(in crate::director) fn check_override(
         &self,
         config: &Config,
         reconciler: &Reconciler,
         node: &str,
         command: OverrideCommand,
+        loads: &mut BTreeMap<ServiceId, ServiceLoad>,
     ) -> Result<(Override, String), RequestError> {
         let OverrideCommand { service, mut realserver, action, duration, user, is_local, keep: _ } = command;
         // Normalise the spelling of an address.
@@ -68,7 +72,10 @@ impl Realservers {
         let mut persistent = Vec::new();
         for (service, realserver) in members {
             for (id, destination) in service.destinations(realserver.endpoint) {
-                let load = reconciler.load(id, destination)?;
+                let load = match loads.entry(id) {
+                    Entry::Occupied(entry) => entry.get().of(destination),
+                    Entry::Vacant(entry) => entry.insert(reconciler.load(id)?).of(destination),
+                };
                 connections = connections.saturating_add(load.open(has_udp(service, id)));
                 let group = PortGroup::of(id, &service.marks);
                 persistent.extend(Persistence::of(config, reconciler.observed(), id, group, load.templates));

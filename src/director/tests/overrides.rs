@@ -166,8 +166,7 @@ async fn an_address_is_stored_in_a_form_that_earlier_releases_read() {
         .replace("\"10.0.0.4\"", "{ name = 'c', address = '10.0.0.3' }, '10.0.0.3:81'");
     let machine = Machine::new();
     let director = machine.start_with(&text).await.unwrap();
-    let check =
-        |command| director.realservers.check_override(&director.config, &director.reconciler, "a", command);
+    let check = |command| director.check_batch(vec![command]);
     let table = [
         ((None, "10.0.0.1"), (None, "10.0.0.1")),
         ((None, "10.0.0.1:80"), (Some("s1"), "a")),
@@ -176,7 +175,7 @@ async fn an_address_is_stored_in_a_form_that_earlier_releases_read() {
         ((Some("s2"), "10.0.0.3:80"), (Some("s2"), "c")),
     ];
     for ((service, word), stored) in table {
-        let (new, _) = check(drain(service, word)).unwrap();
+        let new = check(drain(service, word)).unwrap().new.remove(0);
         assert_eq!((new.service.as_deref(), new.realserver.as_str()), stored);
     }
     assert!(matches!(check(drain(None, "10.0.0.3:80")), Err(RequestError::Ambiguous { .. })));

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use harness::director::exchange;
 use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
 use harness::tokens;
 use harness::wait::until;
@@ -57,5 +58,19 @@ fn actions_steer_traffic_and_wrong_tokens_delay_no_heartbeat() {
     let commands: Vec<_> =
         cluster.directors[1].events().into_iter().filter(|it| it.what.ends_with("; by token lab")).collect();
     assert_eq!(commands.len(), 4, "{commands:?}");
+
+    let submit = |form: &str| {
+        let request =
+            format!("POST /action/realservers HTTP/1.0\r\nContent-Length: {}\r\n\r\n{form}", form.len());
+        exchange(tokens::connect(page).unwrap(), &request).unwrap().1
+    };
+    let names = "name=http/192.168.71.221&name=http/192.168.71.222";
+    let prediction = submit(&format!("action=drain&{names}&token={}", tokens::SECRET));
+    assert!(prediction.contains("3 of 6 realservers would serve (now 5)"), "{prediction}");
+    let (_, rest) = prediction.split_once("name=\"ticket\" value=\"").unwrap();
+    let (ticket, _) = rest.split_once('"').unwrap();
+    let result = submit(&format!("ticket={ticket}"));
+    assert_eq!(result.matches("on all directors").count(), 2, "{result}");
+    until("the owner drains both realservers", || cluster.status(0).services[0].serving == 3);
     assert!(!cluster.directors[1].log().contains(tokens::SECRET));
 }
