@@ -483,6 +483,8 @@ pub struct Realserver {
     pub inactive_everywhere: u32,
     /// Connections since the realserver was added to the IPVS table.
     pub connections_total: u64,
+    #[serde(skip)]
+    pub figures: RowFigures,
     /// With source NAT: about how many of its 64,512 ports the fullest source address of this director uses towards the realserver.
     /// Absent if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -528,6 +530,17 @@ impl Realserver {
     pub fn broken_path(&self) -> Option<&Path> {
         self.path.as_deref().filter(|path| !path.works)
     }
+}
+
+/// The figures of a realserver that only its row on the page shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RowFigures {
+    /// New connections per second at this director.
+    pub rate: u32,
+    /// The same at all directors. `None` if a director of an earlier release forwards for the service.
+    pub rate_everywhere: Option<u32>,
+    /// For how long the checks have found the realserver down since the daemon started. `None` without checks.
+    pub downtime_seconds: Option<u64>,
 }
 
 /// What the reason of a realserver has in common with its last check, so that the page says nothing twice.

@@ -9,7 +9,7 @@ use lvsd::api::{self, StatusApi};
 use lvsd::config::Config;
 use lvsd::status::summary::Traffic;
 use lvsd::status::{
-    Check, Histogram, Realserver, RealserverState, ReasonKind, Service, ServiceState, Status,
+    Check, Histogram, Realserver, RealserverState, ReasonKind, RowFigures, Service, ServiceState, Status,
 };
 use lvsd::support::events::Events;
 use lvsd::support::watchdog::Watchdog;
@@ -64,6 +64,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         inactive: 10,
         active_everywhere: u32::try_from(snapshot % 1000).unwrap_or_default(),
         inactive_everywhere: 10,
+        figures: RowFigures::default(),
         source_ports_used: None,
         persistence: None,
         connections_total: snapshot,

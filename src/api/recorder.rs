@@ -169,6 +169,7 @@ impl StatusApi {
 
     async fn record_steps(&self, saver: &Saver, end: impl Future<Output = ()>) {
         tokio::pin!(end);
+        self.history.write().set_start(Timestamp::now());
         let mut last_save = Instant::now();
         let mut last_step = None;
         let mut last_event = 0;
@@ -199,6 +200,7 @@ impl StatusApi {
     async fn record_step(&self, last: Option<Step>, events: Vec<Event>) -> Option<Step> {
         let history = self.history.clone();
         let recorded = if let Some(last) = last
+            && !last.sample.is_transient
             && events.is_empty()
             && self.is_idle_since(last.snapshot).await
         {

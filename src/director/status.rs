@@ -170,6 +170,12 @@ impl Director {
         status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
         publisher.problem_starts = problem_starts;
         publisher.refresh.on_built(start, start.elapsed(), !status.problems.is_empty());
+        let last_move = status.vips.iter().filter(|vip| vip.has_moved()).map(|vip| vip.since).max();
+        if let Some(at) = last_move
+            && !status.services.is_empty()
+        {
+            publisher.refresh.follow_move(now.duration_since(at).unsigned_abs(), start);
+        }
         publisher.shown_kernel = Arc::downgrade(self.reconciler.observed());
         publisher.shown_counters = Arc::downgrade(&readings.counters);
         publisher.status.send_replace(Arc::new(status));

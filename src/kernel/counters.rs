@@ -23,6 +23,8 @@ pub struct DestinationCounters {
     pub active: u32,
     pub inactive: u32,
     pub total: u64,
+    /// The kernel's estimate of the new connections per second.
+    pub rate: u32,
     /// The persistence templates that refer to the destination.
     pub templates: u32,
     pub overload: Overload,
@@ -88,6 +90,7 @@ impl ServiceCounters {
                 inactive: listing.inactive,
                 total: listing.statistics.connections,
                 templates: listing.persistent,
+                rate: u32::try_from(listing.statistics.connection_rate).unwrap_or(u32::MAX),
                 overload: previous.overload.next(now, listing.destination.thresholds, former, connections),
             };
             (counters != DestinationCounters::default()).then_some((listing.endpoint, counters))

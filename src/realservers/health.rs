@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use healthcheck::{
     AgentReport, Decision, FailureKind, Health, HealthChange, LastCheck, Member, MemberState, Override,
@@ -76,6 +76,9 @@ pub struct HealthRecord {
     pub(super) recheck: Option<Recheck>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
+    /// The [downtime](Self::downtime) until `updated_at`.
+    past_downtime: Duration,
+    updated_at: Instant,
 }
 
 impl HealthRecord {
@@ -93,6 +96,18 @@ impl HealthRecord {
             has_other_role: false,
             recheck: None,
             endpoint,
+            past_downtime: Duration::ZERO,
+            updated_at: since,
+        }
+    }
+
+    /// For how long the checks have found the realserver down since the daemon started. A database in another role is not down.
+    #[must_use]
+    pub fn downtime(&self, now: Instant) -> Duration {
+        if self.health == Health::Down && !self.has_other_role {
+            self.past_downtime + now.saturating_duration_since(self.updated_at)
+        } else {
+            self.past_downtime
         }
     }
 
@@ -343,6 +358,8 @@ impl HealthTracker {
         }
         let record =
             self.records.entry(change.key.clone()).or_insert_with(|| HealthRecord::new(change.to, now, None));
+        record.past_downtime = record.downtime(now);
+        record.updated_at = now;
         if change.from != change.to {
             record.health = change.to;
             record.since = now;

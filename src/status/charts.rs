@@ -3,9 +3,7 @@
 //! Adding a metric also affects the file format: see `history::file`.
 
 use super::cluster::Node;
-use super::delivery::Delivery;
 use super::summary::Traffic;
-use super::wording::Level;
 use super::{Realserver, Service, Status};
 use crate::support::format::{duration, rate};
 
@@ -33,7 +31,7 @@ pub(super) const AVAILABILITY: Metric = Metric { title: "availability", unit: Un
 pub(super) const CONNECTIONS: Metric = Metric { title: "active and inactive connections", unit: Unit::One };
 pub(super) const CHECKS: Metric = Metric { title: "duration of checks", unit: Unit::Seconds };
 
-/// The metrics that the history has under a name, in the order of the values of `open_and_availability`, `realserver` or `traffic`.
+/// The metrics that the history has under a name, in the order in which it records them.
 #[must_use]
 pub fn metrics(name: &str) -> &'static [Metric] {
     if name.starts_with('/') {
@@ -43,16 +41,6 @@ pub fn metrics(name: &str) -> &'static [Metric] {
     } else {
         &[NEW, BYTES_IN, BYTES_OUT]
     }
-}
-
-pub(super) fn open_and_availability(service: &Service, delivery: Delivery) -> [f64; 2] {
-    let level = delivery.describe(service).level;
-    let availability = match level {
-        Level::Good | Level::Note => 1.0,
-        Level::Warn => 0.5,
-        Level::Bad => 0.0,
-    };
-    [open_connections(service), availability]
 }
 
 pub(super) fn realserver(realserver: &Realserver) -> [f64; 2] {
@@ -92,7 +80,7 @@ pub(super) fn new_connections_at(status: &Status, node: &Node) -> String {
 }
 
 /// The kernel rounds its estimate of a rate to whole numbers, so 0 means less than 1 where there can be clients.
-fn estimate(rate: f64, has_clients: impl FnOnce() -> bool) -> String {
+pub(super) fn estimate(rate: f64, has_clients: impl FnOnce() -> bool) -> String {
     if rate <= 0.0 && has_clients() { "<1".to_owned() } else { amount(rate) }
 }
 

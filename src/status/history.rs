@@ -3,6 +3,7 @@
 //! Three tables have the same columns, and rows for 15 minutes, 6 hours and 7 days. A row of a longer range is the mean of the rows of
 //! the next shorter one. With 10,000 realservers in 1,000 services, they need at most 13.2 MB.
 
+mod availability;
 mod file;
 #[cfg(test)]
 pub(crate) mod sample;
@@ -23,9 +24,10 @@ use strum::{IntoStaticStr, VariantArray};
 
 use super::Status;
 use super::charts::{self, Metric, metrics};
-use super::delivery::Deliveries;
 use crate::support::events::{Event, Kind};
 use crate::support::object::Object;
+
+use availability::Availabilities;
 
 pub(super) use window::Window;
 
@@ -132,6 +134,12 @@ impl Value {
         if value.is_finite() { Self((bits.saturating_add(0x8000) >> 16) as u16) } else { Self::NONE }
     }
 
+    /// Never rounds up to 1, which would hide a short outage in the availability of two hours.
+    fn of_mean(mean: f64) -> Self {
+        const LARGEST_BELOW_ONE: f64 = 255.0 / 256.0;
+        Self::new(if mean < 1.0 { mean.min(LARGEST_BELOW_ONE) } else { mean })
+    }
+
     fn get(self) -> Option<f32> {
         let value = f32::from_bits(u32::from(self.0) << 16);
         value.is_finite().then_some(value)
@@ -148,7 +156,11 @@ struct Row {
 
 /// The values of all charted metrics at one moment.
 #[derive(Clone, Debug)]
-pub struct Sample(Arc<[Value]>);
+pub struct Sample {
+    values: Arc<[Value]>,
+    /// Whether the same status can give other values later, so that the sample must not be repeated.
+    pub is_transient: bool,
+}
 
 /// An event that can explain a change in a chart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,19 +187,37 @@ pub struct History {
     /// The chart history: one table of samples per time [`Range`], oldest row first.
     tables: [VecDeque<Row>; Range::VARIANTS.len()],
     annotations: VecDeque<Annotation>,
+    /// When this daemon began to record. The file does not have this time.
+    started_at: Option<Timestamp>,
 }
 
 impl History {
+    pub const fn set_start(&mut self, now: Timestamp) {
+        self.started_at = Some(now);
+    }
+
+    fn rows(&self, range: Range) -> impl DoubleEndedIterator<Item = &Row> {
+        self.tables.get(range as usize).into_iter().flatten()
+    }
+
+    fn column(&self, name: &str, metric: Metric) -> Option<usize> {
+        let offset = metrics(name).iter().position(|recorded| *recorded == metric)?;
+        Some(self.columns.get(name)? + offset)
+    }
+
     /// Records the values of a status, replacing any earlier sample in the same time step.
     pub fn record(&mut self, status: &Status) -> Sample {
         let mut columns = Vec::with_capacity(self.columns.len());
         let mut values = Vec::with_capacity(self.width);
-        let deliveries = Deliveries::new(status);
+        let availabilities = Availabilities::new(self, status);
+        let mut is_transient = false;
         for service in &status.services {
             columns.push((service.name.as_str().into(), values.len()));
             values.extend(charts::traffic(service.total()).map(Value::new));
             columns.push((pool_name(&service.name).into(), values.len()));
-            values.extend(charts::open_and_availability(service, deliveries.of(service)).map(Value::new));
+            let availability = availabilities.of(service);
+            is_transient |= availability.is_transient();
+            values.extend([charts::open_connections(service), availability.value()].map(Value::new));
             for realserver in &service.realservers {
                 columns.push((realserver_name(&service.name, &realserver.name).into(), values.len()));
                 values.extend(charts::realserver(realserver).map(Value::new));
@@ -206,7 +236,7 @@ impl History {
 
         let last_row = self.tables.first().and_then(VecDeque::back);
         let mut last_values = last_row.map(|row| Arc::clone(&row.values)).unwrap_or_default();
-        let sample = Sample(share(values, &mut last_values));
+        let sample = Sample { values: share(values, &mut last_values), is_transient };
         self.repeat(&sample, status.generated_at);
         sample
     }
@@ -220,7 +250,7 @@ impl History {
             let start = now.div_euclid(range.step()) * range.step();
             let step = start..start + range.step();
             let values = match finer {
-                None => Arc::clone(&sample.0),
+                None => Arc::clone(&sample.values),
                 Some(finer) => mean(finer.iter().filter(|row| step.contains(&row.start)), self.width),
             };
 
@@ -318,5 +348,5 @@ fn mean<'a>(rows: impl Iterator<Item = &'a Row>, width: usize) -> Arc<[Value]> {
         }
     }
     // A series without values yields NaN, which marks a missing value.
-    sums.into_iter().map(|(sum, count)| Value::new(sum / count)).collect()
+    sums.into_iter().map(|(sum, count)| Value::of_mean(sum / count)).collect()
 }

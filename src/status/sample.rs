@@ -12,7 +12,8 @@ use super::code::Code;
 use super::summary::Traffic;
 use super::{
     ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Realserver, RealserverState,
-    ReasonKind, RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Topic, Vip,
+    ReasonKind, RouteState, RoutedVip, RoutedVipDirector, RowFigures, Service, ServiceState, Snat, Status,
+    Topic, Vip,
 };
 
 pub(crate) use scenario::Scenario;
@@ -63,6 +64,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         active_everywhere: if serves { 3 } else { 0 },
         inactive_everywhere: 12,
         connections_total: 4711,
+        figures: RowFigures::default(),
         source_ports_used: None,
         persistence: None,
         check: (state != Probing).then(|| check.into()),

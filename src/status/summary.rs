@@ -1,6 +1,6 @@
 //! What the directors of a cluster tell each other for their status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
 use std::ops::Add;
 use std::sync::Arc;
@@ -79,6 +79,9 @@ pub struct Summary {
     /// How many connections of the sending director its peers lack in spite of a repair, by node name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_connections: BTreeMap<String, u64>,
+    /// The VIPs whose connections `services` counts. Earlier releases do not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owned_vips: Option<BTreeSet<String>>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
     /// A copy of the director's report to its peers, for earlier releases, which do not get it as a separate message.
@@ -93,17 +96,32 @@ pub struct ServiceSummary {
     pub traffic: Traffic,
     /// The active and the inactive connections of realservers that have some, by name.
     pub realservers: BTreeMap<String, (u32, u32)>,
+    /// The new connections per second of realservers that get some, by name. Absent if the service gets none, and in earlier releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rates: Option<BTreeMap<String, u32>>,
+}
+
+impl ServiceSummary {
+    /// The new connections per second of a realserver, if they are known.
+    fn rate_of(&self, realserver: &str) -> Option<u32> {
+        match &self.rates {
+            Some(rates) => Some(rates.get(realserver).copied().unwrap_or_default()),
+            None if self.traffic.connections_per_second > 0.0 => None,
+            None => Some(0),
+        }
+    }
 }
 
 impl Summary {
     #[must_use]
     pub fn of(status: &Status) -> Self {
-        let serves = serves(&status.vips);
+        let serves = serves(&status.vips, |vip| vip.mine);
         let mut services = BTreeMap::new();
         for service in &status.services {
             let realservers =
                 if serves(service) { connections_by_realserver(service) } else { BTreeMap::new() };
-            let summary = ServiceSummary { traffic: service.traffic, realservers };
+            let rates = (service.traffic.connections_per_second > 0.0).then(|| rates_by_realserver(service));
+            let summary = ServiceSummary { traffic: service.traffic, realservers, rates };
             if summary != ServiceSummary::default() {
                 services.insert(service.name.clone(), summary);
             }
@@ -127,6 +145,7 @@ impl Summary {
             not_ready: not_ready.map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
             missing_connections: BTreeMap::new(),
+            owned_vips: Some(status.vips.iter().filter(|vip| vip.mine).map(|vip| vip.name.clone()).collect()),
             services,
             report: PeerReport::default(),
         }
@@ -136,6 +155,14 @@ impl Summary {
     pub(super) fn local_counters_at(&self) -> Option<Timestamp> {
         let age = self.generated_at.zip(self.counters_at).map(|(built, read)| built.duration_since(read));
         self.received_at?.checked_sub(age.unwrap_or_default()).ok()
+    }
+
+    /// Whether the sending director has counted the connections of a VIP. For an earlier release, any summary since the last move may have.
+    fn counts(&self, vip: &Vip) -> bool {
+        match &self.owned_vips {
+            Some(owned) => owned.contains(&vip.name),
+            None => self.received_at >= Some(vip.since),
+        }
     }
 
     /// How much longer the sending director distrusts a node at `now`, by the receiving director's clock.
@@ -171,9 +198,14 @@ fn connections_by_realserver(service: &Service) -> BTreeMap<String, (u32, u32)> 
         .collect()
 }
 
+fn rates_by_realserver(service: &Service) -> BTreeMap<String, u32> {
+    let busy = service.realservers.iter().filter(|realserver| realserver.figures.rate > 0);
+    busy.map(|realserver| (realserver.name.to_string(), realserver.figures.rate)).collect()
+}
+
 /// Tests whether this director's connections of a service count. Otherwise they are synchronised copies.
-fn serves(vips: &[Vip]) -> impl Fn(&Service) -> bool {
-    let elsewhere: FxHashSet<_> = vips.iter().filter(|vip| !vip.mine).map(|vip| &*vip.name).collect();
+fn serves(vips: &[Vip], counts_here: impl Fn(&Vip) -> bool) -> impl Fn(&Service) -> bool {
+    let elsewhere: FxHashSet<_> = vips.iter().filter(|vip| !counts_here(vip)).map(|vip| &*vip.name).collect();
     move |service| {
         if service.protocol == "fwm" {
             // A firewall-mark service can match packets for any VIP.
@@ -187,24 +219,34 @@ fn serves(vips: &[Vip]) -> impl Fn(&Service) -> bool {
 
 /// Adds up the traffic and the connections of this director and its peers.
 pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Summary>]) {
-    let serves = serves(vips);
+    // After a move, this director's entries stand in for the connections until the new owner reports them.
+    let awaits_report = |vip: &Vip| vip.has_moved() && !summaries.iter().any(|summary| summary.counts(vip));
+    let serves = serves(vips, |vip| vip.mine || awaits_report(vip));
+    let failover_vips: FxHashSet<_> = vips.iter().map(|vip| vip.name.as_str()).collect();
     for service in services {
         let is_served = serves(service);
         let at_peers: Vec<&ServiceSummary> =
             summaries.iter().filter_map(|summary| summary.services.get(&service.name)).collect();
         service.elsewhere = at_peers.iter().map(|peer| peer.traffic).sum();
+        // The former and the new owner of a VIP can both report the same connections.
+        let has_one_owner = service.vip.as_deref().is_some_and(|vip| failover_vips.contains(vip));
+        let combine: fn(u32, u32) -> u32 = if has_one_owner { u32::max } else { u32::saturating_add };
 
         for realserver in &mut service.realservers {
             let mut active = if is_served { realserver.active } else { 0 };
             let mut inactive = if is_served { realserver.inactive } else { 0 };
             for peer in &at_peers {
                 if let Some(&(peer_active, peer_inactive)) = peer.realservers.get(&*realserver.name) {
-                    active = active.saturating_add(peer_active);
-                    inactive = inactive.saturating_add(peer_inactive);
+                    active = combine(active, peer_active);
+                    inactive = combine(inactive, peer_inactive);
                 }
             }
             realserver.active_everywhere = active;
             realserver.inactive_everywhere = inactive;
+            realserver.figures.rate_everywhere =
+                at_peers.iter().try_fold(realserver.figures.rate, |sum, peer| {
+                    Some(sum.saturating_add(peer.rate_of(&realserver.name)?))
+                });
         }
     }
 }
@@ -233,6 +275,45 @@ mod tests {
         let summary = serde_json::to_value(Summary { report, ..Summary::default() }).unwrap();
         for field in ["broken_paths", "own_servers"] {
             assert_eq!(summary[field], fields[field]);
+        }
+    }
+
+    #[test]
+    fn connections_neither_vanish_nor_double_during_a_move() {
+        let director = |mine| {
+            let mut status = rich();
+            status.vips[0].mine = mine;
+            status.vips[0].previous_owner = Some("former".into());
+            status
+        };
+        for is_owner in [false, true] {
+            for peer_was_owner in [false, true] {
+                let mut status = director(is_owner);
+                add_up(
+                    &mut status.services,
+                    &status.vips,
+                    &[Arc::new(Summary::of(&director(peer_was_owner)))],
+                );
+                assert_eq!(
+                    status.services[0].realservers[0].active_everywhere, 3,
+                    "{is_owner} {peer_was_owner}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_rate_of_a_realserver_is_a_sum_or_unknown() {
+        let mut status = rich();
+        status.services[0].realservers[0].figures.rate = 7;
+        let current = Summary::of(&status);
+        let mut earlier_release = current.clone();
+        earlier_release.services.get_mut("https").unwrap().rates = None;
+        for (summary, expected) in
+            [(current, Some(14)), (earlier_release, None), (Summary::default(), Some(7))]
+        {
+            add_up(&mut status.services, &status.vips, &[Arc::new(summary)]);
+            assert_eq!(status.services[0].realservers[0].figures.rate_everywhere, expected);
         }
     }
 
@@ -277,7 +358,8 @@ mod tests {
                 "{name} has copies"
             );
         }
-        for (status, directors) in [(&mut standby, 1), (&mut rich(), 2)] {
+        let mut routed = Status { vips: Vec::new(), ..rich() };
+        for (status, directors) in [(&mut standby, 1), (&mut routed, 2)] {
             add_up(&mut status.services, &status.vips, std::slice::from_ref(&summary));
             let Service { realservers, .. } = &status.services[0];
             let connections = (realservers[0].active_everywhere, realservers[0].inactive_everywhere);

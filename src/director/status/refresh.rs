@@ -10,6 +10,10 @@ use jiff::Timestamp;
 const DELAY: Duration = Duration::from_millis(500);
 /// A status with problems is built again this long after the last change, because a problem can stem from a peer's outdated summary.
 const RECHECK: Duration = Duration::from_secs(3);
+/// How often the kernel updates its estimates of rates, each time by a quarter of the difference (`ip_vs_est.c`).
+const ESTIMATE_INTERVAL: Duration = Duration::from_secs(2);
+/// After this time, the estimates have followed nine tenths of a change.
+const SETTLING_TIME: Duration = Duration::from_secs(16);
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a build, in multiples of its duration. Unrequested builds therefore take less than 5 % of the director's time.
 const PAUSE_FACTOR: u32 = 20;
@@ -47,6 +51,14 @@ impl Refresh {
         self.pause_end = Some(start + duration + MIN_PAUSE.max(duration * PAUSE_FACTOR));
     }
 
+    /// Schedules a further build soon after the move of a VIP. The rates then fall at one director and rise at another, so a sum with an
+    /// old summary would show a dip that clients did not have.
+    pub(super) fn follow_move(&mut self, age: Duration, now: Instant) {
+        if age < SETTLING_TIME {
+            self.recheck.get_or_insert(now + ESTIMATE_INTERVAL);
+        }
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let due = self.due.or(self.recheck)?;
         Some(self.pause_end.map_or(due, |end| end.max(due)))
@@ -72,6 +84,20 @@ mod tests {
             }
         }
         builds
+    }
+
+    #[test]
+    fn builds_follow_the_rates_after_a_move_until_they_have_settled() {
+        let start = Instant::now();
+        let mut refresh = Refresh::default();
+        refresh.follow_move(Duration::ZERO, start);
+        let builds = std::iter::from_fn(|| {
+            let now = refresh.next_timeout()?;
+            refresh.on_built(now, Duration::ZERO, false);
+            refresh.follow_move(now - start, now);
+            Some((now - start).as_secs())
+        });
+        assert_eq!(builds.take(20).collect::<Vec<_>>(), [2, 4, 6, 8, 10, 12, 14, 16]);
     }
 
     #[test]

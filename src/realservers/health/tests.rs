@@ -228,3 +228,20 @@ fn maintenance_keeps_connections_unless_other_clients_would_fail() {
         assert_eq!((member.entry, member.status), (entry, Status::Disabled), "{keys} {to:?}");
     }
 }
+
+#[test]
+fn downtime_adds_up_the_failures_but_not_the_time_in_another_role() {
+    let key = Key::Realserver(Name::new("db").unwrap(), Name::new("db1").unwrap());
+    let failure = down(key.clone());
+    let recovery = HealthChange { from: Health::Down, to: Health::Up, ..down(key.clone()) };
+    let mut replica = HealthChange { from: Health::Down, ..down(key.clone()) };
+    replica.findings.has_other_role = Some(true);
+
+    let mut now = Instant::now();
+    let mut health = HealthTracker::default();
+    for (change, expected) in [(&failure, 10), (&recovery, 10), (&failure, 20), (&replica, 20)] {
+        health.record(change, now);
+        now += Duration::from_secs(10);
+        assert_eq!(health.get(&key).unwrap().downtime(now).as_secs(), expected);
+    }
+}

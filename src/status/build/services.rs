@@ -276,6 +276,10 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: all_counters().map(|counters| counters.total).sum(),
+            figures: status::RowFigures {
+                rate: all_counters().map(|counters| counters.rate).fold(0, u32::saturating_add),
+                ..status::RowFigures::default()
+            },
             source_ports_used: None,
             persistence,
             check: None,
@@ -380,6 +384,11 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: all_counters().map(|counters| counters.total).sum(),
+            figures: status::RowFigures {
+                rate: all_counters().map(|counters| counters.rate).fold(0, u32::saturating_add),
+                rate_everywhere: None,
+                downtime_seconds: self.health.get(&key).map(|record| record.downtime(self.instant).as_secs()),
+            },
             source_ports_used: if service.source_nat {
                 self.source_ports.used(realserver.endpoint)
             } else {

@@ -86,6 +86,6 @@ impl History {
             Row { start, values: share(values.collect(), &mut last) }
         };
         let tables = rows.map(|starts| starts.into_iter().map(&mut read_next_row).collect());
-        Some(Self { columns, width, tables, annotations: annotations.into() })
+        Some(Self { columns, width, tables, annotations: annotations.into(), started_at: None })
     }
 }

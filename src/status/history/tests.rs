@@ -1,3 +1,4 @@
+mod availability;
 mod properties;
 
 use jiff::SignedDuration;

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Annotation, History, Metric, Range, Value, metrics};
+use super::{Annotation, History, Metric, Range, Value};
 
 /// The fewest steps of a fitted window: one minute in the shortest range.
 const MIN_STEPS: usize = 7;
@@ -24,7 +24,7 @@ impl History {
         let step = range.step();
         let start = (now.as_second().div_euclid(step) + 1 - i64::from(range.rows())) * step;
         let mut rows: Vec<&[Value]> = vec![&[]; range.rows().into()];
-        for row in self.tables.get(range as usize).into_iter().flatten() {
+        for row in self.rows(range) {
             let index = usize::try_from((row.start - start) / step).ok();
             if let Some(place) = index.and_then(|index| rows.get_mut(index)) {
                 *place = &row.values;
@@ -56,9 +56,7 @@ impl Window<'_> {
 
     /// The value in each step, oldest first. Returns `None` if the history has no such metric under this name.
     pub(crate) fn values(&self, name: &str, metric: Metric) -> Option<impl Iterator<Item = Option<f32>>> {
-        let first_column = self.history.columns.get(name)?;
-        let offset = metrics(name).iter().position(|recorded| *recorded == metric)?;
-        let column = first_column + offset;
+        let column = self.history.column(name, metric)?;
         Some(self.rows.iter().map(move |row| row.get(column)?.get()))
     }
 

@@ -341,6 +341,9 @@ fn route_traffic(status: &mut Status) {
             service.elsewhere = if vip.mine { Traffic::default() } else { traffic };
         }
         for it in &mut service.realservers {
+            let gets_clients = vip.owner.is_some() && it.effective_weight > 0;
+            it.figures.rate_everywhere = Some(if gets_clients { it.active / 5 } else { 0 });
+            it.figures.downtime_seconds = Some(if it.state == RealserverState::Down { 252 } else { 0 });
             (it.active_everywhere, it.inactive_everywhere) =
                 if vip.owner.is_some() { (it.active, it.inactive) } else { (0, 0) };
         }
