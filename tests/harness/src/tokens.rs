@@ -29,7 +29,16 @@ pub fn request(path: &str, secret: &str) -> String {
 
 /// Returns the status and the body of the answer.
 pub fn post(node: &Node, path: &str) -> io::Result<(u16, String)> {
+    send(node, &request(path, SECRET))
+}
+
+/// Submits a form, and returns the status and the next page.
+pub fn submit(node: &Node, path: &str, form: &str) -> io::Result<(u16, String)> {
+    send(node, &format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{form}", form.len()))
+}
+
+fn send(node: &Node, request: &str) -> io::Result<(u16, String)> {
     let stream = connect(node)?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    exchange(stream, &request(path, SECRET))
+    exchange(stream, request)
 }

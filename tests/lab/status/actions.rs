@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use harness::director::exchange;
 use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
 use harness::tokens;
 use harness::wait::until;
@@ -59,11 +58,7 @@ fn actions_steer_traffic_and_wrong_tokens_delay_no_heartbeat() {
         cluster.directors[1].events().into_iter().filter(|it| it.what.ends_with("; by token lab")).collect();
     assert_eq!(commands.len(), 4, "{commands:?}");
 
-    let submit = |form: &str| {
-        let request =
-            format!("POST /action/realservers HTTP/1.0\r\nContent-Length: {}\r\n\r\n{form}", form.len());
-        exchange(tokens::connect(page).unwrap(), &request).unwrap().1
-    };
+    let submit = |form: &str| tokens::submit(page, "/action/realservers", form).unwrap().1;
     let names = "name=http/192.168.71.221&name=http/192.168.71.222";
     let prediction = submit(&format!("action=drain&{names}&token={}", tokens::SECRET));
     assert!(prediction.contains("3 of 6 realservers would serve (now 5)"), "{prediction}");
