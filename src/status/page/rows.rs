@@ -188,7 +188,7 @@ fn has_remark(realserver: &Realserver) -> bool {
 
 /// Whether the reason replaces the result of the check.
 fn reason_quotes_check(realserver: &Realserver) -> bool {
-    realserver.state == RealserverState::Down && realserver.reason_kind == ReasonKind::QuotesCheck
+    realserver.reason_kind == ReasonKind::QuotesCheck
 }
 
 /// Describes a check that ended in the second half of its timeout.

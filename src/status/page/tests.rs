@@ -170,12 +170,13 @@ fn a_service_that_is_down_only_on_a_standby_is_not_red() {
 
 #[test]
 fn a_row_says_nothing_twice_whatever_the_words_of_the_reason() {
-    use RealserverState::{Down, Up};
+    use RealserverState::{Down, Failing, Up};
     // (state, kind, whether the reason and the check are shown)
     for (state, kind, expected) in [
         (Up, ReasonKind::ChecksPass, [false, true]),
         (Up, ReasonKind::Other, [true, true]),
         (Down, ReasonKind::QuotesCheck, [true, false]),
+        (Failing, ReasonKind::QuotesCheck, [true, false]),
         (Down, ReasonKind::Other, [true, true]),
     ] {
         let mut status = many(1, 1, state);
