@@ -34,6 +34,8 @@ fn story(scenario: Scenario) -> (&'static str, &'static [&'static str]) {
                 "Runbook",
             ],
         ),
+        Scenario::CutOff => ("cut-off", &["No service is served", "lb2 is cut off", "ip -brief address"]),
+        Scenario::PersistentDrain => ("persistent-drain", &[SERVED, "12 persistent clients still come"]),
         Scenario::NoQuorum => (
             "no-quorum",
             &["No service is served", "no quorum: lb1 and lb3 are not heard", "ssh lb", "Runbook"],
@@ -46,7 +48,7 @@ fn story(scenario: Scenario) -> (&'static str, &'static [&'static str]) {
 async fn the_first_screen_tells_each_scenario() {
     let browser = Browser::start().await;
     let mut faults = Vec::new();
-    for scenario in Scenario::ALL {
+    for scenario in Scenario::ALL.into_iter().chain([Scenario::CutOff, Scenario::PersistentDrain]) {
         let site = Site::start(scenario).await;
         let (name, parts) = story(scenario);
         browser.open(&site.url("/")).await;
@@ -61,12 +63,19 @@ async fn the_first_screen_tells_each_scenario() {
         let expanded: Vec<String> = browser
             .examine("Array.from(document.querySelectorAll('details[open]'), (it) => it.id).sort()")
             .await;
-        let expected: &[&str] =
-            if scenario == Scenario::RealserverDown { &["service/api", "service/media"] } else { &[] };
-        assert_eq!(expanded, expected, "{name}");
+        match scenario {
+            Scenario::RealserverDown => assert_eq!(expanded, ["service/api", "service/media"]),
+            Scenario::PersistentDrain => assert_eq!(expanded, ["service/media"]),
+            Scenario::CutOff => assert!(!expanded.is_empty()),
+            _ => assert!(expanded.is_empty(), "{name}: {expanded:?}"),
+        }
         let served: usize =
             browser.examine("document.querySelectorAll('.service > .row > b:is(.good, .warn)').length").await;
-        assert_eq!(served, if scenario == Scenario::NoQuorum { 0 } else { 8 }, "{name}");
+        assert_eq!(
+            served,
+            if matches!(scenario, Scenario::NoQuorum | Scenario::CutOff) { 0 } else { 8 },
+            "{name}"
+        );
         if scenario == Scenario::Healthy {
             assert_eq!(browser.examine::<u32>("document.documentElement.scrollHeight").await, DESKTOP.1);
         }
