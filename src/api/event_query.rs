@@ -32,7 +32,7 @@ pub struct EventQuery {
     pub object: Option<String>,
     /// Only events with at least this log level.
     pub level: Option<EventLevel>,
-    /// Only faults, their ends, moves, and what operators did.
+    /// Only faults, recoveries, moves and commands, without single links, late heartbeats, `sync_complete` and `rules_changed`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub important: bool,
 }

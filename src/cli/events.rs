@@ -51,7 +51,7 @@ struct Filters {
     /// Print only events with at least this log level.
     #[arg(long)]
     level: Option<EventLevel>,
-    /// Print only faults, their ends, moves, and what operators did.
+    /// Print only faults, recoveries, moves and commands, without single links, late heartbeats, `sync_complete` and `rules_changed`.
     #[arg(long)]
     important: bool,
 }
@@ -100,8 +100,8 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
         } else {
             daemon.get(PATH, &()).await?
         };
-        if !selection.all && events.iter().any(|event| event.earlier_start.is_some()) {
-            writeln!(io::stdout(), "-- `lvsd events --all` also prints the events before this start --")?;
+        if has_notes && let Some(note) = note(&selection, &events) {
+            writeln!(io::stdout(), "-- {note} --")?;
         }
 
         let mut next = EventQuery { wait: true, ..EventQuery::default() };
@@ -135,6 +135,25 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
     })
 }
 
+/// Says why the output may lack what the user looks for. `events` are all that the daemon has.
+fn note(selection: &EventQuery, events: &[Event]) -> Option<String> {
+    let oldest = events.first()?;
+    if !selection.all {
+        let note = "`lvsd events --all` also prints the events before this start";
+        return oldest.earlier_start.is_some().then(|| note.to_owned());
+    }
+
+    let begin = format!("lvsd has the events since {:.0}; see the log for older ones", oldest.at);
+    let count = selection.select(events.to_vec()).len();
+    if selection.limit == Some(count) {
+        return None;
+    }
+    if count == 0 {
+        return Some(format!("no event matches; {begin}"));
+    }
+    selection.from.is_none_or(|from| from < oldest.at).then_some(begin)
+}
+
 /// Fetches all events that the daemon has, oldest first.
 pub(super) async fn of_all_starts(daemon: &Daemon) -> anyhow::Result<Vec<Event>> {
     match daemon.get(PATH, &EventQuery { all: true, ..EventQuery::default() }).await {
@@ -157,12 +176,27 @@ mod tests {
     use clap::FromArgMatches as _;
 
     use super::*;
-    use crate::support::events::Kind;
+    use crate::support::events::{Events, Kind};
 
     fn selection(options: &str) -> anyhow::Result<EventQuery> {
         let matches =
             crate::cli::command().try_get_matches_from(format!("lvsd events {options}").split(' '))?;
         Options::from_arg_matches(matches.subcommand_matches("events").unwrap())?.selection()
+    }
+
+    #[test]
+    fn a_note_says_what_may_be_missing() {
+        let log = Events::default();
+        log.record(Kind::NodeDead, "node lb1", "silent", "cluster");
+        let mut events = log.since(0);
+        assert_eq!(note(&EventQuery::default(), &events), None);
+
+        events[0].earlier_start = Some(Timestamp::UNIX_EPOCH);
+        let note_for = |options| note(&selection(options).unwrap(), &events);
+        assert!(note_for("--follow").unwrap().contains("--all"));
+        assert!(note_for("--object bl1").unwrap().starts_with("no event matches"));
+        assert!(note_for("--since 7d").unwrap().starts_with("lvsd has the events since"));
+        assert_eq!(note_for("-n 1"), None);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
+use serde::de::IgnoredAny;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -30,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The archive's files that hold responses of the daemon, with their API paths.
 const REQUESTS: [(&str, &str); 3] =
-    [("status.json", "/v1/status"), ("events.json", "/v1/events"), ("alerts.txt", "/v1/alerts")];
+    [("status.json", "/v1/status"), ("events.json", "/v1/events?all=true"), ("alerts.txt", "/v1/alerts")];
 
 /// The files of the `lvsd report` archive that hold command output, with their commands. `FILE` stands for the configuration file.
 const COMMANDS: [(&str, &[&str]); 15] = [
@@ -156,12 +157,23 @@ fn pack(directory: &str, entries: &[Entry], now: Timestamp) -> io::Result<Vec<u8
     archive.into_inner()?.finish()
 }
 
+async fn fetch(daemon: &client::Daemon, path: &str) -> anyhow::Result<String> {
+    let answer = daemon.text(path).await?;
+    // An earlier release refuses a new parameter in plain text.
+    if let Some((plain_path, _)) = path.split_once('?')
+        && serde_json::from_str::<IgnoredAny>(&answer).is_err()
+    {
+        return daemon.text(plain_path).await;
+    }
+    Ok(answer)
+}
+
 fn collect(lvsd_options: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<Entry>> {
     let (file, secrets) = configuration(config);
     let mut entries = vec![file];
     for (name, path) in REQUESTS {
         let answer =
-            client::converse(socket, async |daemon| client::within(TIMEOUT, daemon.text(path)).await);
+            client::converse(socket, async |daemon| client::within(TIMEOUT, fetch(daemon, path)).await);
         let is_complete = answer.is_ok();
         let text = answer.unwrap_or_else(|error| format!("{error:#}\n"));
         entries.push(Entry { name, text: secrets.redact(&text), is_complete });

@@ -190,6 +190,10 @@ fn request(member: Member<'_>) -> Option<String> {
 }
 
 fn is_change(event: &Event) -> bool {
+    // A start dates all problems anew, so they only seem to follow the changes before it.
+    if event.earlier_start.is_some() {
+        return false;
+    }
     event.is_reload()
         || matches!(
             event.kind,

@@ -70,7 +70,8 @@ pub struct Event {
 }
 
 impl Event {
-    /// Whether the event is a fault, the end of one, a move, or what an operator did.
+    /// Whether the event is a fault, the end of one, a move, or what an operator did. Ends that also occur without a fault, such as
+    /// `sync_complete`, do not count.
     #[must_use]
     pub fn is_important(&self) -> bool {
         match self.kind {
@@ -82,10 +83,14 @@ impl Event {
             | Kind::PathRestored
             | Kind::KernelRecovered
             | Kind::NodeUp
+            | Kind::NodeAdded
+            | Kind::NodeRemoved
             | Kind::NodeLeft
             | Kind::NodeStandby
             | Kind::NodeOnline
             | Kind::QuorumGained
+            | Kind::Released
+            | Kind::VipMonitorPassed
             | Kind::VipMoved
             | Kind::VipAdvertised
             | Kind::VipWithdrawn => true,

@@ -36,6 +36,11 @@ fn a_failed_realserver_has_its_request_and_the_preceding_reload() {
     assert_eq!((cause.since, &*cause.command), (before(252), "lvsd explain realserver api/api3"));
     assert!(cause.request.unwrap().starts_with("GET http://10.0.2.3:8443/"));
     assert_eq!(cause.change.unwrap(), "The configuration was reloaded 38s earlier.");
+    let mut restored = events.clone();
+    for event in &mut restored {
+        event.earlier_start = Some(before(900));
+    }
+    assert_eq!(causes(&status, &restored, now())[0].change, None);
     // The drain in another service is no explanation either.
     for unrelated in [before(250), before(900)] {
         events.iter_mut().find(|it| it.kind == Kind::Applied).unwrap().at = unrelated;

@@ -71,7 +71,9 @@ fn a_majority_with_full_disks_accepts_no_changes() {
     until("the director reports its full disk", || {
         has_problem(&cluster, full, "cannot be written") && has_problem(&cluster, full, "No space left")
     });
-    assert!(cluster.has_event(full, "state_error", "No space left on device"));
+    let events = cluster.directors[full].events();
+    let mut errors = events.iter().filter(|event| event.kind == "state_error" && event.object == "cib");
+    assert!(errors.any(|event| event.what.contains("No space left on device")), "{events:?}");
     until("the others report the outdated document", || {
         [dc, other].iter().all(|index| has_problem(&cluster, *index, "its document is"))
     });

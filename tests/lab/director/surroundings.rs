@@ -70,7 +70,10 @@ fn a_full_or_read_only_disk_prevents_neither_a_start_nor_a_restart() {
         director.start_again();
         until_serving(&topology, 2);
         assert_cycle(&topology.client.requests(SERVER, 4), &["rs1", "rs2"]);
-        assert!(has_problem(&director, error) && has_event(&director, "state_error", error));
+        assert!(has_problem(&director, error));
+        assert!(director.events().iter().any(|event| event.kind == "state_error"
+            && event.object == "state"
+            && event.what.contains(error)));
         assert!(director.startup_error(&[]).contains("another lvsd is running"));
 
         // The next daemon knows that this service is its own, although it differs from the file.
