@@ -34,7 +34,7 @@ const GUESSES: &[(&str, &[&str])] = &[
     ("lvsd realserver disable NAME", &["maint", "realserver maint", "realserver down", "realserver stop"]),
     ("lvsd realserver enable NAME", &["undrain", "realserver undrain", "realserver ready", "realserver up"]),
     ("lvsd explain realserver NAME", &["realserver explain", "realserver describe"]),
-    ("lvsd apply EDITED_FILE", &["add", "edit", "vip add", "vip remove", "vip delete"]),
+    ("lvsd apply EDITED_FILE", &["add", "remove", "delete", "edit", "vip add", "vip remove", "vip delete"]),
     ("lvsd apply EDITED_FILE", &["realserver add", "realserver remove", "realserver delete"]),
     ("lvsd vip list", &["vips", "vip ls", "vip show", "vip status"]),
     ("lvsd vip move VIP", &["failover", "switchover", "takeover", "vip failover", "vip migrate"]),
@@ -97,6 +97,9 @@ fn known_words<'a>(mut command: &'a Command, arguments: &[OsString], unknown: &s
 fn meant_commands(lvsd: &Command, guess: &str) -> Vec<String> {
     let listed = GUESSES.iter().filter(|(_, guesses)| guesses.contains(&guess));
     let mut commands: Vec<_> = listed.map(|(command, _)| (*command).to_owned()).collect();
+    if guess.starts_with("events ") && !guess.starts_with("events -") {
+        commands.push("lvsd events --object NAME".to_owned());
+    }
     // A guess such as `drain` lacks only its first word.
     for parent in lvsd.get_subcommands() {
         if parent.find_subcommand(guess).is_some() {
@@ -139,6 +142,7 @@ mod tests {
             ("drain node", "try `lvsd realserver drain`"),
             ("--socket node drain web1", "try `lvsd realserver drain`"),
             ("node --json drain lb1", "try `lvsd node standby NODE`"),
+            ("events web1", "try `lvsd events --object NAME`"),
             ("statsu", "'status'"),
         ];
         let mut lvsd = command();

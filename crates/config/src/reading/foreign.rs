@@ -30,8 +30,7 @@ const KEYS: &[(&str, &str)] = &[
     ("fast_interval", "fastinter delay_before_retry"),
     ("down_interval", "downinter"),
     ("timeout", "connect_timeout misc_timeout checktimeout"),
-    ("fall", "retry retries nb_get_retry"),
-    ("path", "url uri request"),
+    ("path", "url uri"),
     ("status", "status_code"),
     ("host", "virtualhost"),
     ("contains", "string"),
@@ -65,7 +64,14 @@ struct Remedies {
     by_words: &'static [(&'static str, &'static str)],
 }
 
-const REMEDIES: [Remedies; 4] = [
+const REMEDIES: [Remedies; 5] = [
+    Remedies {
+        table_with: "fall",
+        by_words: &[
+            ("retry retries nb_get_retry", "lvsd has `fall`, which also counts the first failure: add 1"),
+            ("request", "lvsd has `path` for HTTP, and `send` for TCP and UDP"),
+        ],
+    },
     Remedies {
         table_with: "cluster",
         by_words: &[

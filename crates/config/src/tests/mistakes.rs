@@ -79,6 +79,7 @@ fn words_of_other_programs_get_the_right_name() {
         (valid.replace("monitor", "TCP_CHECK"), "lvsd has `monitor`"),
         (valid.replace("'tcp'", "{ type = 'tcp', inter = '2s' }"), "lvsd has `interval`"),
         (valid.replace("'10.0.0.1'", "{ address = '10.0.0.1', backup = true }"), "`fallback` of the"),
+        (valid.replace("'tcp'", "{ type = 'tcp', retry = 1 }"), "add 1"),
         (format!("{valid}stick-table = 'ip'"), "lvsd has `persistent`"),
         (format!("{valid}mode = 'http'"), "lvsd has `protocol`"),
         (format!("{VIP}state = 'MASTER'"), "the cluster chooses the owner"),
