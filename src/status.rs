@@ -294,7 +294,7 @@ impl Vip {
     }
 
     /// When the VIP last moved. An earlier release reports that time as `since`.
-    fn moved_at(&self) -> Timestamp {
+    pub(crate) fn moved_at(&self) -> Timestamp {
         self.placed_at.unwrap_or(self.since)
     }
 
@@ -371,6 +371,9 @@ pub struct Service {
     /// The estimated number of half-open connections at this director during a burst of SYNs. Absent without a burst.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub syn_burst_connections: Option<u64>,
+    /// When the service last left the states `panic`, `fallback` and `down`, for the history.
+    #[serde(skip)]
+    pub recovered_at: Option<Timestamp>,
     /// The number of configured realservers that get new connections.
     pub serving: u32,
     /// The minimum number of realservers that stay in service even if their checks fail.

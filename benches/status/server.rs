@@ -90,6 +90,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         since,
         handshakes_fail: false,
         syn_burst_connections: None,
+        recovered_at: None,
         other_vips: Vec::new(),
         serving: 10,
         min_serving: 0,

@@ -218,6 +218,8 @@ pub struct ServiceHealth {
     pub state: ServiceState,
     pub reason: String,
     pub since: Instant,
+    /// When the service last left the states in which clients fail.
+    pub recovered_at: Option<Instant>,
 }
 
 impl ServiceHealth {
@@ -249,7 +251,7 @@ impl ServiceHealth {
         } else {
             ServiceReason::Serving { serving, all, failing, waiting }
         };
-        Self { state: reason.state(), reason: reason.to_string(), since: now }
+        Self { state: reason.state(), reason: reason.to_string(), since: now, recovered_at: None }
     }
 }
 
@@ -524,6 +526,10 @@ impl HealthTracker {
 
     fn update_service(&mut self, service: &Name, mut after: ServiceHealth) -> Option<ServiceChange> {
         let before = self.services.get(service).cloned();
+        if let Some(before) = &before {
+            let recovers = before.state >= ServiceState::Panic && after.state < ServiceState::Panic;
+            after.recovered_at = if recovers { Some(after.since) } else { before.recovered_at };
+        }
         let unchanged = before.as_ref().filter(|before| before.state == after.state);
         if let Some(before) = unchanged {
             after.since = before.since;

@@ -93,6 +93,7 @@ pub(crate) fn service(
         serving: u32::try_from(serving).unwrap(),
         handshakes_fail: false,
         syn_burst_connections: None,
+        recovered_at: None,
         other_vips: Vec::new(),
         min_serving: 3,
         connections_total: 123_456,

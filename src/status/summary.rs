@@ -161,7 +161,7 @@ impl Summary {
     fn counts(&self, vip: &Vip) -> bool {
         match &self.owned_vips {
             Some(owned) => owned.contains(&vip.name),
-            None => self.received_at >= Some(vip.since),
+            None => self.received_at >= Some(vip.moved_at()),
         }
     }
 
@@ -222,6 +222,7 @@ pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Su
     // After a move, this director's entries stand in for the connections until the new owner reports them.
     let awaits_report = |vip: &Vip| vip.has_moved() && !summaries.iter().any(|summary| summary.counts(vip));
     let serves = serves(vips, |vip| vip.mine || awaits_report(vip));
+    let are_vips_together = vips.iter().zip(vips.iter().skip(1)).all(|(vip, next)| vip.owner == next.owner);
     let failover_vips: FxHashSet<_> = vips.iter().map(|vip| vip.name.as_str()).collect();
     for service in services {
         let is_served = serves(service);
@@ -229,7 +230,10 @@ pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Su
             summaries.iter().filter_map(|summary| summary.services.get(&service.name)).collect();
         service.elsewhere = at_peers.iter().map(|peer| peer.traffic).sum();
         // The former and the new owner of a VIP can both report the same connections.
-        let has_one_owner = service.vip.as_deref().is_some_and(|vip| failover_vips.contains(vip));
+        let has_one_owner = match &service.vip {
+            Some(vip) => failover_vips.contains(vip.as_str()),
+            None => service.protocol == "fwm" && !vips.is_empty() && are_vips_together,
+        };
         let combine: fn(u32, u32) -> u32 = if has_one_owner { u32::max } else { u32::saturating_add };
 
         for realserver in &mut service.realservers {
@@ -282,6 +286,13 @@ mod tests {
     fn connections_neither_vanish_nor_double_during_a_move() {
         let director = |mine| {
             let mut status = rich();
+            status.vips.truncate(1);
+            status.services[1] = Service {
+                name: "marked".into(),
+                protocol: "fwm".into(),
+                vip: None,
+                ..status.services[0].clone()
+            };
             status.vips[0].mine = mine;
             status.vips[0].previous_owner = Some("former".into());
             status
@@ -294,6 +305,7 @@ mod tests {
                     &status.vips,
                     &[Arc::new(Summary::of(&director(peer_was_owner)))],
                 );
+                assert_eq!(status.services[1].realservers[0].active_everywhere, 3, "with a firewall mark");
                 assert_eq!(
                     status.services[0].realservers[0].active_everywhere, 3,
                     "{is_owner} {peer_was_owner}"

@@ -245,3 +245,15 @@ fn downtime_adds_up_the_failures_but_not_the_time_in_another_role() {
         assert_eq!(health.get(&key).unwrap().downtime(now).as_secs(), expected);
     }
 }
+
+#[test]
+fn a_service_recovers_only_from_a_state_in_which_clients_fail() {
+    use ServiceState::{Degraded, Down, Up};
+    let name = Name::new("web").unwrap();
+    let mut health = HealthTracker::default();
+    let has_recovered = [Degraded, Up, Down, Degraded, Up].map(|state| {
+        let after = ServiceHealth { state, reason: String::new(), since: Instant::now(), recovered_at: None };
+        health.update_service(&name, after).unwrap().after.recovered_at.is_some()
+    });
+    assert_eq!(has_recovered, [false, false, false, true, true]);
+}

@@ -107,6 +107,7 @@ impl Snapshot<'_> {
             reason,
             since,
             handshakes_fail: service.ids.iter().any(|id| self.handshakes.fail_at(*id)),
+            recovered_at: health.and_then(|health| health.recovered_at).map(|at| self.timestamp(at)),
             syn_burst_connections: syn_bursts.reduce(u64::saturating_add),
             serving: saturating_u32(serving),
             min_serving: saturating_u32(decision.map_or(0, |decision| decision.min_serving)),

@@ -3,7 +3,9 @@
 //! The state at the moment of a sample is not enough. A starting director does not know yet whether clients are served, and a short
 //! outage can begin and end between two samples.
 
-use jiff::{SignedDuration, Timestamp};
+use std::ops::RangeInclusive;
+
+use jiff::SignedDuration;
 use rustc_hash::FxHashSet;
 
 use super::{History, Range, Row, pool_name};
@@ -24,7 +26,8 @@ pub(super) enum Availability {
     Interrupted,
     Degraded,
     Outage,
-    Starting,
+    /// The director is starting or cut off, and does not know what clients get.
+    Unknown,
 }
 
 impl Availability {
@@ -33,26 +36,27 @@ impl Availability {
             Self::Up => 1.0,
             Self::Interrupted | Self::Degraded => 0.5,
             Self::Outage => 0.0,
-            Self::Starting => f64::NAN,
+            Self::Unknown => f64::NAN,
         }
     }
 
     /// Whether the availability changes with time alone.
     pub(super) const fn is_transient(self) -> bool {
-        matches!(self, Self::Interrupted | Self::Starting)
+        matches!(self, Self::Interrupted | Self::Unknown)
     }
 }
 
 /// Finds the [`Availability`] of many services of one status.
 pub(super) struct Availabilities<'a> {
     history: &'a History,
+    status: &'a Status,
     deliveries: Deliveries<'a>,
     is_daemon_starting: bool,
     is_file_new: bool,
     previous: Option<&'a Row>,
-    /// The services whose state has changed since the `previous` sample.
-    changed_services: FxHashSet<String>,
-    /// The VIPs that were without a working owner since then.
+    /// The time since the `previous` sample, in seconds since the Unix epoch.
+    unobserved: RangeInclusive<i64>,
+    /// The VIPs that were without a working owner in that time.
     interrupted_vips: FxHashSet<&'a str>,
 }
 
@@ -64,12 +68,8 @@ impl<'a> Availabilities<'a> {
         // Samples are taken in the middle of their step.
         let unobserved = previous.map_or(i64::MAX, |row| row.start + step / 2)..=now.as_second();
 
-        let mut changed_services = FxHashSet::default();
         let mut interrupted_vips = FxHashSet::default();
         for event in history.annotations.iter().filter(|event| unobserved.contains(&event.at.as_second())) {
-            if event.kind == Kind::ServiceChanged && history.is_settled(event.at) {
-                changed_services.insert(event.object.to_string());
-            }
             if event.kind == Kind::LeaseExpired
                 && let Object::Vip(name) = &event.object
             {
@@ -77,18 +77,21 @@ impl<'a> Availabilities<'a> {
             }
         }
         for vip in &status.vips {
-            if unobserved.contains(&vip.since.as_second()) && has_left_failed_owner(status, vip) {
+            if unobserved.contains(&vip.moved_at().as_second()) && has_left_failed_owner(status, vip) {
                 interrupted_vips.insert(vip.name.as_str());
             }
         }
 
         Self {
             history,
+            status,
             deliveries: Deliveries::new(status),
-            is_daemon_starting: !history.is_settled(now),
+            is_daemon_starting: history
+                .started_at
+                .is_some_and(|start| now.duration_since(start).abs() < START_TIME),
             is_file_new: now.duration_since(status.config.loaded_at).abs() < START_TIME,
             previous,
-            changed_services,
+            unobserved,
             interrupted_vips,
         }
     }
@@ -97,7 +100,7 @@ impl<'a> Availabilities<'a> {
         match self.deliveries.shown(service).level {
             Level::Good | Level::Note if self.was_interrupted(service) => Availability::Interrupted,
             Level::Good | Level::Note => Availability::Up,
-            _ if self.is_starting(service) => Availability::Starting,
+            _ if self.is_starting(service) || self.is_cut_off_from(service) => Availability::Unknown,
             Level::Warn => Availability::Degraded,
             Level::Bad => Availability::Outage,
         }
@@ -105,11 +108,29 @@ impl<'a> Availabilities<'a> {
 
     /// Whether the service had a fault that the previous sample does not show.
     fn was_interrupted(&self, service: &Service) -> bool {
+        let has_recovered = service.recovered_at.is_some_and(|at| self.unobserved.contains(&at.as_second()));
         // A firewall mark can match the packets for any VIP.
-        let had_fault = self.changed_services.contains(&service.name)
+        let had_fault = (has_recovered && self.forwards(service))
             || service.vips().any(|vip| self.interrupted_vips.contains(vip))
             || (service.protocol == "fwm" && !self.interrupted_vips.is_empty());
         had_fault && self.previous.and_then(|row| self.recorded(row, service)) >= Some(1.0)
+    }
+
+    /// Whether the clients of a service depend on the checks of this director.
+    fn forwards(&self, service: &Service) -> bool {
+        let mut vips = self
+            .status
+            .vips
+            .iter()
+            .filter(|vip| service.protocol == "fwm" || service.has_vip(&vip.name))
+            .peekable();
+        vips.peek().is_none() || vips.any(|vip| vip.mine)
+    }
+
+    /// Whether this director reaches nobody, while others may serve.
+    fn is_cut_off_from(&self, service: &Service) -> bool {
+        let is_cut_off = self.status.cluster.as_ref().is_some_and(|cluster| cluster.cut_off.is_some());
+        is_cut_off && self.deliveries.of(service) == Delivery::Unknown
     }
 
     /// Whether a start explains why the service is not up.
@@ -131,13 +152,6 @@ impl<'a> Availabilities<'a> {
 
     fn recorded(&self, row: &Row, service: &Service) -> Option<f32> {
         row.values.get(self.history.column(&pool_name(&service.name), AVAILABILITY)?)?.get()
-    }
-}
-
-impl History {
-    /// Whether the daemon's start was over at this time.
-    fn is_settled(&self, at: Timestamp) -> bool {
-        self.started_at.is_none_or(|start| at.duration_since(start).abs() >= START_TIME)
     }
 }
 

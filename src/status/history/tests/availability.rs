@@ -64,13 +64,18 @@ fn a_failover_between_two_samples_is_recorded_once_and_a_planned_move_is_not() {
 
 #[test]
 fn a_fault_that_ends_before_the_next_sample_is_recorded() {
-    for (kind, object, expected) in [
-        (Kind::ServiceChanged, "https", 0.5),
-        (Kind::LeaseExpired, "vip public", 0.5),
-        (Kind::LeaseExpired, "vip internal", 1.0),
-    ] {
+    for (scenario, expected) in [(Scenario::DirectorDead, 0.5), (Scenario::Healthy, 1.0)] {
+        // This director has the VIP only in the first scenario.
+        let status = scenario.with(|status| status.services[0].recovered_at = Some(before(9)));
+        assert_eq!(sample(&mut healthy_until(15), 5, &status), Some(expected), "{scenario:?}");
+    }
+    for (object, expected) in [("vip public", 0.5), ("vip internal", 1.0)] {
         let mut history = healthy_until(15);
-        history.annotations.push_back(Annotation { at: before(9), kind, object: object.into() });
+        history.annotations.push_back(Annotation {
+            at: before(9),
+            kind: Kind::LeaseExpired,
+            object: object.into(),
+        });
         assert_eq!(sample(&mut history, 5, &Scenario::Healthy.status()), Some(expected), "{object}");
     }
 }
@@ -86,4 +91,15 @@ fn an_outage_of_one_sample_is_still_visible_in_the_week() {
     }
     sample(&mut history, 5, &without_owner());
     assert!(latest(&history, Range::Week, 5).unwrap() < 1.0);
+}
+
+#[test]
+fn a_fault_of_a_standby_is_no_outage() {
+    assert_eq!(sample(&mut healthy_until(15), 5, &Scenario::CutOff.status()), None);
+
+    let quorum_regained = Scenario::DirectorDead.with(|status| {
+        status.vips[0].placed_at = Some(before(24));
+        status.vips[0].since = before(9);
+    });
+    assert_eq!(sample(&mut healthy_until(15), 5, &quorum_regained), Some(1.0));
 }
