@@ -21,7 +21,8 @@ use super::tls::Certificate;
 use crate::support::threads::lock;
 
 /// The maximum size of an HTTP request's head, in bytes.
-const MAX_HEAD: usize = 16 * 1024;
+/// A selection on the page puts the names of up to 200 realservers into the URL.
+const MAX_HEAD: usize = 60 * 1024;
 /// The maximum number of HTTP responses that are rendered at the same time, each in its own thread.
 pub(super) const MAX_RENDERING: usize = 4;
 

@@ -3,17 +3,16 @@
 use super::RequestError;
 use crate::config::Config;
 use crate::realservers::names::is_named;
-use crate::realservers::overrides::selects;
+use crate::realservers::overrides;
 
-/// The service and the name with which [`selects`] finds exactly the realservers that `word` means. An unknown name is returned as it is.
+/// The service and the name with which [`overrides::selects`] finds exactly the realservers that `word` means. An unknown name is returned as it is.
 pub(super) fn stored_name(
     config: &Config,
     service: Option<String>,
     word: String,
 ) -> Result<(Option<String>, String), RequestError> {
     let selected = |wanted: Option<&str>, name: &str| -> Vec<_> {
-        let members =
-            config.realservers().filter(|(service, realserver)| selects(wanted, name, service, realserver));
+        let members = overrides::selected(config, wanted, name);
         members.map(|(service, realserver)| (service.name.as_str(), realserver.name.as_str())).collect()
     };
     if !selected(service.as_deref(), &word).is_empty() {

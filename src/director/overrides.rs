@@ -18,7 +18,7 @@ use crate::config::{Config, VirtualService};
 use crate::realservers::ServiceState;
 use crate::realservers::minimum::Minimum;
 use crate::realservers::overrides::bindings::Change;
-use crate::realservers::overrides::{Action, Override, Overrides, any_affects};
+use crate::realservers::overrides::{Action, Override, Overrides, selected};
 use crate::reconcile::Reconciler;
 use crate::status::findings::Code;
 use crate::support::events::{Cause, Kind, MAX_EVENTS};
@@ -128,7 +128,13 @@ impl Director {
             let object = entry.target();
             let what = format!("{effect}; {scope}");
             lines.push(format!("{object}: {what}"));
-            self.events.record_command(object, &what, token.as_deref());
+            if lines.len() <= MAX_EVENTS {
+                self.events.record_command(object, &what, token.as_deref());
+            }
+        }
+        if new.len() > MAX_EVENTS {
+            let what = format!("got the same command; {scope}");
+            self.events.record_command(Object::More(new.len() - MAX_EVENTS), &what, token.as_deref());
         }
         let message = lines.join("\n");
         self.update_overrides(true);
@@ -161,6 +167,7 @@ impl Director {
         if new.iter().all(|entry| matches!(entry.action, Action::Enable | Action::Weight(1..))) {
             return Vec::new();
         }
+        let new: Overrides = new.iter().cloned().collect();
         let health = self.realservers.health();
         let warning = |service: &VirtualService| {
             let mut members = health.decisions().get(&service.name)?.members.values();
@@ -178,7 +185,7 @@ impl Director {
             ))
         };
 
-        self.config.services.iter().filter(|service| any_affects(new, service)).filter_map(warning).collect()
+        self.config.services.iter().filter(|service| new.affects(service)).filter_map(warning).collect()
     }
 
     /// Records an event for each override that a new configuration has carried over or ended. The status shows those that have ended.
@@ -250,10 +257,8 @@ fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &[Override]) {
 
 fn set_for_each_service(config: &Config, local: &mut Overrides, new: &Override) {
     let mut targets = BTreeSet::new();
-    for (service, realserver) in config.realservers() {
-        if new.applies_to(service, realserver) {
-            targets.insert((service.name.to_string(), realserver.name.to_string()));
-        }
+    for (service, realserver) in selected(config, new.service.as_deref(), &new.realserver) {
+        targets.insert((service.name.to_string(), realserver.name.to_string()));
     }
     // An earlier override can name a realserver that DNS omits at the moment.
     for earlier in local.iter().filter(|earlier| earlier.realserver == new.realserver) {

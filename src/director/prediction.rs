@@ -9,7 +9,7 @@ use super::overrides::shared_overrides;
 use super::{Director, MoveTarget, OverrideCommand, Prediction, RequestError};
 use crate::config::VirtualService;
 use crate::realservers::capacity::Capacity;
-use crate::realservers::overrides::{Override, any_affects, any_applies};
+use crate::realservers::overrides::Overrides;
 
 /// A command that has a dry run.
 #[derive(Clone, Debug)]
@@ -41,42 +41,47 @@ impl Director {
 
     fn predict_override(&self, commands: Vec<OverrideCommand>) -> Result<Prediction, RequestError> {
         let batch = self.check_batch(commands)?;
-        let new = batch.new.as_slice();
+        let new: Overrides = batch.new.iter().cloned().collect();
         let state = self.reconciler.state();
         let shared = shared_overrides(self.cluster.as_ref());
         if let Some(minimum) = &batch.minimum {
             minimum.check(&shared)?;
         }
 
-        let effects = zip(new, &batch.effects).map(|(entry, effect)| format!("{}: {effect}", entry.target()));
+        let effects =
+            zip(&batch.new, &batch.effects).map(|(entry, effect)| format!("{}: {effect}", entry.target()));
         let mut prediction = Prediction { effects: effects.collect(), ..Prediction::default() };
         if !batch.is_local()
             && let Some(member) = &self.cluster
-            && let Some(obstacle) = member.sharing_obstacle(state.cluster_format_level)
         {
-            if let Some(refusal) = obstacle.refusal(batch.minimum.is_some()) {
-                return Err(refusal);
+            if let Some(obstacle) = member.sharing_obstacle(state.cluster_format_level) {
+                if let Some(refusal) = obstacle.refusal(batch.minimum.is_some()) {
+                    return Err(refusal);
+                }
+                prediction.warnings.push(format!("the command would apply {obstacle}"));
+            } else if !member.overrides.has_room_for(&batch.new, &self.config) {
+                return Err(RequestError::TooManyOverrides);
             }
-            prediction.warnings.push(format!("the command would apply {obstacle}"));
         }
 
         let mut overrides = state.overrides.with(&shared, Timestamp::now());
-        for entry in new {
+        for entry in &batch.new {
             overrides.set(entry.clone());
         }
-        let affected_services = self.config.services.iter().filter(|service| any_affects(new, service));
+        let affected_services = self.config.services.iter().filter(|service| new.affects(service));
         let health_before = self.realservers.health();
         let mut health_after = health_before.clone();
         health_after.update(Instant::now(), affected_services.clone(), &overrides);
 
         for service in affected_services {
             let lowest_capacity = |health| {
-                Capacity::of(service, new, health).min_by_key(|capacity| (capacity.working, capacity.serving))
+                Capacity::of(service, &new, health)
+                    .min_by_key(|capacity| (capacity.working, capacity.serving))
             };
             if let Some(before) = lowest_capacity(health_before)
                 && let Some(after) = lowest_capacity(&health_after)
             {
-                prediction.add_capacity_change(service, &name_within(service, new), &before, &after);
+                prediction.add_capacity_change(service, &name_within(service, &new), &before, &after);
             }
         }
         Ok(prediction)
@@ -84,12 +89,14 @@ impl Director {
 }
 
 /// How a sentence about a service refers to its realservers that get these overrides.
-fn name_within(service: &VirtualService, new: &[Override]) -> String {
-    if let [only] = new {
+fn name_within(service: &VirtualService, new: &Overrides) -> String {
+    if let Some(only) = new.iter().next()
+        && new.iter().nth(1).is_none()
+    {
         return only.realserver.clone();
     }
     let selected: Vec<_> =
-        service.realservers.iter().filter(|realserver| any_applies(new, service, realserver)).collect();
+        service.realservers.iter().filter(|realserver| new.applies_to(service, realserver)).collect();
     match selected[..] {
         [only] => only.name.to_string(),
         _ => format!("the {} selected ones", selected.len()),

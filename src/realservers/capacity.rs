@@ -4,7 +4,7 @@ use healthcheck::{Health, Reason, Status, TableEntry};
 use ipvs::ServiceId;
 
 use super::health::{HealthTracker, Key};
-use super::overrides::{Override, any_applies};
+use super::overrides::Overrides;
 use crate::config::VirtualService;
 
 /// The realservers of a service that get new connections.
@@ -26,17 +26,17 @@ impl Capacity {
     /// Returns the capacity at each port and address family to which `new` applies.
     pub(crate) fn of(
         service: &VirtualService,
-        new: &[Override],
+        new: &Overrides,
         health: &HealthTracker,
     ) -> impl Iterator<Item = Self> {
         let is_affected = |id: &&ServiceId| {
-            service.realservers_of(**id).any(|realserver| any_applies(new, service, realserver))
+            service.realservers_of(**id).any(|realserver| new.applies_to(service, realserver))
         };
         service.ids.iter().filter(is_affected).map(|id| Self::at(*id, service, new, health))
     }
 
     /// The capacity of one IPVS service of `service`.
-    fn at(id: ServiceId, service: &VirtualService, new: &[Override], health: &HealthTracker) -> Self {
+    fn at(id: ServiceId, service: &VirtualService, new: &Overrides, health: &HealthTracker) -> Self {
         let mut capacity = Self::default();
         for realserver in service.realservers_of(id) {
             let member = health.realserver(&service.name, &realserver.name);
@@ -55,7 +55,7 @@ impl Capacity {
                 capacity.working += 1;
             }
             capacity.total_weight += u64::from(weight);
-            if any_applies(new, service, realserver) {
+            if new.applies_to(service, realserver) {
                 capacity.target_weight += u64::from(weight);
                 capacity.is_in_slow_start |= member.is_some_and(|member| member.reason == Reason::SlowStart);
             } else {

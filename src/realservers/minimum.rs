@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::capacity::Capacity;
 use super::health::HealthTracker;
-use super::overrides::{Override, Overrides, any_affects};
+use super::overrides::{Override, Overrides};
 use crate::config::text::operand;
 use crate::config::{Config, Name, VirtualService};
 
@@ -25,7 +25,7 @@ pub struct TooFew {
 /// The condition of one command. It owns its data, so that it can be tested again with each version of the cluster's document.
 pub struct Minimum {
     count: usize,
-    new: Vec<Override>,
+    new: Overrides,
     /// The services that the command affects.
     services: Vec<VirtualService>,
     health: HealthTracker,
@@ -42,9 +42,10 @@ impl Minimum {
         health: &HealthTracker,
         local: Overrides,
     ) -> Self {
+        let new: Overrides = new.iter().cloned().collect();
         let services: Vec<_> =
-            config.services.iter().filter(|service| any_affects(new, service)).cloned().collect();
-        Self { count, new: new.to_vec(), health: health.restricted_to(&services), services, local }
+            config.services.iter().filter(|service| new.affects(service)).cloned().collect();
+        Self { count, new, health: health.restricted_to(&services), services, local }
     }
 
     /// Tests the condition with these overrides of the cluster.
@@ -52,7 +53,7 @@ impl Minimum {
         let mut overrides = self.local.with(shared, Timestamp::now());
         // The command follows all overrides that the cluster has stored meanwhile.
         let at = Some(overrides.next_time(Timestamp::now()));
-        for new in &self.new {
+        for new in self.new.iter() {
             overrides.set(Override { at, ..new.clone() });
         }
         let mut health = self.health.clone();

@@ -93,16 +93,19 @@ pub fn selects(
     }
 }
 
-/// Whether one of `overrides` applies to a realserver.
-#[must_use]
-pub fn any_applies(overrides: &[Override], service: &VirtualService, realserver: &Realserver) -> bool {
-    overrides.iter().any(|command| command.applies_to(service, realserver))
-}
-
-/// Whether one of `overrides` applies to any realserver of a service.
-#[must_use]
-pub fn any_affects(overrides: &[Override], service: &VirtualService) -> bool {
-    service.realservers.iter().any(|realserver| any_applies(overrides, service, realserver))
+/// The realservers that [`selects`] accepts. Only the named service is searched.
+pub fn selected<'a>(
+    config: &'a Config,
+    service_name: Option<&str>,
+    name: &str,
+) -> impl Iterator<Item = (&'a VirtualService, &'a Realserver)> {
+    let services = config
+        .services
+        .iter()
+        .filter(move |service| service_name.is_none_or(|wanted| wanted == service.name.as_str()));
+    let members =
+        services.flat_map(|service| service.realservers.iter().map(move |realserver| (service, realserver)));
+    members.filter(move |(service, realserver)| selects(service_name, name, service, realserver))
 }
 
 impl Override {
@@ -243,6 +246,18 @@ impl Overrides {
             }
         }
         in_force
+    }
+
+    /// Whether any of these overrides applies to a realserver.
+    #[must_use]
+    pub fn applies_to(&self, service: &VirtualService, realserver: &Realserver) -> bool {
+        !self.history(service, realserver).is_empty()
+    }
+
+    /// Whether any of these overrides applies to a realserver of a service.
+    #[must_use]
+    pub fn affects(&self, service: &VirtualService) -> bool {
+        service.realservers.iter().any(|realserver| self.applies_to(service, realserver))
     }
 
     /// The overrides that call their realserver by this name or address.

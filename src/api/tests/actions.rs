@@ -449,3 +449,22 @@ async fn parameters_in_the_body_are_refused_and_other_bodies_are_harmless() {
     }
     assert_eq!(server.recorded(Kind::OperatorCommand).len(), 5);
 }
+
+#[tokio::test]
+async fn a_selection_of_long_names_returns_unchanged_after_its_ticket_has_expired() {
+    let server = Server::start(false, true).await;
+    let names: Vec<_> = (0..200).map(|number| format!("name=http/{number:0>200}")).collect();
+    let fields = format!("action=weight&weight=7&for=2h&{}", names.join("&"));
+    assert_eq!(send(server.request("get", &format!("{SELECTION}?{fields}"), "nobody")).await.0, 200);
+
+    let (_, prediction) = server.submit(SELECTION, &fields, "operator").await;
+    let hidden = regex::Regex::new(r#"type="hidden" name="(\w+)" value="([^"]*)""#).unwrap();
+    let carried: Vec<_> =
+        hidden.captures_iter(&prediction).map(|it| format!("{}={}", &it[1], &it[2])).collect();
+    let expired = carried.join("&").replace("ticket=", "ticket=x");
+    let (_, form) = server.submit(SELECTION, &expired, "nobody").await;
+    assert_eq!(form.matches("\" checked>").count(), 200);
+    for part in ["\"weight\" required checked", "value=\"7\"", "value=\"2h\""] {
+        assert!(form.contains(part), "{part}");
+    }
+}

@@ -169,6 +169,22 @@ impl Default for SharedOverrides {
     }
 }
 
+impl SharedOverrides {
+    /// The overrides that can make room for new ones.
+    fn dispensable(&self, config: &Config) -> BTreeSet<Override> {
+        let needed = self.committed.needed(config);
+        self.committed
+            .iter()
+            .filter(|entry| entry.action == Action::Enable && !needed.contains(entry))
+            .cloned()
+            .collect()
+    }
+
+    pub(in crate::director) fn has_room_for(&self, new: &[Override], config: &Config) -> bool {
+        extended(&self.committed, new, &self.dispensable(config)).is_some()
+    }
+}
+
 impl ClusterMember {
     /// Reads the committed CIB. Returns whether its realserver overrides have changed.
     pub(in crate::director) fn read_overrides(&mut self) -> bool {
@@ -206,13 +222,7 @@ impl ClusterMember {
 
     /// Stores a realserver override in the CIB, in the background. [`next_event`](super::next_event) returns the result.
     pub(in crate::director) fn share(&mut self, accepted: Accepted, config: &Config) {
-        let committed = &self.overrides.committed;
-        let needed = committed.needed(config);
-        let dispensable = committed
-            .iter()
-            .filter(|entry| entry.action == Action::Enable && !needed.contains(entry))
-            .cloned()
-            .collect();
+        let dispensable = self.overrides.dispensable(config);
 
         let mut proposer = self.handle.proposer();
         let mut report = self.handle.report.clone();
@@ -329,30 +339,19 @@ async fn store(
     minimum: Option<&Minimum>,
     dispensable: &BTreeSet<Override>,
 ) -> Result<Version, Unshared> {
-    let only_enables = new.iter().all(|entry| entry.action == Action::Enable);
-    let limit = if only_enables { document::MAX_BYTES } else { document::MAX_BYTES - RESERVE };
     // An edit has no return value, and runs again after a conflict. Its last run leaves its refusal here.
     let refusal = Mutex::new(None);
     let add = |overrides: &mut Overrides| {
-        let mut changed = overrides.clone();
-        for entry in new {
-            changed.set(Override { at: entry.at.map(|at| overrides.next_time(at)), ..entry.clone() });
-        }
-        if document::size(&changed) > limit {
-            changed.retain(|entry| !dispensable.contains(entry));
-        }
         let obstacle = if let Some(minimum) = minimum
             && let Err(too_few) = minimum.check(overrides)
         {
             Some(Unshared::TooFew(too_few))
-        } else if document::size(&changed) > limit {
-            Some(Unshared::Full)
-        } else {
-            None
-        };
-        if obstacle.is_none() {
+        } else if let Some(changed) = extended(overrides, new, dispensable) {
             *overrides = changed;
-        }
+            None
+        } else {
+            Some(Unshared::Full)
+        };
         *lock(&refusal) = obstacle;
     };
 
@@ -361,6 +360,20 @@ async fn store(
         Some(obstacle) => Err(obstacle),
         None => Ok(version),
     }
+}
+
+/// The overrides with the `new` ones, or `None` if the CIB has no room for them.
+fn extended(overrides: &Overrides, new: &[Override], dispensable: &BTreeSet<Override>) -> Option<Overrides> {
+    let only_enables = new.iter().all(|entry| entry.action == Action::Enable);
+    let limit = if only_enables { document::MAX_BYTES } else { document::MAX_BYTES - RESERVE };
+    let mut changed = overrides.clone();
+    for entry in new {
+        changed.set(Override { at: entry.at.map(|at| overrides.next_time(at)), ..entry.clone() });
+    }
+    if document::size(&changed) > limit {
+        changed.retain(|entry| !dispensable.contains(entry));
+    }
+    (document::size(&changed) <= limit).then_some(changed)
 }
 
 fn edit(cib: &mut Cib, change: impl FnOnce(&mut Overrides)) {

@@ -14,7 +14,7 @@ use crate::director::names::stored_name;
 use crate::director::{OverrideCommand, RequestError};
 use crate::kernel::{ServiceLoad, expires_quiescent_templates};
 use crate::realservers::health::has_udp;
-use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
+use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings, selected};
 use crate::realservers::persistence::Persistence;
 use crate::reconcile::Reconciler;
 use crate::status::wording::override_effect;
@@ -60,10 +60,7 @@ impl Realservers {
             is_local,
             former_names: Vec::new(),
         };
-        let members: Vec<_> = config
-            .realservers()
-            .filter(|(service, realserver)| new.applies_to(service, realserver))
-            .collect();
+        let members: Vec<_> = selected(config, new.service.as_deref(), &new.realserver).collect();
         if members.is_empty() && !ends_override {
             return Err(RequestError::unknown_realserver(config, new.service.as_deref(), new.realserver));
         }

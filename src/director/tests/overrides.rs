@@ -259,3 +259,16 @@ async fn several_realservers_are_predicted_and_drained_together_or_not_at_all() 
     assert_eq!(message.lines().count(), 3, "{message}");
     assert_eq!(warnings.len(), 1, "{warnings:?}");
 }
+
+#[tokio::test]
+async fn a_large_batch_does_not_flood_the_events() {
+    let machine = Machine::new();
+    let numbers: Vec<u8> = (1..=30).collect();
+    let mut director = machine.start(&[(1, &numbers)]).await.unwrap();
+    let commands = numbers.iter().map(|number| drain(Some("s1"), &format!("10.0.0.{number}"))).collect();
+    director.set_override(commands, Some("alice".into()), oneshot::channel().0);
+    let mut events = director.events.since(0);
+    events.retain(|event| event.what.ends_with("; by token alice"));
+    assert_eq!(events.len(), 21);
+    assert_eq!(events[20].object.to_string(), "10 more");
+}

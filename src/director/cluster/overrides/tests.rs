@@ -38,6 +38,8 @@ async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
     let before = document::read(proposer.committed().cib());
     assert!(matches!(store(&mut proposer, &too_many, None, &[].into()).await, Err(Unshared::Full)));
     assert_eq!(document::read(proposer.committed().cib()), before, "no part of a batch is stored");
+    let shared = SharedOverrides { committed: before, ..SharedOverrides::default() };
+    assert!(!shared.has_room_for(&too_many, &Config::default()), "the prediction agrees");
 
     let mut number = 1000;
     while store(&mut proposer, &[command(number, Action::Drain)], None, &[].into()).await.is_ok() {
