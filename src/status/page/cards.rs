@@ -46,11 +46,9 @@ impl<'a> Cards<'a> {
         if !self.cx.has_actions || cause.severity != Level::Note {
             return None;
         }
-        let services = &self.cx.status.services;
-        let (service_name, name) = cause.subject.as_ref()?.name.split_once('/')?;
-        let service = services.iter().find(|service| service.name == service_name)?;
-        let state = service.realservers.iter().find(|realserver| realserver.name == name)?.state;
-        let mut all = services.iter().flat_map(|service| &service.realservers);
+        let (_, first) = self.cx.realserver(&cause.subject.as_ref()?.name)?;
+        let state = first.state;
+        let mut all = self.cx.status.services.iter().flat_map(|service| &service.realservers);
         all.any(|realserver| realserver.state == state && realserver.is_taken_out())
             .then_some(state.into_str())
     }

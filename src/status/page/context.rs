@@ -8,7 +8,7 @@ use crate::status::config_history::PublicVersion;
 use crate::status::delivery::Deliveries;
 use crate::status::history::{History, Range, Window};
 use crate::status::wording::{Level, names};
-use crate::status::{Service, Status, Vip};
+use crate::status::{Realserver, Service, Status, Vip};
 use crate::support::events::Event;
 use crate::support::format::short_age;
 
@@ -43,6 +43,13 @@ impl<'a> Context<'a> {
 
     pub(super) fn window(&self, range: Range) -> Window<'a> {
         self.history.window(range, self.now).fitted()
+    }
+
+    /// Finds a realserver by `SERVICE/NAME`.
+    pub(super) fn realserver(&self, name: &str) -> Option<(&'a Service, &'a Realserver)> {
+        let (service_name, name) = name.split_once('/')?;
+        let service = self.status.services.iter().find(|service| service.name == service_name)?;
+        Some((service, service.realservers.iter().find(|realserver| realserver.name == name)?))
     }
 
     pub(super) fn directors(&self) -> impl Iterator<Item = &'a Node> {

@@ -7,7 +7,7 @@ use super::cards::Cards;
 use super::context::Context;
 use super::limits::{long, short};
 use super::plot::{Chart, Part};
-use super::rows::Table;
+use super::rows::{self, Table};
 use crate::status::Service;
 use crate::status::charts::{BYTES_IN, BYTES_OUT, CHECKS, CONNECTIONS, NEW, OPEN};
 use crate::status::explain::{Explanation, Subject, SubjectKind};
@@ -34,7 +34,15 @@ pub(super) struct ObjectPage<'a> {
 
 impl<'a> ObjectPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, subject: &'a Subject, range: Range) -> Self {
-        let explanation = cx.status.explain(subject, cx.now);
+        let mut explanation = cx.status.explain(subject, cx.now);
+        if let Some(explanation) = &mut explanation
+            && let Some((service, realserver)) = cx.realserver(&subject.name)
+        {
+            if !cx.lacks_counters(service) {
+                explanation.facts.push(("conn/s", rows::rate(realserver)));
+            }
+            explanation.facts.push(("downtime", rows::downtime(realserver)));
+        }
         let service = explanation.as_ref().and_then(|explanation| explanation.service);
         let concerns = cx.status.concerns(subject);
         Self {

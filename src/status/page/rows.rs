@@ -166,7 +166,7 @@ impl<'a> Table<'a> {
 }
 
 /// The new connections per second at all directors.
-fn rate(realserver: &Realserver) -> String {
+pub(super) fn rate(realserver: &Realserver) -> String {
     let Some(rate) = realserver.figures.rate_everywhere else { return DASH.to_owned() };
     estimate(rate.into(), || realserver.effective_weight > 0 && connections(realserver) > 0.0)
 }
@@ -177,7 +177,11 @@ fn total_here(realserver: &Realserver) -> String {
     if realserver.in_kernel { amount(realserver.connections_total as f64) } else { DASH.to_owned() }
 }
 
-fn downtime(realserver: &Realserver) -> String {
+fn action(realserver: &Realserver) -> &'static str {
+    if realserver.is_taken_out() { "Enable" } else { "Drain" }
+}
+
+pub(super) fn downtime(realserver: &Realserver) -> String {
     realserver.figures.downtime_seconds.map_or_else(|| DASH.to_owned(), span)
 }
 

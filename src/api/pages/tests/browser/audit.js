@@ -30,7 +30,8 @@ function layoutFaults() {
     if (getComputedStyle(head).position === "absolute") add("figures without visible headings", head);
   }
   for (const row of document.querySelectorAll(".realservers tr")) {
-    if (row.getBoundingClientRect().height > 38) add("more than one line", row);
+    const hasReasonBelow = innerWidth < 600 && !row.querySelector(".good");
+    if (!hasReasonBelow && row.getBoundingClientRect().height > 38) add("more than one line", row);
   }
   for (const figure of document.querySelectorAll("figure")) {
     const { right } = figure.getBoundingClientRect();
