@@ -83,7 +83,7 @@ groups:
           summary: "No other director could take over the VIP {{ $labels.vip }}."
           runbook: /usr/share/doc/lvsd/docs/runbooks/vip-nowhere.md
 
-      # An hour leaves time for maintenance. A dead node is reported earlier, by LvsdNodeDead.
+      # A reminder of unfinished maintenance. LvsdNodeDead and LvsdNoStandby fire earlier, but not for a stopped witness.
       - alert: LvsdRedundancyLost
         expr: max by (job) (lvsd_cluster_redundancy_lost) == 1
         for: 1h

@@ -116,6 +116,9 @@ pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyho
         NodeCommand::Standby(NodeName { node }) => NodeQuery { node, standby: true, dry_run: false },
         NodeCommand::Online(NodeName { node }) => NodeQuery { node, standby: false, dry_run: false },
     };
+    if query.standby {
+        announce(socket, "/v1/node", &query)?;
+    }
     post_move(socket, format, "/v1/node", &query)
 }
 
@@ -123,12 +126,18 @@ pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow:
     match command {
         VipCommand::List => list::vips(socket, format),
         VipCommand::Move { vip, node } => {
-            post_move(socket, format, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false })
+            let query = MoveQuery { vip, node, dry_run: false };
+            announce(socket, "/v1/vip/move", &query)?;
+            post_move(socket, format, "/v1/vip/move", &query)
         }
         VipCommand::Cleanup { vip, node } => {
             post(socket, format, "/v1/vip/cleanup", &CleanupQuery { vip, node })
         }
-        VipCommand::Release { vip } => post(socket, format, "/v1/vip/release", &VipQuery { vip }),
+        VipCommand::Release { vip } => {
+            let query = VipQuery { vip };
+            announce(socket, "/v1/vip/release", &query)?;
+            post(socket, format, "/v1/vip/release", &query)
+        }
         VipCommand::Unmanage { vip } => post(socket, format, "/v1/vip/unmanage", &VipQuery { vip }),
         VipCommand::Manage { vip, force } => {
             post(socket, format, "/v1/vip/manage", &ManageQuery { vip, force })
@@ -147,16 +156,22 @@ pub(super) fn log_level(socket: &Path, level: Option<String>, format: Format) ->
     }
 }
 
+fn announce(socket: &Path, path: &str, query: &impl Serialize) -> anyhow::Result<()> {
+    converse(socket, async |daemon| {
+        danger::announce(daemon, path, query).await;
+        Ok(())
+    })
+}
+
 /// Sends a command to the daemon, and prints the result.
 fn post(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
     let reply = converse(socket, async |daemon| daemon.post(path, query, Vec::new()).await)?;
     print_as(format, &reply)
 }
 
-/// Like [`post`], for a command that can wait for the next owner of a VIP. A terminal shows its risks and its progress.
+/// Like [`post`], for a command that can wait for the next owner of a VIP. A terminal shows the progress.
 fn post_move(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
     let reply: Reply = converse(socket, async |daemon| {
-        danger::announce(daemon, path, query).await;
         tokio::select! {
             reply = daemon.post::<Reply>(path, query, Vec::new()) => reply,
             never = show_progress(daemon), if io::stderr().is_terminal() => match never {},

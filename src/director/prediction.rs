@@ -126,8 +126,8 @@ impl Prediction {
         if after.working == 0 {
             self.warnings.push(format!("service {name} would have no working realserver"));
         }
-        if after.serving > after.working {
-            let held = after.serving - after.working;
+        let held = after.serving - after.working;
+        if held > before.serving - before.working {
             self.warnings.push(format!(
                 "service {name}: {held} of its realservers would serve despite failing checks"
             ));

@@ -38,6 +38,9 @@ pub struct Cluster {
     pub missing_voters: Vec<String>,
     /// Voters that are heard, including this node if it votes.
     pub votes: usize,
+    /// The voters among `votes` that abstain, because they lack their stored state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abstaining: Vec<String>,
     /// The size of a majority.
     pub votes_needed: usize,
     /// The cluster document that this node uses.
@@ -64,6 +67,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The votes that count towards a majority.
+    #[must_use]
+    pub fn usable_votes(&self) -> usize {
+        self.votes.saturating_sub(self.abstaining.len())
+    }
+
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name == name)

@@ -56,7 +56,7 @@ impl<'a> LostRedundancy<'a> {
         self.absent.iter().copied().find(|node| !node.is_lost() && !node.retiring)
     }
 
-    /// Names the absent nodes, and what follows from their absence.
+    /// Names the absent nodes, and the risk. A VIP can also lack a successor for further reasons.
     pub(crate) fn describe(&self) -> String {
         let nodes = |test: fn(&Node) -> bool| -> Vec<&str> {
             self.absent.iter().filter(|node| test(node)).map(|node| node.name.as_str()).collect()
@@ -74,7 +74,7 @@ impl<'a> LostRedundancy<'a> {
         if !self.without_spare_director.is_empty() {
             effects.push(format!("no other director can take over {}", names(&self.without_spare_director)));
         }
-        format!("{}, so {}", joined(causes, " and ").unwrap_or_default(), effects.join(", and "))
+        format!("{}; {}", joined(causes, " and ").unwrap_or_default(), effects.join(", and "))
     }
 
     /// The note of `lvsd doctor`.
@@ -94,10 +94,12 @@ pub(super) fn return_command(node: &Node) -> String {
     format!("ssh {name} systemctl start {unit}")
 }
 
-/// Whether absent voters have left the cluster with a bare majority, or with less.
+/// Whether absent or abstaining voters have left the cluster with a bare majority, or with less.
 pub(super) fn needs_every_vote(cluster: &Cluster) -> bool {
-    let lacks_voter = !cluster.missing_voters.is_empty() || cluster.nodes.iter().any(is_absent_voter);
-    lacks_voter && cluster.votes <= cluster.votes_needed
+    let lacks_voter = !cluster.missing_voters.is_empty()
+        || !cluster.abstaining.is_empty()
+        || cluster.nodes.iter().any(is_absent_voter);
+    lacks_voter && cluster.usable_votes() <= cluster.votes_needed
 }
 
 /// Whether a node is heard, and not in standby.

@@ -203,6 +203,7 @@ pub(crate) fn cluster() -> Cluster {
         voters: None,
         missing_voters: Vec::new(),
         votes: 2,
+        abstaining: Vec::new(),
         votes_needed: 2,
         nodes: vec![
             node("litsha21", "director", NodeState::Online, Some(0.0), &[]),

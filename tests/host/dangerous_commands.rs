@@ -90,6 +90,7 @@ fn ctrl_c_after_the_warning_changes_nothing() {
     for (arguments, warning) in [
         ("node standby", "an outage"),
         ("vip move web", "an outage"),
+        ("vip release web", "an outage"),
         ("realserver drain web1", "an outage"),
         ("realserver disable web1", "an outage"),
         ("realserver weight web1 0", "an outage"),
@@ -126,6 +127,7 @@ fn scripts_and_harmless_commands_do_not_pause() {
         "node standby alone",
         "node standby </dev/null",
         "node standby 2>&1 | cat",
+        "node online",
         "realserver enable web1",
         "release </dev/null",
     ] {

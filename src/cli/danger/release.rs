@@ -76,8 +76,16 @@ fn has_successor(cluster: &Cluster, vip: &Vip, owner: &str) -> bool {
     can_move && cluster.directors().any(|node| node.name != owner && !vip.obstacles.contains_key(&node.name))
 }
 
+/// Whether the other nodes would lose their quorum without this one.
 fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
-    cluster.votes == cluster.votes_needed && cluster.node(name).is_some_and(|node| node.voter)
+    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
+    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
+    if cluster.nodes.len() == 1 || breaks_tie || cluster.policy == "ignore" {
+        return false;
+    }
+    let is_voter = cluster.node(name).is_some_and(|node| node.voter);
+    let abstains = cluster.abstaining.iter().any(|node| node == name);
+    is_voter && !abstains && cluster.usable_votes() == cluster.votes_needed
 }
 
 /// Whether a service has clients that no VIP takes to another director.
@@ -115,6 +123,23 @@ mod tests {
         let idle = |status: &mut Status| status.vips.iter_mut().for_each(|vip| vip.mine = false);
         assert_eq!(effects(&Healthy.with(idle)), [""; 0]);
         assert_eq!(effects(&DirectorDead.with(idle))[1..], [MAJORITY]);
+    }
+
+    #[test]
+    fn the_majority_follows_abstentions_and_the_tie_break() {
+        let loses_majority = |change: fn(&mut Cluster)| {
+            let mut status = Healthy.status();
+            change(status.cluster.as_mut().unwrap());
+            effects(&status)[1] == MAJORITY
+        };
+        assert!(loses_majority(|cluster| cluster.abstaining.push("lb3".into())));
+        assert!(!loses_majority(|cluster| cluster.abstaining.push("lb2".into())));
+        assert!(!loses_majority(|cluster| {
+            cluster.nodes.truncate(2);
+            cluster.voters = Some(2);
+            cluster.votes = 2;
+            cluster.tie_break = Some("ping".into());
+        }));
     }
 
     #[test]

@@ -63,6 +63,7 @@ impl ClusterSnapshot<'_> {
         }
 
         let rejected = self.report.rejections.iter();
+        let abstaining = view.nodes.iter().filter(|node| node.state.is_heard() && view.abstains(node));
         Cluster {
             quorate: view.quorate,
             since: self.history.since(Subject::Quorum),
@@ -74,6 +75,7 @@ impl ClusterSnapshot<'_> {
             voters: (cluster.has_ids || voters.is_some()).then_some(view.voters),
             missing_voters,
             votes: nodes.iter().filter(|node| node.voter && node.state.is_heard()).count(),
+            abstaining: abstaining.map(|node| node.name.clone()).collect(),
             votes_needed: view.needed,
             cib: Cib { committed: true, ..cib(view.document.id(), view.document.digest()) },
             nodes,

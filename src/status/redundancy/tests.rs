@@ -22,15 +22,15 @@ fn the_note_names_cause_effect_and_remedy() {
     let note = |status| LostRedundancy::of(&status).unwrap().note().unwrap();
     assert_eq!(
         note(status("witness", Online, Left)),
-        "redundancy_lost: lb3 was stopped, so the cluster cannot lose another voter; run `ssh lb3 systemctl start lvsd-witness`"
+        "redundancy_lost: lb3 was stopped; the cluster cannot lose another voter; run `ssh lb3 systemctl start lvsd-witness`"
     );
     assert_eq!(
         note(status("witness", Standby, Online)),
-        "redundancy_lost: lb1 is in standby, so no other director can take over internal; run `lvsd node online lb1`"
+        "redundancy_lost: lb1 is in standby; no other director can take over internal; run `lvsd node online lb1`"
     );
     assert_eq!(
         note(status("director", Dead, Standby)),
-        "redundancy_lost: lb3 is in standby and lb1 is not heard, so the cluster cannot lose another voter, and no other \
+        "redundancy_lost: lb3 is in standby and lb1 is not heard; the cluster cannot lose another voter, and no other \
          director can take over internal; run `lvsd node online lb3`"
     );
 }
@@ -69,4 +69,11 @@ fn a_routed_vip_needs_two_advertisers_and_no_votes() {
     assert!(LostRedundancy::of(&status).unwrap().affects("anycast"));
     status.routed_vips[0].directors[1].advertised = Some(true);
     assert!(LostRedundancy::of(&status).is_none());
+}
+
+#[test]
+fn an_abstaining_voter_is_no_spare_vote() {
+    let mut status = status("witness", Online, Online);
+    status.cluster.as_mut().unwrap().abstaining.push("lb3".into());
+    assert!(LostRedundancy::of(&status).unwrap().affects("internal"));
 }
