@@ -234,11 +234,11 @@ pub struct Vip {
     pub previous_owner: Option<String>,
     /// Whether this director owns the VIP.
     pub mine: bool,
-    /// When `owner` or `mine` last changed, also by the loss or the return of the quorum.
+    /// When the VIP's owner last changed.
     pub since: Timestamp,
-    /// When the cluster last gave the VIP to another director or to none. Absent on a standalone director.
+    /// Like `since`, but also when this director regained its lease, or lost sight of the owner with the quorum. Absent without a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub placed_at: Option<Timestamp>,
+    pub changed_at: Option<Timestamp>,
     /// The reason for the VIP's placement.
     pub reason: String,
     /// The state of this director's lease on the VIP.
@@ -293,9 +293,9 @@ impl Vip {
         self.owner.is_some() && self.previous_owner.is_some() && self.owner != self.previous_owner
     }
 
-    /// When the VIP last moved. An earlier release reports that time as `since`.
-    pub(crate) fn moved_at(&self) -> Timestamp {
-        self.placed_at.unwrap_or(self.since)
+    /// Since when the VIP is here, on another director, or without a known owner.
+    pub(crate) fn last_change(&self) -> Timestamp {
+        self.changed_at.unwrap_or(self.since)
     }
 
     /// Whether no host answers the owner on the VIP's interface.
@@ -306,7 +306,7 @@ impl Vip {
 
     /// Whether the VIP was on a node when that node fell silent.
     fn was_lost_with(&self, node: &cluster::Node) -> bool {
-        node.is_lost() && self.previous_owner.as_ref() == Some(&node.name) && self.moved_at() >= node.since
+        node.is_lost() && self.previous_owner.as_ref() == Some(&node.name) && self.since >= node.since
     }
 
     fn failed_over_from(&self, node: &cluster::Node) -> bool {
@@ -633,6 +633,9 @@ pub struct Check {
     /// The timeout of the check, for the page.
     #[serde(skip)]
     pub timeout_seconds: Option<f64>,
+    /// Whether the realserver has sent anything, so that the director's network cannot explain a failure.
+    #[serde(skip)]
+    pub is_answer: bool,
 }
 
 impl Check {

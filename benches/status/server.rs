@@ -75,6 +75,7 @@ fn service(number: usize, snapshot: u64) -> Service {
             at: since,
             request: None,
             timeout_seconds: None,
+            is_answer: false,
         })),
     };
     Service {

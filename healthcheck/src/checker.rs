@@ -36,7 +36,7 @@ use self::cross_checks::{CrossChecks, Latest};
 use self::rechecks::{Purpose, Rechecks};
 use self::schedule::Schedule;
 use self::target_state::{Checks, ServicePort, TargetState};
-use crate::{AgentReport, Health, Monitor, Outcome, PathHealth, Streak};
+use crate::{AgentReport, Contact, Health, Monitor, Outcome, PathHealth, Streak};
 
 pub use self::rechecks::Recheck;
 
@@ -168,6 +168,8 @@ pub struct TargetHealth {
     pub last_check: Option<LastCheck>,
     /// The check result that shows whether the realserver is reachable through the VIP.
     pub path_check: Option<LastCheck>,
+    /// Whether the host answers any of the checks that decide its health.
+    pub contact: Contact,
 }
 
 /// Schedules checks and derives the health of targets from their results. `K` identifies a target.
@@ -570,6 +572,7 @@ impl<K: Ord + Clone> Checker<K> {
         let last_check = target.last_check(&self.checks);
         let path = path_health(target.checks(&self.checks), target.health, target.since);
         let path_check = path.and_then(|(_, check)| check.last_check());
-        TargetHealth { health: target.health, since: target.since, last_check, path_check }
+        let contact = target.deciding(&self.checks).map(CheckState::contact).max().unwrap_or_default();
+        TargetHealth { health: target.health, since: target.since, last_check, path_check, contact }
     }
 }

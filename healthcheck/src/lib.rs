@@ -60,7 +60,7 @@ pub use checker::{
 };
 pub use expiry::Expiry;
 pub use monitor::*;
-pub use outcome::{Code, Outcome};
+pub use outcome::{Code, Contact, Outcome};
 pub use overrides::Override;
 pub use path::{NAT_SOURCES, Path, PathHealth, ProbeMark, Via};
 pub use payload::Payload;

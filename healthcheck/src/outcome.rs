@@ -68,6 +68,18 @@ impl Code {
     }
 }
 
+/// What checks show about the network between this machine and a host. A later variant is stronger evidence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contact {
+    /// There is no result, or only the failure of a program.
+    #[default]
+    Unknown,
+    /// No packet has come back.
+    Silent,
+    /// The host answers, if only with a handshake or a refusal.
+    Answers,
+}
+
 /// The result of a single health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
@@ -120,6 +132,18 @@ impl Outcome {
         self.code.passed()
             || matches!(self.code, Code::L6Response | Code::L7Response | Code::L7Status)
             || self.error == Some(io::ErrorKind::ConnectionRefused)
+    }
+
+    /// Whether any packet of the host has arrived. Over TCP, the timeouts of higher layers follow a complete handshake.
+    #[must_use]
+    pub fn contact(&self, monitor: &Monitor) -> Contact {
+        match self.code {
+            code if code.passed() => Contact::Answers,
+            _ if self.is_inconclusive || matches!(monitor.check, Check::Exec(_)) => Contact::Unknown,
+            Code::L4Timeout | Code::L4Connection if self.may_be_packet_loss(monitor) => Contact::Silent,
+            Code::L7Timeout if monitor.check.uses_udp() => Contact::Silent,
+            _ => Contact::Answers,
+        }
     }
 
     /// Whether dropped packets can explain the result: it is a timeout or a local error, and neither a refusal nor a wrong answer.

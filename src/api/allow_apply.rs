@@ -94,7 +94,7 @@ async fn change_pins(
         } else if off {
             "without a cluster, `lvsd apply` is off only while the daemon has no write access to its file"
         } else {
-            "`lvsd apply` is allowed: without a cluster, the daemon only needs write access to its file"
+            "without a cluster, `lvsd apply` works whenever the daemon has write access to its file"
         };
         return Ok(Outcome { message: message.to_owned(), fingerprint: None });
     };

@@ -14,7 +14,7 @@ use crate::kernel::KernelState;
 /// The persistent clients that return to a realserver although its weight is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Persistence {
-    /// The number of persistence templates. Null if other directors forward the clients.
+    /// The number of persistence templates; a client can have several. Null if other directors forward the clients.
     pub clients: Option<u32>,
     /// How long a client is remembered. Each of its connections starts this time again.
     pub timeout_seconds: u32,
@@ -54,11 +54,18 @@ impl fmt::Display for Persistence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let timeout = Time(Duration::from_secs(self.timeout_seconds.into()));
         match self.clients {
-            Some(1) => write!(f, "1 persistent client still comes, until it stays away for {timeout}"),
-            Some(count) => {
-                write!(f, "{count} persistent clients still come, until they stay away for {timeout}")
+            Some(1) => {
+                write!(f, "1 persistent client still comes, until it stays away for at least {timeout}")
             }
-            None => write!(f, "any persistent clients still come, until they stay away for {timeout}"),
+            Some(count) => {
+                write!(
+                    f,
+                    "up to {count} persistent clients still come, until they stay away for at least {timeout}"
+                )
+            }
+            None => {
+                write!(f, "any persistent clients still come, until they stay away for at least {timeout}")
+            }
         }
     }
 }

@@ -56,12 +56,15 @@ pub(super) fn connections(realserver: &Realserver) -> f64 {
 }
 
 /// The established connections of a service at all directors. With UDP, these include the inactive ones: IPVS counts no flow as active.
+#[expect(clippy::cast_precision_loss, reason = "no table has 2^53 connections")]
 pub(super) fn open_connections(service: &Service) -> f64 {
-    let has_udp = service.protocol.contains("udp");
-    let open = |realserver: &Realserver| {
-        if has_udp { connections(realserver) } else { realserver.active_everywhere.into() }
-    };
-    service.realservers.iter().map(open).sum()
+    service.realservers.iter().map(|realserver| open_at(service, realserver)).sum::<u64>() as f64
+}
+
+/// The open connections of a realserver through all directors. The kernel counts UDP flows as inactive.
+pub(super) fn open_at(service: &Service, realserver: &Realserver) -> u64 {
+    let flows = if service.protocol.contains("udp") { realserver.inactive_everywhere } else { 0 };
+    u64::from(realserver.active_everywhere) + u64::from(flows)
 }
 
 /// Formats the new connections per second of some services.

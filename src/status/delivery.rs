@@ -18,7 +18,7 @@ pub enum Delivery {
     /// The service is not meant to get clients: lvsd only checks its realservers, or it was deleted from the file.
     NotOffered,
     Served,
-    /// All serving realservers fail their checks, no client completes its handshake, or only some VIPs of the service work.
+    /// All serving realservers fail their checks, no handshake completes, only some VIPs of the service work, or this director is cut off.
     Doubtful,
     Fallback,
     /// This director lacks the VIP, and cannot know whether another director has it.
@@ -136,7 +136,7 @@ impl<'a> Deliveries<'a> {
         Self {
             vips,
             nearest: nearest.unwrap_or(Location::Here),
-            unowned: unowned.map(|vip| (vip.name.as_str(), vip.since)).collect(),
+            unowned: unowned.map(|vip| (vip.name.as_str(), vip.last_change())).collect(),
             cluster: status.cluster.as_ref(),
         }
     }
@@ -148,8 +148,12 @@ impl<'a> Deliveries<'a> {
         if delivery.overrules(service) {
             shown.since = self.unowned_since(service);
         }
-        if delivery.is_outage() && self.cluster.is_some_and(|cluster| cluster.cut_off.is_some()) {
-            shown.reason = "this director is cut off from the network";
+        if delivery != Delivery::NotOffered && self.cluster.is_some_and(|cluster| cluster.cut_off.is_some()) {
+            shown.reason = if self.awaits_quorum(service) {
+                "this director is cut off, and has no quorum"
+            } else {
+                "this director is cut off"
+            };
         } else if delivery.overrules(service) && self.awaits_quorum(service) {
             shown.reason = "this director has no quorum, and so cannot own its vip";
         }
@@ -183,7 +187,8 @@ impl<'a> Deliveries<'a> {
             let only_some_work = overall.is_outage() != delivery.is_outage();
             overall = if only_some_work { Delivery::Doubtful } else { overall.max(delivery) };
         }
-        overall
+        let is_cut_off = self.cluster.is_some_and(|cluster| cluster.cut_off.is_some());
+        if is_cut_off { overall.max(Delivery::Doubtful) } else { overall }
     }
 
     /// What the clients of a service get at one of its VIPs.

@@ -319,7 +319,7 @@ impl Vip {
             };
             facts.push((node.name.as_str(), takeover));
         }
-        let explanation = Explanation::new(level, &state, self.since, &self.remark(), facts);
+        let explanation = Explanation::new(level, &state, self.last_change(), &self.remark(), facts);
         Explanation { since: self.state_since(), ..explanation }
     }
 }

@@ -57,7 +57,8 @@ impl Headline {
         if let Some(cluster) = &status.cluster
             && let Some(cut_off) = cut_off
         {
-            sentences.push(format!("This director is cut off: {}.", cut_off.reason()));
+            let state = if cluster.quorate { "is cut off" } else { "is cut off, and has no quorum" };
+            sentences.push(format!("This director {state}: {}.", cut_off.reason()));
             sentences.extend(quorum_effect(status, cluster, &deliveries));
         } else if let Some(cluster) = &status.cluster
             && !cluster.quorate
@@ -250,9 +251,9 @@ fn deaths(cluster: &Cluster, failed_over: &[&Vip], now: Timestamp) -> Option<Str
 
 /// Describes the latest move among these VIPs, if it is recent.
 fn latest_move(mut vips: Vec<&Vip>, now: Timestamp) -> Option<String> {
-    vips.retain(|vip| vip.has_moved() && now.duration_since(vip.moved_at()) < RECENT);
-    let latest = vips.iter().map(|vip| vip.moved_at()).max()?;
-    vips.retain(|vip| latest.duration_since(vip.moved_at()) < SAME_MOVE);
+    vips.retain(|vip| vip.has_moved() && now.duration_since(vip.since) < RECENT);
+    let latest = vips.iter().map(|vip| vip.since).max()?;
+    vips.retain(|vip| latest.duration_since(vip.since) < SAME_MOVE);
     Some(format!("{} {} ago", moves(&vips)?, short_age(now, latest)))
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         at: before(2),
         request: None,
         timeout_seconds: None,
+        is_answer: false,
     };
     Realserver {
         name: name.into(),
@@ -230,7 +231,7 @@ fn vips() -> Vec<Vip> {
         interface: "eth0".into(),
         owner: owner.map(Into::into),
         previous_owner: None,
-        placed_at: None,
+        changed_at: None,
         mine: owner == Some("litsha21"),
         since: before(9_000),
         reason: reason.into(),
@@ -494,6 +495,7 @@ pub(crate) fn many(realservers: usize, services: usize, state: RealserverState) 
                         at: now(),
                         request: None,
                         timeout_seconds: None,
+                        is_answer: false,
                     })),
                     ..realserver(&format!("realserver-{number}-{at}"), state, &long)
                 })

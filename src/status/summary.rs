@@ -161,7 +161,7 @@ impl Summary {
     fn counts(&self, vip: &Vip) -> bool {
         match &self.owned_vips {
             Some(owned) => owned.contains(&vip.name),
-            None => self.received_at >= Some(vip.moved_at()),
+            None => self.received_at >= Some(vip.since),
         }
     }
 

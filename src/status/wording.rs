@@ -314,7 +314,7 @@ impl Vip {
     #[must_use]
     pub fn state_since(&self) -> Option<Timestamp> {
         let is_recorded = !self.is_isolated() && !self.pending && self.lease != LeaseState::Releasing;
-        is_recorded.then_some(self.since)
+        is_recorded.then_some(self.last_change())
     }
 
     /// The reason for the VIP's placement, followed by remarks on moves, announcements, NAT rules and conflicts.

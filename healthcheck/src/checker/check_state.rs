@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::cross_checks::{Answer, Failures};
 use super::schedule::Slot;
 use super::{FailureKind, Findings, LastCheck, Target};
-use crate::{AgentReport, Check, Code, Health, Monitor, Outcome, PathHealth, RiseFall, Via};
+use crate::{AgentReport, Check, Code, Contact, Health, Monitor, Outcome, PathHealth, RiseFall, Via};
 
 #[derive(Debug)]
 pub(super) struct CheckState<K> {
@@ -114,6 +114,10 @@ impl<K> CheckState<K> {
     /// Whether the host has answered the latest probe in any way.
     pub(super) fn has_answer(&self) -> bool {
         self.latest.as_ref().is_some_and(|(_, outcome)| outcome.is_answer())
+    }
+
+    pub(super) fn contact(&self) -> Contact {
+        self.latest.as_ref().map_or(Contact::Unknown, |(_, outcome)| outcome.contact(&self.monitor))
     }
 
     /// Whether the latest probe was refused, or got no connection.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::{CheckId, Checker, DueCheck, Target};
-use crate::{Agent, AgentReport, Check, CheckTiming, Code, Health, Monitor, Origin, Outcome, Reply};
+use crate::{Agent, AgentReport, Check, CheckTiming, Code, Contact, Health, Monitor, Origin, Outcome, Reply};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
@@ -500,5 +500,27 @@ fn advice_from_before_a_restart_stays_only_with_its_agent() {
             );
         }
         assert_eq!(world.checker.poll_change().map(|change| change.findings.agent_report), expected);
+    }
+}
+
+#[test]
+fn a_host_is_silent_only_if_no_check_gets_a_packet() {
+    for (tcp, ping, expected) in [
+        (Code::L4Timeout, Code::L4Timeout, Contact::Silent),
+        (Code::L4Timeout, Code::L4Ok, Contact::Answers),
+        (Code::L6Timeout, Code::L4Timeout, Contact::Answers),
+        (Code::L7Timeout, Code::L4Timeout, Contact::Answers),
+    ] {
+        let mut world = World::new(7, &[("a", target(1, &[monitor(Check::Tcp), monitor(Check::Ping)]))]);
+        let first = world.now + 10 * SECOND;
+        for now in [first, first + 10 * SECOND] {
+            while let Some(check) = world.checker.poll(now) {
+                let code = if check.monitor.check == Check::Ping { ping } else { tcp };
+                world.checker.finish(now, check.id, Outcome::new(code, "", Duration::ZERO));
+            }
+        }
+        let health = world.checker.health_of(&world.checker.targets["a"]);
+        assert_eq!(health.contact, expected, "{tcp} {ping}");
+        assert_eq!(health.last_check.unwrap().failing_since, Some(first));
     }
 }

@@ -227,7 +227,7 @@ fn effect(before: Option<&MemberState>, after: Option<&MemberState>) -> &'static
         }
         Some(MemberState { status: Status::Held, .. }) => "kept, because too few others serve",
         Some(MemberState { entry: TableEntry::Absent, .. }) if serves(before) => "removed",
-        Some(MemberState { entry: TableEntry::Quiesced, .. }) if serves(before) => "gets no new connections",
+        Some(MemberState { entry: TableEntry::Quiesced, .. }) if serves(before) => "gets no new clients",
         Some(MemberState { entry: TableEntry::Serving { .. }, .. }) if !serves(before) => "gets connections",
         _ => "table unchanged",
     }

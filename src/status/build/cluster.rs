@@ -105,10 +105,13 @@ impl ClusterSnapshot<'_> {
         };
 
         let placed_at = self.history.since(Subject::Vip(id));
-        let mut since = placed_at.max(self.history.since(Subject::Lease(id)));
-        if !mine {
-            since = since.max(self.history.since(Subject::Quorum));
-        }
+        let changed_at = if mine {
+            placed_at.max(self.history.since(Subject::Lease(id)))
+        } else if view.quorate {
+            placed_at
+        } else {
+            placed_at.max(self.history.since(Subject::Quorum))
+        };
 
         let previous_owner = self.history.previous_owner(id).filter(|node| view.node(*node).is_some());
         let reserved_for = vip_view.and_then(|vip| vip.reserved_for).map(|node| self.names.node(node));
@@ -125,8 +128,8 @@ impl ClusterSnapshot<'_> {
             owner: owner.map(|owner| self.names.node(owner)),
             previous_owner: previous_owner.map(|node| self.names.node(node)),
             mine,
-            since,
-            placed_at: Some(placed_at),
+            since: placed_at,
+            changed_at: Some(changed_at),
             reason: self.reason(vip_view, mine),
             lease,
             lease_remaining_seconds: remaining.map(|left| left.as_secs_f64()),

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use healthcheck::TargetHealth;
+use healthcheck::{Contact, TargetHealth};
 use jiff::Timestamp;
 
 use super::snapshot::Snapshot;
@@ -33,7 +33,7 @@ impl Snapshot<'_> {
                 && !self.is_at_node(realserver.endpoint.address())
             {
                 since = since.max(self.silent_since(target)?);
-                realservers += 1;
+                realservers += usize::from(target.contact == Contact::Silent);
             }
         }
 
@@ -48,7 +48,7 @@ impl Snapshot<'_> {
     fn silent_since(&self, target: &TargetHealth) -> Option<Timestamp> {
         let check = target.last_check.as_ref()?;
         let since = self.timestamp(check.failing_since?);
-        check.outcome.may_be_packet_loss(&check.monitor).then_some(since)
+        (target.contact != Contact::Answers).then_some(since)
     }
 
     /// A server on this director answers without a network, and a server on another node dies with that node.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
 use healthcheck::{
-    AgentReport, Audience, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth,
+    AgentReport, Audience, Contact, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth,
 };
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics, Weight};
 use rustc_hash::FxHashMap;
@@ -429,6 +429,7 @@ impl Snapshot<'_> {
             request: (!last.streak.passed)
                 .then(|| last.monitor.request_summary(realserver.endpoint.into(), Audience::Public).into()),
             timeout_seconds: Some(last.monitor.timeout.as_secs_f64()),
+            is_answer: last.outcome.contact(&last.monitor) == Contact::Answers,
         }
     }
 }

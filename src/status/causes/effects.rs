@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 
 use super::roots::Member;
+use crate::status::charts::open_at;
 use crate::status::cluster::{Cluster, Node};
 use crate::status::code::Code;
 use crate::status::delivery::{Deliveries, Delivery};
@@ -56,7 +57,7 @@ impl<'a> Effects<'a> {
         let clients = if cluster.quorate {
             "Clients probably do not reach it either.".to_owned()
         } else {
-            self.of_quorum(cluster)
+            format!("It has no quorum. {}", self.of_quorum(cluster))
         };
         format!("The fault is probably in its own network connection. {clients}")
     }
@@ -73,7 +74,7 @@ impl<'a> Effects<'a> {
         let outage = self.unanswered(|vip| vip.was_lost_with(node));
 
         let moved_vips: Vec<_> = vips.iter().filter(|vip| vip.failed_over_from(node)).collect();
-        let longest_gap = moved_vips.iter().map(|vip| vip.moved_at().duration_since(node.since)).max();
+        let longest_gap = moved_vips.iter().map(|vip| vip.since.duration_since(node.since)).max();
         let failover = moves(&moved_vips).zip(longest_gap).map(|(moved, gap)| {
             format!("{moved}, {} after the last heartbeat.", duration(gap.as_secs_f64()))
         });
@@ -189,7 +190,7 @@ const fn usual_effect(topic: Topic) -> &'static str {
 pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
     let realservers = || members.iter().map(|member| member.realserver);
     let open =
-        connection_count(realservers().map(|realserver| u64::from(realserver.active_everywhere)).sum());
+        connection_count(members.iter().map(|member| open_at(member.service, member.realserver)).sum());
     let overrides = realservers().flat_map(|realserver| &realserver.overrides);
     let state_overrides = overrides.filter(|entry| entry.weight.is_none());
     let expiry = match state_overrides.filter_map(|entry| entry.until).min() {

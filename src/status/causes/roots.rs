@@ -82,7 +82,12 @@ impl<'a> Roots<'a> {
         for (host, members) in hosts {
             // A director can be a realserver, too.
             let lost_director = host.and_then(|host| self.lost_node(|node| has_address(node, host)));
-            let root = if let Some(root) = lost_director {
+            let answers = members
+                .iter()
+                .any(|member| member.realserver.failed_check().is_some_and(|check| check.is_answer));
+            let root = if self.is_cut_off() && !answers {
+                Root::CutOff
+            } else if let Some(root) = lost_director {
                 root
             } else {
                 let new_root = Root::Hosts(roots_by_pattern.len());
@@ -144,13 +149,16 @@ impl<'a> Roots<'a> {
     /// The root that a problem can have in common with others. `None` if the problem stands alone.
     fn shared_root(&self, problem: &'a Finding) -> Option<Root<'a>> {
         let root = self.apparent_root(problem);
-        let is_cut_off = self.status.cluster.as_ref().is_some_and(|cluster| cluster.cut_off.is_some());
-        let needs_network =
-            root.is_some() || matches!(problem.topic, Topic::Unowned | Topic::Takeover | Topic::Path);
-        if is_cut_off && needs_network { Some(Root::CutOff) } else { root }
+        let needs_network = matches!(root, Some(Root::Quorum | Root::Node(_)))
+            || matches!(problem.topic, Topic::Unowned | Topic::Takeover | Topic::Path);
+        if self.is_cut_off() && needs_network { Some(Root::CutOff) } else { root }
     }
 
-    /// The shared root of a problem if this director's own network works.
+    fn is_cut_off(&self) -> bool {
+        self.status.cluster.as_ref().is_some_and(|cluster| cluster.cut_off.is_some())
+    }
+
+    /// The shared root of a problem by its topic and its object.
     fn apparent_root(&self, problem: &'a Finding) -> Option<Root<'a>> {
         match (problem.topic, &problem.object) {
             (Topic::Quorum, _) => Some(Root::Quorum),

@@ -77,7 +77,7 @@ impl<'a> Availabilities<'a> {
             }
         }
         for vip in &status.vips {
-            if unobserved.contains(&vip.moved_at().as_second()) && has_left_failed_owner(status, vip) {
+            if unobserved.contains(&vip.since.as_second()) && has_left_failed_owner(status, vip) {
                 interrupted_vips.insert(vip.name.as_str());
             }
         }

@@ -250,7 +250,8 @@ pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
     for vip in &mut status.vips {
         vip.obstacles.insert(name.into(), "it is not heard".into());
         if !cluster.quorate {
-            place(vip, None, noticed, "no quorum, so the owner is unknown");
+            vip.changed_at = Some(noticed);
+            place(vip, None, vip.since, "no quorum, so the owner is unknown");
             vip.lease = LeaseState::Requested;
             vip.previous_owner = None;
         } else if vip.owner.as_deref() == Some(name) {
@@ -277,6 +278,7 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
         at: before(2),
         request: Some(format!("GET http://{}/\u{2026}", it.address).into()),
         timeout_seconds: None,
+        is_answer: true,
     }));
     service.serving -= 1;
     service.since = it.since;
@@ -301,6 +303,7 @@ pub(crate) fn cut_off(status: &mut Status) {
             check.code = "L4TOUT".into();
             check.detail = "no connection within 1s".into();
             check.seconds = 1.0;
+            check.is_answer = false;
         }
     }
     status.cluster.as_mut().unwrap().cut_off =

@@ -118,6 +118,18 @@ fn all_sentences_match_the_golden_file() {
     for scenario in [Scenario::CutOff, Scenario::PersistentDrain] {
         sections.push(situation(&format!("{scenario:?}"), &scenario.status()));
     }
+    let quorate = Scenario::CutOff.with(|it| {
+        it.cluster.as_mut().unwrap().quorate = true;
+        it.services = Scenario::Healthy.status().services;
+        it.vips.iter_mut().for_each(|vip| place(vip, Some("lb2"), before(39), ""));
+        fail(&mut it.services[1], 0);
+    });
+    sections.push(situation(
+        "Cut off with a quorum; the only checked server is local, and answers 503",
+        &quorate,
+    ));
+    let udp = Scenario::PersistentDrain.with(|it| it.services[3].protocol = "udp".into());
+    sections.push(situation("A drain with 37 active and 12 inactive entries of UDP", &udp));
     for failed in [0, 1, 5] {
         let mut add = |name: &str, scenario: Scenario, change: fn(&mut Vip)| {
             let status = scenario.with(|it| {

@@ -359,13 +359,16 @@ fn the_reason_of_a_placement_stays_true_after_the_former_owner_has_recovered() {
 fn an_outage_starts_the_age_of_a_vip_but_is_no_move() {
     let web = VipId::of("web");
     let mut history = History::new(before(900));
-    let mut ages_after = |notice, seconds| {
+    let mut ages_after = |notice: Notice, seconds| {
+        let mut report = report();
+        report.view.quorate = !matches!(notice, Notice::Quorum(false));
         history.record(&ClusterEvent::Notice(notice), before(seconds));
-        let (_, vips) = cluster_status(&report(), &history);
-        assert!(vips.iter().all(|vip| vip.placed_at == Some(before(900)) && vip.moves_total == 0));
-        [vips[0].since, vips[1].since]
+        let (_, vips) = cluster_status(&report, &history);
+        assert!(vips.iter().all(|vip| vip.since == before(900) && vip.moves_total == 0));
+        [vips[0].last_change(), vips[1].last_change()]
     };
     // This director holds the lease of the first VIP.
-    assert_eq!(ages_after(Notice::Quorum(true), 9), [before(900), before(9)]);
-    assert_eq!(ages_after(Notice::Acquired(web), 8), [before(8), before(9)]);
+    assert_eq!(ages_after(Notice::Quorum(false), 20), [before(900), before(20)]);
+    assert_eq!(ages_after(Notice::Quorum(true), 9), [before(900); 2]);
+    assert_eq!(ages_after(Notice::Acquired(web), 8), [before(8), before(900)]);
 }
