@@ -148,7 +148,8 @@ enum Command {
     /// Print the status, problems first.
     ///
     /// A terminal gets each cause once and short rows, and a pipe gets everything. Exit status: 0 healthy, 2 problems, 1 no answer or
-    /// unknown name. Only the problems that this director finds count; with NAME, only those of that object.
+    /// unknown name. Only the problems that this director finds count. With NAME, 2 means that the object has failed, or
+    /// that it or one of its realservers or links has a problem; for this node, all problems count.
     Status(status::Options),
     /// Examine this director, its peers and the path to each realserver.
     ///

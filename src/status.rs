@@ -141,6 +141,11 @@ impl Status {
         }
     }
 
+    /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
+    fn is_counted(&self, node: &cluster::Node) -> bool {
+        node.role == "director" && (node.name == self.node || node.version.is_some())
+    }
+
     #[must_use]
     pub fn is_witness(&self) -> bool {
         let local_node = self.cluster.as_ref().and_then(|cluster| cluster.node(&self.node));

@@ -199,7 +199,8 @@ pub(super) fn internal_error(error: impl fmt::Display) -> StatusCode {
 async fn show_status(State(api): State<StatusApi>) -> Response {
     let status = api.status().await;
     render(move || {
-        let events = api.events.latest(usize::MAX);
+        // Only the cause of a problem names an earlier event.
+        let events = if status.problems.is_empty() { Vec::new() } else { api.events.latest(usize::MAX) };
         Json(WithCauses::new(&status, &events, (api.clock)())).into_response()
     })
     .await

@@ -1,5 +1,7 @@
 //! `lvsd explain`, `lvsd status NAME` and `lvsd vip explain`.
 
+mod lookup;
+
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,7 +18,7 @@ use super::names;
 use super::output::{self, Format, print_json};
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
-use crate::config::text::{nearest, operand};
+use crate::config::text::operand;
 use crate::director::{FailedCheck, RealserverQuery};
 use crate::realservers::names::is_named;
 use crate::status::explain::{self, Subject, SubjectKind};
@@ -29,8 +31,6 @@ use crate::support::object::Object;
 
 /// How long `lvsd explain` waits for the requests of failed checks.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most typing errors in a name for which `lvsd status NAME` suggests the right one.
-const MAX_TYPOS: usize = 2;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -78,49 +78,29 @@ pub(super) fn explain(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Explains the objects of any kind that have this name, and returns their health.
-pub(super) fn by_name(socket: &Path, name: &str, format: Format, style: Style) -> anyhow::Result<Health> {
+/// Explains the objects that the arguments of `lvsd status` name, and returns their health.
+pub(super) fn by_name(
+    socket: &Path,
+    words: &[String],
+    format: Format,
+    style: Style,
+) -> anyhow::Result<Health> {
     // A realserver needs all answers.
     let answers = converse(socket, async |daemon| {
         within(CHECKS_TIMEOUT + TIMEOUT, fetch(daemon, SubjectKind::Realserver)).await
     })?;
-    let status = &answers.status;
-    let kinds = [SubjectKind::Node, SubjectKind::Vip, SubjectKind::Service];
-    let mut subjects = kinds.map(|kind| Subject { kind, name: name.to_owned() }).to_vec();
-    subjects.extend(realservers(status, &names::realserver(None, name.to_owned())?));
-    subjects.retain(|subject| status.explain(subject, status.generated_at).is_some());
-    ensure!(
-        !subjects.is_empty(),
-        "there is no service, realserver, vip or node {name:?}; {}",
-        advice_for_unknown(status, name)
-    );
+    let subjects = lookup::subjects(&answers.status, words)?;
     print_explanations(&answers, &subjects, format, style)
 }
 
-fn advice_for_unknown(status: &Status, name: &str) -> String {
-    let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    let mut known: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
-    known.extend(status.vips.iter().map(|vip| vip.name.as_str()));
-    known.extend(status.routed_vips.iter().map(|vip| vip.name.as_str()));
-    for service in &status.services {
-        known.push(&service.name);
-        known.extend(service.realservers.iter().map(|realserver| realserver.name.as_str()));
+/// The explanation also lists problems of related objects. These count only if they make the subject fail.
+fn health_of(status: &Status, subject: &Subject, explanation: &explain::Explanation<'_>) -> Health {
+    if subject.kind == SubjectKind::Node && subject.name == status.node {
+        return status.health;
     }
-    if status.is_witness() {
-        "a witness knows only nodes and vips, which `lvsd status` lists".to_owned()
-    } else if name == status.node {
-        "this director is in no cluster, so run `lvsd status` without a name".to_owned()
-    } else if let Some(similar) = nearest(name, known, MAX_TYPOS) {
-        format!("did you mean `lvsd status {}`?", operand(&similar))
-    } else {
-        "`lvsd status --all` lists them".to_owned()
-    }
-}
-
-/// A VIP without a quorum has no problem of its own, so the state counts too.
-fn health_of(explanation: &explain::Explanation<'_>) -> Health {
     let of_state = if explanation.level == Level::Bad { Health::Degraded } else { Health::Ok };
-    explanation.problems.iter().map(|problem| problem.severity).fold(of_state, Health::max)
+    let own_problems = explanation.problems.iter().filter(|problem| subject.includes(&problem.object));
+    own_problems.map(|problem| problem.severity).fold(of_state, Health::max)
 }
 
 /// Returns the worst health among the subjects.
@@ -142,7 +122,7 @@ fn print_explanations(
         if let Some(check) = failed_check {
             explanation.facts.push(("failed request", check.request.clone()));
         }
-        health = health.max(health_of(&explanation));
+        health = health.max(health_of(status, subject, &explanation));
         explained.push((subject, explanation));
     }
 

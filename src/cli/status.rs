@@ -17,9 +17,9 @@ use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {
-    /// Explain only the service, realserver, VIP or node with this name.
+    /// Explain only the service, realserver, VIP or node with this name or address. The arguments of `lvsd explain` work, too.
     #[arg(conflicts_with = "watch")]
-    name: Option<String>,
+    name: Vec<String>,
     #[command(flatten)]
     layout: Layout,
     /// Print JSON; with `--watch`, one object per line.
@@ -50,9 +50,10 @@ impl Layout {
 
 /// Runs `lvsd status`. The exit status depends on the problems that the daemon reports.
 pub(super) fn status(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
-    if let Some(name) = &options.name {
+    if !options.name.is_empty() {
         let style = options.layout.short_style().unwrap_or_else(|| Style { width: None, ..output::style() });
-        return explain::by_name(socket, name, Format { json: options.json }, style).map(exit_status);
+        return explain::by_name(socket, &options.name, Format { json: options.json }, style)
+            .map(exit_status);
     }
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     if options.watch && !options.json && is_interactive {

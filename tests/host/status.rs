@@ -172,17 +172,23 @@ fn a_terminal_gets_the_short_layout_and_a_pipe_the_full_one() {
 #[test]
 fn a_name_selects_an_object_of_any_kind() {
     let mut status = cluster();
-    status.problems.clear();
+    status.problems.retain(|problem| problem.object.to_string() == "vip web");
     with_daemon(status, |socket| {
         // (name, exit status, output)
         for (name, expected, part) in [
             ("http", 0, "service http  up"),
             ("10.0.0.1:80", 0, "realserver http/10.0.0.1  up"),
+            ("service http", 0, "service http  up"),
+            ("192.0.2.5:80", 0, "service http  up"),
+            ("http 10.0.0.1", 0, "realserver http/10.0.0.1  up"),
+            ("192.0.2.5", 2, "vip web  here"),
+            ("a", 2, "node a  online"),
+            ("a b c", 1, "name only one object"),
             ("mail", 2, "vip mail  no owner"),
             ("c", 2, "node c  dead"),
             ("anycats", 1, "did you mean `lvsd status anycast`?"),
         ] {
-            let (code, stdout, stderr) = output(lvsd(socket, &[name]));
+            let (code, stdout, stderr) = run(socket, &format!("status {name}"));
             assert_eq!(code, Some(expected), "{name}: {stderr}");
             assert!(stdout.starts_with(part) || stderr.contains(part), "{stdout}{stderr}");
         }

@@ -60,9 +60,8 @@ impl<'a> Context<'a> {
         self.deliveries.location(vip)
     }
 
-    /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
     pub(super) fn is_counted(&self, node: &Node) -> bool {
-        node.role == "director" && (node.name == self.status.node || node.version.is_some())
+        self.status.is_counted(node)
     }
 
     /// The new connections at a director.

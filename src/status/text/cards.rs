@@ -1,40 +1,66 @@
 //! What needs attention, and what to type next, like the cards of the page.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::writer::{Cell, StyledWriter};
 use crate::config::text::operand;
-use crate::status::wording::Level;
+use crate::status::wording::{Level, names};
 use crate::status::{Finding, ReportedCause, Status};
-use crate::support::format::short_age;
+use crate::support::format::{count, short_age};
 
 /// The widths of the indentation, and of the longest label.
 const LABEL_WIDTHS: [usize; 2] = [0, "Effect:".len()];
 
-/// Writes at most `max` cards, and counts the others. Returns whether there is any.
-pub(super) fn write_cards(writer: &mut StyledWriter, status: &Status, now: Timestamp, max: usize) -> bool {
-    let mut cards: Vec<Card<'_>> = match &status.causes {
-        Some(causes) => causes.iter().map(Card::Cause).collect(),
-        None => status.problems.iter().map(Card::Problem).collect(),
-    };
-    for (node, problems) in status.problems_elsewhere() {
-        if let Some((worst, others)) = problems.split_first() {
-            cards.push(Card::Peer { node, worst, others: others.len() });
+pub(super) struct Cards<'a> {
+    /// The worst first.
+    list: Vec<Card<'a>>,
+    /// The number of causes that the daemon has left out.
+    unreported: usize,
+}
+
+impl<'a> Cards<'a> {
+    pub(super) fn new(status: &'a Status) -> Self {
+        let mut cards: Vec<Card<'_>> = match &status.causes {
+            Some(causes) => causes.iter().map(Card::Cause).collect(),
+            None => status.problems.iter().map(Card::Problem).collect(),
+        };
+        for (node, problems) in status.problems_elsewhere() {
+            if let Some((worst, others)) = problems.split_first() {
+                cards.push(Card::Peer { node, worst, others: others.len() });
+            }
+        }
+        cards.sort_by_key(|card| Reverse(card.level()));
+        Self { list: cards, unreported: status.causes_omitted.unwrap_or_default() }
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.list.len()
+    }
+
+    /// Writes at most `max` cards, and counts the others.
+    pub(super) fn write(&self, writer: &mut StyledWriter, now: Timestamp, max: usize) {
+        for card in self.list.iter().take(max) {
+            writer.separate();
+            card.write(writer, now);
+        }
+        let omitted = self.count().saturating_sub(max).saturating_add(self.unreported);
+        if omitted > 0 {
+            writer.paragraph(&[Cell::new(format!(
+                "and {}: `lvsd status --all`",
+                count(omitted, "more cause")
+            ))]);
         }
     }
-    cards.extend(status.findings.iter().map(Card::Finding));
-    cards.sort_by_key(|card| std::cmp::Reverse(card.level()));
+}
 
-    for card in cards.iter().take(max) {
-        writer.separate();
-        card.write(writer, now);
-    }
-    let omitted = cards.len().saturating_sub(max).saturating_add(status.causes_omitted.unwrap_or_default());
-    if omitted > 0 {
-        writer.separate();
-        writer.paragraph(&[Cell::new(format!("and {omitted} more: `lvsd status --all`"))]);
-    }
-    !cards.is_empty()
+/// Findings do not lower the health and can stand for months, so they share one line.
+pub(super) fn write_findings(writer: &mut StyledWriter, findings: &[Finding]) {
+    let codes: BTreeSet<&str> = findings.iter().map(|finding| finding.code.as_str()).collect();
+    let summary = format!("{} ({}):", count(findings.len(), "finding"), names(&Vec::from_iter(codes)));
+    writer.paragraph(&[Cell::coloured(Level::Warn, summary), Cell::new("`lvsd doctor`")]);
 }
 
 #[derive(Clone, Copy)]
@@ -48,7 +74,6 @@ enum Card<'a> {
         worst: &'a Finding,
         others: usize,
     },
-    Finding(&'a Finding),
 }
 
 impl Card<'_> {
@@ -56,7 +81,6 @@ impl Card<'_> {
         match self {
             Self::Cause(cause) => cause.level(),
             Self::Problem(problem) | Self::Peer { worst: problem, .. } => problem.severity.level(),
-            Self::Finding(_) => Level::Warn,
         }
     }
 
@@ -82,18 +106,9 @@ impl Card<'_> {
             Self::Peer { node, worst: Finding { object, what, since, .. }, others } => {
                 writer.paragraph(&[title(&format!("On {node}, {object}: {what}")), age(*since)]);
                 if others > 0 {
-                    let noun = if others == 1 { "problem" } else { "problems" };
-                    write_fact(writer, "Also:", &format!("{others} more {noun} on {node}."));
+                    write_fact(writer, "Also:", &format!("{} on {node}.", count(others, "more problem")));
                 }
                 write_command(writer, &format!("ssh {} lvsd status", operand(&node)));
-            }
-            Self::Finding(Finding { code, object, what, effect, command, .. }) => {
-                writer.paragraph(&[
-                    title(&format!("{object}: {what}")),
-                    Cell::new(format!("(finding {code})")),
-                ]);
-                write_fact(writer, "Effect:", &format!("For clients: {effect}."));
-                write_command(writer, command);
             }
         }
     }

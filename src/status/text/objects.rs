@@ -3,16 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use healthcheck::Reason;
 use jiff::Timestamp;
 use rustc_hash::FxHashSet;
 
 use super::table::{Heading, Row, write_table};
 use super::writer::{Cell, StyledWriter};
-use crate::status::charts::new_connections;
-use crate::status::cluster::{Cluster, LinkState, Node};
+use crate::status::charts::{new_connections, open_at};
+use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::delivery::{Deliveries, Delivery};
 use crate::status::history::realserver_name;
-use crate::status::wording::{Level, joined};
+use crate::status::wording::{Level, joined, names};
 use crate::status::{Realserver, RealserverState, RoutedVip, Service, Status, Vip};
 use crate::support::format::short_age;
 
@@ -22,7 +23,7 @@ const NO_VALUE: &str = "-";
 const ADDRESS: Heading = Heading::text("ADDRESS");
 const STATE: Heading = Heading::text("STATE");
 const AGE: Heading = Heading::text("FOR").optional();
-const ACTIVE: Heading = Heading::number("ACTIVE").optional();
+const OPEN: Heading = Heading::number("OPEN").optional();
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Detail {
@@ -35,7 +36,7 @@ pub(super) enum Detail {
 pub(super) struct Objects<'a> {
     status: &'a Status,
     deliveries: Deliveries<'a>,
-    /// The VIPs from whose owner this director has no counters.
+    /// The VIPs that a director may serve whose counters are missing.
     uncounted: FxHashSet<&'a str>,
     now: Timestamp,
 }
@@ -46,8 +47,14 @@ impl<'a> Objects<'a> {
         if let Some(cluster) = &status.cluster {
             for vip in status.vips.iter().filter(|vip| !vip.mine) {
                 let owner = vip.owner.as_ref().and_then(|name| cluster.node(name));
-                // A peer's version arrives with its counters.
-                if owner.is_none_or(|node| node.version.is_none()) {
+                if owner.is_none_or(|node| !status.is_counted(node)) {
+                    uncounted.insert(vip.name.as_str());
+                }
+            }
+            for vip in &status.routed_vips {
+                let possible = vip.directors.iter().filter(|director| director.advertised != Some(false));
+                let mut nodes = possible.filter_map(|director| cluster.node(&director.node));
+                if nodes.any(|node| node.state != NodeState::Left && !status.is_counted(node)) {
                     uncounted.insert(vip.name.as_str());
                 }
             }
@@ -122,15 +129,19 @@ impl<'a> Objects<'a> {
         }
     }
 
-    /// Writes all VIPs. Each further address has a row of its own.
+    pub(super) fn write_vip_line(&self, writer: &mut StyledWriter) {
+        let vips = self.vips(Detail::Overview);
+        write_by_state(writer, "VIPs:", vips.into_iter().map(|vip| (vip.name, vip.state)));
+    }
+
+    /// Writes a complete row for each address of each VIP, so that `grep` finds the owner of an address.
     pub(super) fn write_vips(&self, writer: &mut StyledWriter) {
         let mut rows = Vec::new();
         for vip in self.vips(Detail::List) {
-            let mut addresses = vip.addresses.iter().map(Cell::new);
-            let first = addresses.next().unwrap_or_else(|| Cell::new(NO_VALUE));
-            rows.push(Row { cells: vec![Cell::new(vip.name), first, vip.state, vip.age], note: vip.note });
-            for address in addresses {
-                rows.push(Row { cells: vec![Cell::new(""), address], note: String::new() });
+            for (position, address) in vip.addresses.iter().enumerate() {
+                let cells = vec![Cell::new(vip.name), Cell::new(address), vip.state.clone(), vip.age.clone()];
+                let is_last = position + 1 == vip.addresses.len();
+                rows.push(Row { cells, note: if is_last { vip.note.clone() } else { String::new() } });
             }
         }
         write_table(writer, &[Heading::text("VIP"), ADDRESS, STATE, AGE], rows);
@@ -169,19 +180,24 @@ impl<'a> Objects<'a> {
         VipEntry {
             name: &vip.name,
             addresses: &vip.addresses,
-            state: Cell::coloured(level, vip.state.into_str()),
+            state: Cell::coloured(level, format!("{} here", vip.state.into_str())),
             age: self.age(Some(vip.since)),
             note: if detail == Detail::List { format!("{share}; {}", vip.remark()) } else { share },
         }
     }
 
-    /// Writes the `max` worst services.
-    pub(super) fn write_worst_services(&self, writer: &mut StyledWriter, max: usize) {
+    /// The services, worst first.
+    pub(super) fn services_by_level(&self) -> Vec<&'a Service> {
         let mut services: Vec<&Service> = self.status.services.iter().collect();
         services.sort_by_cached_key(|service| {
             let worst_realserver = service.realservers.iter().map(Realserver::level).max();
             Reverse((self.deliveries.shown(service).level, worst_realserver))
         });
+        services
+    }
+
+    /// Writes the first `max` services, and counts the others.
+    pub(super) fn write_services(&self, writer: &mut StyledWriter, mut services: Vec<&Service>, max: usize) {
         let omitted = keep_first(&mut services, max);
 
         let headings = [
@@ -189,7 +205,7 @@ impl<'a> Objects<'a> {
             ADDRESS.optional(),
             STATE,
             Heading::number("READY"),
-            ACTIVE,
+            OPEN,
             Heading::number("CONN/S").optional(),
         ];
         write_table(writer, &headings, services.iter().map(|service| self.service_row(service)).collect());
@@ -213,14 +229,13 @@ impl<'a> Objects<'a> {
             "fwm" => first,
             protocol => format!("{protocol} {first}"),
         };
-        let active: u64 =
-            service.realservers.iter().map(|realserver| u64::from(realserver.active_everywhere)).sum();
+        let open: u64 = service.realservers.iter().map(|realserver| open_at(service, realserver)).sum();
         let cells = vec![
             Cell::new(&service.name),
             Cell::new(address),
             Cell::coloured(shown.level, shown.state),
             Cell::new(format!("{}/{}", service.serving, service.configured().count())),
-            self.counter(service, &active.to_string()),
+            self.counter(service, &open.to_string()),
             self.counter(service, &new_connections(std::slice::from_ref(service))),
         ];
         let is_deleted = !service.protocol.is_empty() && self.deliveries.of(service) == Delivery::NotOffered;
@@ -234,8 +249,9 @@ impl<'a> Objects<'a> {
             ADDRESS.optional(),
             STATE,
             AGE,
-            ACTIVE,
+            OPEN,
             Heading::number("WEIGHT").optional(),
+            Heading::number("INACTIVE").optional(),
         ];
         let mut rows = Vec::new();
         for service in services {
@@ -252,13 +268,12 @@ impl<'a> Objects<'a> {
             Cell::new(&realserver.address),
             Cell::coloured(realserver.level(), realserver.state.into_str()),
             self.age(Some(realserver.since)),
-            self.counter(service, &realserver.active_everywhere.to_string()),
+            self.counter(service, &open_at(service, realserver).to_string()),
             Cell::new(format!("{}/{}", realserver.effective_weight, realserver.weight)),
+            self.counter(service, &realserver.inactive_everywhere.to_string()),
         ];
-        let is_usual = realserver.state == RealserverState::Up
-            && realserver.effective_weight == realserver.weight
-            && realserver.overrides.is_empty()
-            && realserver.broken_path().is_none();
+        // The JSON lacks the kind of the reason.
+        let is_usual = realserver.reason == Reason::Passing.to_string();
         Row { cells, note: if is_usual { String::new() } else { realserver.reason.to_string() } }
     }
 
@@ -283,6 +298,33 @@ struct VipEntry<'a> {
     state: Cell,
     age: Cell,
     note: String,
+}
+
+pub(super) fn write_node_line(writer: &mut StyledWriter, cluster: &Cluster) {
+    let state = |node: &Node| Cell::coloured(node.level(), node.state.into_str());
+    write_by_state(writer, "Nodes:", cluster.nodes.iter().map(|node| (node.name.as_str(), state(node))));
+}
+
+/// Writes names with their states, such as `Nodes: lb1 (dead), lb2 and lb3 (online)`.
+fn write_by_state<'a>(
+    writer: &mut StyledWriter,
+    label: &str,
+    objects: impl Iterator<Item = (&'a str, Cell)>,
+) {
+    let mut groups: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for (name, state) in objects {
+        groups.entry((Reverse(state.level), state.text)).or_default().push(name);
+    }
+    if groups.is_empty() {
+        return;
+    }
+    let mut cells = vec![Cell::new(label)];
+    for (position, ((Reverse(level), state), group)) in groups.iter().enumerate() {
+        let comma = if position + 1 < groups.len() { "," } else { "" };
+        cells.push(Cell::new(names(group)));
+        cells.push(Cell { level: *level, ..Cell::new(format!("({state}){comma}")) });
+    }
+    writer.paragraph(&cells);
 }
 
 /// Removes and returns the entries after the first `max`. A single one stays, since its mention would take a line, too.

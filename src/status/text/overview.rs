@@ -2,64 +2,132 @@
 
 use jiff::Timestamp;
 
-use super::cards::write_cards;
-use super::objects::{Detail, Objects};
+use super::cards::{Cards, write_findings};
+use super::objects::{Detail, Objects, write_node_line};
 use super::writer::{Cell, StyledWriter};
 use super::{Style, refusal, summary};
-use crate::status::Status;
 use crate::status::headline::Headline;
 use crate::status::wording::Level;
+use crate::status::{Service, Status};
 
 /// A lower terminal gets the same status as one of this height.
 const MIN_HEIGHT: usize = 24;
 /// The terminal's lines for each card that is shown, and for each VIP.
 const HEIGHT_PER_CARD: usize = 8;
 const HEIGHT_PER_VIP: usize = 6;
-/// So many services are shown even if the screen is full.
-const MIN_SERVICES: usize = 4;
-/// The headings of the services, the number of omitted ones, and the shell's prompt.
-const LINES_BESIDE_SERVICES: usize = 3;
+/// So many services have precedence over the tables of nodes and VIPs.
+const USUAL_SERVICES: usize = 5;
+/// So many services have precedence over further cards.
+const MIN_SERVICES: usize = 1;
 const HINT: &str = "More: `lvsd status NAME`, `lvsd realserver list`, `lvsd status --all`";
 const HINT_WITHOUT_SERVICES: &str = "More: `lvsd status NAME`, `lvsd status --all`";
-/// The hint, and the empty line above it.
-const HINT_LINES: usize = 2;
 
 /// Says whether clients are served and what needs attention, and lists the worst objects that fit into `height` lines.
 #[must_use]
 pub fn render(status: &Status, now: Timestamp, style: Style, height: Option<usize>) -> String {
     let height = height.unwrap_or(usize::MAX).max(MIN_HEIGHT);
-    let mut writer = StyledWriter::new(style);
-    writer.line(&summary(status, now));
-    let headline = Headline::of(status, now);
-    let mut sentences = vec![Cell::coloured(headline.level, &headline.clients)];
-    sentences.extend(headline.details.iter().map(Cell::new));
-    writer.paragraph(&sentences);
-    if let Some(refusal) = refusal(status) {
-        writer.paragraph(&[refusal]);
-    }
-    let has_cards = write_cards(&mut writer, status, now, height / HEIGHT_PER_CARD);
-
     let objects = Objects::new(status, now);
-    if let Some(cluster) = &status.cluster {
-        writer.separate();
-        objects.write_nodes(&mut writer, cluster, Detail::Overview);
-        for risk in &cluster.risks {
-            writer.paragraph(&[Cell::coloured(Level::Warn, "unsafe:"), Cell::new(risk)]);
+    let overview = Overview {
+        status,
+        headline: Headline::of(status, now),
+        cards: Cards::new(status),
+        services: objects.services_by_level(),
+        objects,
+        now,
+    };
+    let mut limits = Limits {
+        cards: overview.cards.count().min(height / HEIGHT_PER_CARD),
+        has_cluster_tables: true,
+        vips: height / HEIGHT_PER_VIP,
+        services: status.services.len().min(height),
+    };
+    loop {
+        let mut writer = StyledWriter::new(style);
+        overview.write(&mut writer, limits);
+        // The last line is for the shell's prompt.
+        let fits = writer.height() < height;
+        match limits.tightened() {
+            Some(tighter) if !fits => limits = tighter,
+            _ => return writer.finish(),
         }
     }
-    writer.separate();
-    objects.write_worst_vips(&mut writer, height / HEIGHT_PER_VIP);
+}
 
-    writer.separate();
-    // A card already says what to type next.
-    let hint_lines = if has_cards { 0 } else { HINT_LINES };
-    let room = height.saturating_sub(writer.height() + LINES_BESIDE_SERVICES + hint_lines);
-    objects.write_worst_services(&mut writer, room.max(MIN_SERVICES));
-    if !has_cards {
-        writer.separate();
-        writer.paragraph(&[Cell::new(if status.services.is_empty() { HINT_WITHOUT_SERVICES } else { HINT })]);
+/// How much is shown. The first lines matter most, and must not scroll away.
+#[derive(Clone, Copy)]
+struct Limits {
+    cards: usize,
+    /// Without their tables, the nodes get one line, and so do the VIPs.
+    has_cluster_tables: bool,
+    vips: usize,
+    services: usize,
+}
+
+impl Limits {
+    /// Gives up the least important part. `None` if only the minimum is left.
+    const fn tightened(self) -> Option<Self> {
+        if self.has_cluster_tables && self.services <= USUAL_SERVICES {
+            Some(Self { has_cluster_tables: false, ..self })
+        } else if self.services > MIN_SERVICES {
+            Some(Self { services: self.services - 1, ..self })
+        } else if self.cards > 1 {
+            Some(Self { cards: self.cards - 1, services: USUAL_SERVICES, ..self })
+        } else {
+            None
+        }
     }
-    writer.finish()
+}
+
+struct Overview<'a> {
+    status: &'a Status,
+    headline: Headline,
+    cards: Cards<'a>,
+    /// The worst first.
+    services: Vec<&'a Service>,
+    objects: Objects<'a>,
+    now: Timestamp,
+}
+
+impl Overview<'_> {
+    fn write(&self, writer: &mut StyledWriter, limits: Limits) {
+        let Self { status, headline, cards, objects, .. } = self;
+        writer.line(&summary(status, self.now));
+        let mut sentences = vec![Cell::coloured(headline.level, &headline.clients)];
+        sentences.extend(headline.details.iter().map(Cell::new));
+        writer.paragraph(&sentences);
+        if let Some(refusal) = refusal(status) {
+            writer.paragraph(&[refusal]);
+        }
+        cards.write(writer, self.now, limits.cards);
+
+        writer.separate();
+        if let Some(cluster) = &status.cluster {
+            if limits.has_cluster_tables {
+                objects.write_nodes(writer, cluster, Detail::Overview);
+            } else {
+                write_node_line(writer, cluster);
+            }
+            for risk in &cluster.risks {
+                writer.paragraph(&[Cell::coloured(Level::Warn, "unsafe:"), Cell::new(risk)]);
+            }
+        }
+        if limits.has_cluster_tables {
+            writer.separate();
+            objects.write_worst_vips(writer, limits.vips);
+        } else {
+            objects.write_vip_line(writer);
+        }
+        writer.separate();
+        objects.write_services(writer, self.services.clone(), limits.services);
+
+        writer.separate();
+        if !status.findings.is_empty() {
+            write_findings(writer, &status.findings);
+        } else if cards.count() == 0 {
+            let hint = if status.services.is_empty() { HINT_WITHOUT_SERVICES } else { HINT };
+            writer.paragraph(&[Cell::new(hint)]);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(super) enum Align {
     Right,
 }
 
+#[derive(Clone)]
 pub(super) struct Cell {
     /// The cell's text, free of control characters even if it came from another host.
     pub(super) text: String,
@@ -75,7 +76,7 @@ impl StyledWriter {
     /// The number of lines that the text takes so far on the terminal.
     pub(super) fn height(&self) -> usize {
         let width = self.width().max(1);
-        self.text.lines().map(|line| visible_width(line).div_ceil(width).max(1)).sum()
+        self.text.trim_end().lines().map(|line| visible_width(line).div_ceil(width).max(1)).sum()
     }
 
     /// Writes an empty line, unless one precedes.

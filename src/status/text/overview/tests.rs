@@ -82,6 +82,7 @@ fn six_states_match_their_golden_screens() {
         let status = pair(scenario, |_| {});
         for width in [80, 120] {
             compare(&format!("{name}-{width}"), &screen(&status, width));
+            assert!(height(&screen(&status, width), width) < 24, "{name} at {width}");
         }
         for width in 40..=120 {
             assert_fits(&screen(&status, width), width);
@@ -140,7 +141,9 @@ fn omitted_causes_are_counted() {
     let status = Status { cluster: None, findings: Vec::new(), ..many(150, 1, RealserverState::Down) };
     let status = WithCauses::new(&status, &[], now()).received();
     assert_eq!(status.causes_omitted, Some(50));
-    assert!(screen(&status, 80).contains("\nand 147 more: "));
+    let text = screen(&status, 80);
+    let omitted = 150 - text.matches("Next:").count();
+    assert!(text.contains(&format!("\nand {omitted} more causes: ")) && height(&text, 80) < 24, "{text}");
 }
 
 #[test]
@@ -175,4 +178,27 @@ fn colours_are_the_only_control_characters_and_move_nothing() {
             assert_eq!(colours.replace_all(&coloured, ""), text);
         }
     }
+}
+
+#[test]
+fn findings_do_not_hide_a_drain() {
+    let status =
+        pair(Scenario::PersistentDrain, |status| status.findings = vec![rich().findings.remove(0); 3]);
+    let text = screen(&status, 80);
+    assert!(text.contains("media2 is draining") && text.contains("3 findings (backup_only)"), "{text}");
+}
+
+#[test]
+fn a_realserver_that_is_up_shows_its_udp_flows_and_its_remarks() {
+    let status = pair(Scenario::Healthy, |status| {
+        status.services[0].protocol = "udp".into();
+        let realserver = &mut status.services[0].realservers[0];
+        realserver.active = 0;
+        realserver.inactive = 777;
+        realserver.reason.push_str("; it is full");
+    });
+    let text = lists::realservers(&status, now(), Style::default());
+    let row = text.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(row.ends_with(" 777 2/2 777 its checks pass; it is full"), "{row}");
+    assert_eq!(text.matches("its checks pass").count(), 1);
 }
