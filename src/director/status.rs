@@ -294,9 +294,11 @@ impl Director {
 impl ClusterMember {
     /// Sends a summary of this director's status to the peers.
     fn publish_summary(&self, status: &Status) {
+        let format_level = self.handle.report.borrow().view.format_level;
         let missing_connections = self.handle.sync.report.borrow().missing();
         self.handle.sync.summaries.publish_summary(|report| {
-            let summary = Summary { missing_connections, report, ..Summary::of(status) };
+            let summary =
+                Summary { missing_connections, report, ..Summary::of(status).at_level(format_level) };
             serde_json::to_vec(&summary).unwrap_or_default()
         });
     }

@@ -18,6 +18,8 @@ use super::{Finding, Service, Status, Vip};
 use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
+/// The lowest format level at which a summary has `owned_vips` and `rates`.
+const OWNERS_AND_RATES_LEVEL: u8 = 5;
 const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
@@ -149,6 +151,17 @@ impl Summary {
             services,
             report: PeerReport::default(),
         }
+    }
+
+    /// Leaves out what nodes at this format level do not know.
+    pub(crate) fn at_level(mut self, format_level: u8) -> Self {
+        if format_level < OWNERS_AND_RATES_LEVEL {
+            self.owned_vips = None;
+            for service in self.services.values_mut() {
+                service.rates = None;
+            }
+        }
+        self
     }
 
     /// When the counters were read, by the receiving director's clock.
@@ -318,9 +331,9 @@ mod tests {
     fn the_rate_of_a_realserver_is_a_sum_or_unknown() {
         let mut status = rich();
         status.services[0].realservers[0].figures.rate = 7;
-        let current = Summary::of(&status);
-        let mut earlier_release = current.clone();
-        earlier_release.services.get_mut("https").unwrap().rates = None;
+        let current = Summary::of(&status).at_level(5);
+        let earlier_release = Summary::of(&status).at_level(4);
+        assert_eq!(earlier_release.owned_vips, None);
         for (summary, expected) in
             [(current, Some(14)), (earlier_release, None), (Summary::default(), Some(7))]
         {

@@ -26,7 +26,7 @@ pub(super) enum Availability {
     Interrupted,
     Degraded,
     Outage,
-    /// The director is starting or cut off, and does not know what clients get.
+    /// The director is starting or has no quorum, and does not know what clients get.
     Unknown,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Availabilities<'a> {
         match self.deliveries.shown(service).level {
             Level::Good | Level::Note if self.was_interrupted(service) => Availability::Interrupted,
             Level::Good | Level::Note => Availability::Up,
-            _ if self.is_starting(service) || self.is_cut_off_from(service) => Availability::Unknown,
+            _ if self.is_starting(service) || self.is_in_minority(service) => Availability::Unknown,
             Level::Warn => Availability::Degraded,
             Level::Bad => Availability::Outage,
         }
@@ -127,10 +127,10 @@ impl<'a> Availabilities<'a> {
         vips.peek().is_none() || vips.any(|vip| vip.mine)
     }
 
-    /// Whether this director reaches nobody, while others may serve.
-    fn is_cut_off_from(&self, service: &Service) -> bool {
-        let is_cut_off = self.status.cluster.as_ref().is_some_and(|cluster| cluster.cut_off.is_some());
-        is_cut_off && self.deliveries.of(service) == Delivery::Unknown
+    /// Whether this director has no quorum, while others may serve.
+    fn is_in_minority(&self, service: &Service) -> bool {
+        let lacks_quorum = self.status.cluster.as_ref().is_some_and(|cluster| !cluster.quorate);
+        lacks_quorum && self.deliveries.of(service) == Delivery::Unknown
     }
 
     /// Whether a start explains why the service is not up.

@@ -238,7 +238,7 @@ impl Strip {
     fn label(&self) -> &'static str {
         match self.paths.last() {
             None => "no history yet",
-            Some((Level::Good, _)) => "was always up",
+            Some((Level::Good, _)) => "no outage is known",
             Some((Level::Bad, _)) => "had an outage",
             Some(_) => "was not always up",
         }

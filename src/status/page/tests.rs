@@ -208,7 +208,7 @@ fn the_loss_of_the_quorum_is_in_tiles_rows_and_chart() {
         &page,
         &["<main class=\"muted\">", ">0</strong> of 8 served", ">quorum lost", "/runbook/no-quorum"],
     );
-    assert_eq!(page.matches("had an outage").count(), 8);
+    assert!(!page.contains("had an outage"), "the other two directors may serve");
     assert!(!page.contains("/action/"));
 }
 

@@ -28,7 +28,7 @@ fn without_owner() -> Status {
 #[test]
 fn a_first_start_is_no_outage_unless_it_fails() {
     let unchecked = Scenario::DirectorDead.with(|status| status.services[0].state = ServiceState::Down);
-    for status in [Scenario::NoQuorum.status(), without_owner(), unchecked] {
+    for status in [without_owner(), unchecked] {
         let mut history = History::default();
         history.set_start(before(45));
         assert!(history.record(&Status { generated_at: before(45), ..status.clone() }).is_transient);
@@ -96,6 +96,7 @@ fn an_outage_of_one_sample_is_still_visible_in_the_week() {
 #[test]
 fn a_fault_of_a_standby_is_no_outage() {
     assert_eq!(sample(&mut healthy_until(15), 5, &Scenario::CutOff.status()), None);
+    assert_eq!(sample(&mut healthy_until(15), 5, &Scenario::NoQuorum.status()), None);
 
     let quorum_regained = Scenario::DirectorDead.with(|status| {
         status.vips[0].since = before(24);
