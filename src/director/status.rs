@@ -22,7 +22,7 @@ use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
 use crate::status::handshakes::Handshakes;
 use crate::status::source_ports::{self, SourcePorts};
 use crate::status::summary::Summary;
-use crate::status::{ActiveConfig, Finding, Status, Vip};
+use crate::status::{ActiveConfig, Finding, Status};
 
 use refresh::{Causes, Refresh};
 
@@ -170,7 +170,7 @@ impl Director {
         status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
         publisher.problem_starts = problem_starts;
         publisher.refresh.on_built(start, start.elapsed(), !status.problems.is_empty());
-        let last_move = status.vips.iter().filter(|vip| vip.has_moved()).map(Vip::moved_at).max();
+        let last_move = status.vips.iter().filter(|vip| vip.has_moved()).map(|vip| vip.since).max();
         if let Some(at) = last_move
             && !status.services.is_empty()
         {

@@ -100,7 +100,7 @@ fn a_fault_of_a_standby_is_no_outage() {
 
     let quorum_regained = Scenario::DirectorDead.with(|status| {
         status.vips[0].since = before(24);
-        status.vips[0].since = before(9);
+        status.vips[0].changed_at = Some(before(9));
     });
     assert_eq!(sample(&mut healthy_until(15), 5, &quorum_regained), Some(1.0));
 }
