@@ -11,7 +11,7 @@ use clap::Subcommand;
 use serde::Serialize;
 
 use super::apply::print_reply;
-use super::client::converse;
+use super::client::{converse, is_interrupted};
 use super::list;
 use super::output::Format;
 use crate::api::{AddressesQuery, RemoveLinkQuery, RemoveQuery, ReplaceNodeQuery};
@@ -135,6 +135,31 @@ pub(super) fn cluster(
 }
 
 fn post(socket: &Path, route: &str, query: &impl Serialize, format: Format) -> anyhow::Result<ExitCode> {
-    let reply = converse(socket, async |daemon| daemon.post_as_user(route, query, Vec::new()).await)?;
+    let reply = converse(socket, async |daemon| daemon.post_as_user(route, query, Vec::new()).await);
+    let reply = reply.map_err(|error| {
+        if is_interrupted(&error) {
+            error.context("the result is unknown; repeat this command when the daemon runs again")
+        } else {
+            error
+        }
+    })?;
     print_reply(&reply, format)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_command_whose_daemon_dies_asks_for_a_repetition() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("lvsd.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        thread::spawn(move || drop(listener.accept()));
+        let error = cluster(&socket, None, Command::RotateKey, Format { json: false }).unwrap_err();
+        assert!(error.to_string().contains("repeat this command"), "{error:#}");
+    }
 }

@@ -20,6 +20,7 @@ use crate::config::text::shell_word;
 use crate::daemon::{self, End, Options};
 use crate::kernel::lease_filter;
 use crate::reconcile::state::Store;
+use crate::rollout::last_loaded_copy;
 use crate::support::log;
 use backoff::Backoff;
 
@@ -47,6 +48,14 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
         Config::load_for(&this_node(options.node.as_deref()), config)
             .map_err(|report| file_error(config, &report))
     };
+    let loaded = loaded.map_err(|error| match last_loaded_copy(&directory) {
+        Some(copy) => anyhow!(
+            "{}\nThe file that lvsd has loaded last is kept as {}",
+            error.to_string().trim_end(),
+            copy.display()
+        ),
+        None => error,
+    });
     let mut was_ready = false;
     let error = match loaded.and_then(|config| daemon::run(config, store, options, || was_ready = true)) {
         Ok(End::Stop(_)) => return Ok(ExitCode::SUCCESS),

@@ -53,7 +53,7 @@ pub struct ClusterSettings {
 pub enum SettingsError {
     /// The configuration does not list this node.
     #[error(
-        "this node is {node:?}, but [cluster] nodes has only {}; use one of these names (--node), or add this node to the file",
+        "this node is {node:?}, but [cluster] nodes has only {}; if this machine was renamed, restore its host name or use --node. A new node needs `lvsd cluster join`, or an entry in the file if the nodes have no `id`",
         .present.join(", ")
     )]
     NotAMember {

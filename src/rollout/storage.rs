@@ -231,10 +231,23 @@ impl Storage {
 /// The name under which a daemon has last made a version of its own.
 #[must_use]
 pub fn standalone_name(state_directory: &Path) -> Option<String> {
-    // The caller has no lock on the directory, and `Storage::history` would rename a damaged file.
-    let bytes = fs::read(state_directory.join(FOLDER).join(HISTORY)).ok()?;
-    let history: History = serde_json::from_slice(&bytes).ok()?;
+    let history = peek_at_history(state_directory)?;
     history.versions.into_iter().find(|version| !version.shared).map(|version| version.node)
+}
+
+/// The stored copy of the file that a daemon has loaded last.
+#[must_use]
+pub fn last_loaded_copy(state_directory: &Path) -> Option<PathBuf> {
+    let history = peek_at_history(state_directory)?;
+    let version = history.versions.iter().find(|version| version.origin != Origin::Edit)?;
+    let path = Storage::in_state_directory(state_directory).path(version.checksum);
+    path.exists().then_some(path)
+}
+
+/// Needs no lock on the directory, whereas `Storage::history` would rename a damaged file.
+fn peek_at_history(state_directory: &Path) -> Option<History> {
+    let bytes = fs::read(state_directory.join(FOLDER).join(HISTORY)).ok()?;
+    serde_json::from_slice(&bytes).ok()
 }
 
 /// Lets the next daemon begin without a revision.
@@ -270,6 +283,18 @@ mod tests {
         storage.write(HISTORY, b"{").unwrap();
         assert_eq!(standalone_name(directory.path()), None);
         assert!(storage.directory.join(HISTORY).exists());
+    }
+
+    #[test]
+    fn the_last_loaded_copy_is_no_edit() {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = Storage::in_state_directory(directory.path());
+        assert_eq!(last_loaded_copy(directory.path()), None);
+        for (origin, text) in [(Origin::Start, b"#1"), (Origin::Reload, b"#2"), (Origin::Edit, b"#3")] {
+            let version = Version::new(checksum_of(text), Author { origin, ..Author::default() });
+            storage.record(version, text, None).unwrap();
+        }
+        assert_eq!(fs::read(last_loaded_copy(directory.path()).unwrap()).unwrap(), b"#2");
     }
 
     #[tokio::test]

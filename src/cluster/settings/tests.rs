@@ -82,3 +82,10 @@ fn only_a_version_changes_nodes_and_never_this_node() {
         assert_eq!([accepts(true), accepts(false)], [is_accepted, false], "{nodes:?}");
     }
 }
+
+#[test]
+fn an_unknown_name_gets_advice_that_works_in_a_joined_cluster() {
+    let config = Config::parse("lvsd.toml".as_ref(), FILE.as_bytes()).unwrap();
+    let error = ClusterSettings::new(&config, "c").err().unwrap().to_string();
+    assert!(error.contains("restore its host name") && error.contains("`lvsd cluster join`"), "{error}");
+}
