@@ -31,6 +31,7 @@ run_part() {
     campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
     programs)
         other_programs
+        tour
         release
         installation
         ;;
@@ -51,6 +52,7 @@ release_programs() {
 }
 
 other_programs() { stage "tests with other programs" 2 60 test_with_other_programs; }
+tour() { stage "tour of the demo" 2 120 tests/tour; }
 installation() { stage "installation of the last commit" 4 250 install_commit; }
 release() { stage "preparing a release" 1 20 tests/release; }
 packages() { stage "packages" 15 1600 'note_failed_checks tests/packages'; }
