@@ -37,6 +37,7 @@ const AFTER_A_KILL: &[(&str, Action)] = &[
             message.contains("removed 192.168.71.205/24 on eth0") && message.contains("lvsd.toml:1:"),
             "{message}"
         );
+        assert!(message.contains("has loaded last is kept as"), "{message}");
     }),
     ("a start with invalid keys", |cluster| {
         let file = cluster.nodes[0].directory().join("authkeys");
