@@ -134,7 +134,7 @@ fn each_problem_is_reported_once() {
                 vips[0].owner = None;
                 vips[0].obstacles = [("litsha22".into(), "it is in standby".into())].into();
             },
-            &["critical vip web: no owner: litsha21: can own it; litsha22: it is in standby"],
+            &["critical vip web: no owner: litsha21 can own it; litsha22: it is in standby"],
         ),
         (
             "a full disk",
