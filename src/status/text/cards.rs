@@ -40,6 +40,11 @@ impl<'a> Cards<'a> {
         self.list.len()
     }
 
+    /// Whether the first card, which is always shown, has this sentence.
+    pub(super) fn repeats(&self, sentence: &str) -> bool {
+        matches!(self.list.first(), Some(Card::Cause(cause)) if cause.effect.contains(sentence))
+    }
+
     /// Writes at most `max` cards, and counts the others.
     pub(super) fn write(&self, writer: &mut StyledWriter, now: Timestamp, max: usize) {
         for card in self.list.iter().take(max) {
@@ -48,6 +53,7 @@ impl<'a> Cards<'a> {
         }
         let omitted = self.count().saturating_sub(max).saturating_add(self.unreported);
         if omitted > 0 {
+            writer.separate();
             writer.paragraph(&[Cell::new(format!(
                 "and {}: `lvsd status --all`",
                 count(omitted, "more cause")

@@ -301,7 +301,10 @@ struct VipEntry<'a> {
 }
 
 pub(super) fn write_node_line(writer: &mut StyledWriter, cluster: &Cluster) {
-    let state = |node: &Node| Cell::coloured(node.level(), node.state.into_str());
+    let state = |node: &Node| {
+        let role = if node.role == "witness" { "witness, " } else { "" };
+        Cell::coloured(node.level(), format!("{role}{}", node.state.into_str()))
+    };
     write_by_state(writer, "Nodes:", cluster.nodes.iter().map(|node| (node.name.as_str(), state(node))));
 }
 
@@ -341,7 +344,7 @@ fn first_address<'a>(mut addresses: impl Iterator<Item = &'a str>) -> String {
     }
 }
 
-/// Such as `2 down, web3 draining`.
+/// Such as `2 realservers down, web3 draining`.
 fn unusual_realservers(service: &Service) -> String {
     let mut names_by_state: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for realserver in service.realservers.iter().filter(|realserver| realserver.state != RealserverState::Up)
@@ -351,7 +354,7 @@ fn unusual_realservers(service: &Service) -> String {
     }
     let phrases = names_by_state.iter().map(|(state, names)| match names[..] {
         [name] => format!("{name} {state}"),
-        _ => format!("{} {state}", names.len()),
+        _ => format!("{} realservers {state}", names.len()),
     });
     phrases.collect::<Vec<_>>().join(", ")
 }

@@ -93,7 +93,7 @@ impl Overview<'_> {
         let Self { status, headline, cards, objects, .. } = self;
         writer.line(&summary(status, self.now));
         let mut sentences = vec![Cell::coloured(headline.level, &headline.clients)];
-        sentences.extend(headline.details.iter().map(Cell::new));
+        sentences.extend(headline.details.iter().filter(|detail| !cards.repeats(detail)).map(Cell::new));
         writer.paragraph(&sentences);
         if let Some(refusal) = refusal(status) {
             writer.paragraph(&[refusal]);

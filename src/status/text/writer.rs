@@ -242,14 +242,15 @@ impl StyledWriter {
     }
 }
 
-/// A command in backticks counts as one word, so that it can be copied.
+/// A command in backticks counts as one word, so that it can be copied. So does a whole text in parentheses, such as an age.
 fn words(text: &str) -> impl Iterator<Item = &str> {
+    let is_aside = text.starts_with('(') && text.trim_end_matches(',').ends_with(')');
     let mut is_in_command = false;
     text.split(move |character: char| {
         if character == '`' {
             is_in_command = !is_in_command;
         }
-        character == ' ' && !is_in_command
+        character == ' ' && !is_in_command && !is_aside
     })
 }
 
