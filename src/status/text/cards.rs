@@ -92,7 +92,7 @@ impl Card<'_> {
 
     fn write(self, writer: &mut StyledWriter, now: Timestamp) {
         let title = |text: &str| Cell::coloured(self.level(), text);
-        let age = |since| Cell::new(format!("(for {})", short_age(now, since)));
+        let age = |since| Cell::new(format!("(began {} ago)", short_age(now, since)));
         match self {
             Self::Cause(cause) => {
                 writer.paragraph(&[title(&cause.title), age(cause.since)]);

@@ -69,6 +69,20 @@ impl<'a> Objects<'a> {
         write_table(writer, &headings, rows.collect());
     }
 
+    pub(super) fn write_node_line(&self, writer: &mut StyledWriter, cluster: &Cluster) {
+        let nodes = cluster.nodes.iter().map(|node| {
+            let mut state = node_state(cluster, node);
+            if cluster.cut_off.is_some() && node.name == self.status.node {
+                state = Cell::coloured(Level::Bad, "cut off");
+            }
+            if node.role == "witness" {
+                state.text.insert_str(0, "witness, ");
+            }
+            (node.name.as_str(), state)
+        });
+        write_by_state(writer, "Nodes:", nodes);
+    }
+
     fn node_row(&self, cluster: &Cluster, node: &Node, detail: Detail) -> Row {
         let links_up = node.links.iter().filter(|link| link.state == LinkState::Up).count();
         let links = match node.links.len() {
@@ -76,7 +90,8 @@ impl<'a> Objects<'a> {
             all if links_up == all => Cell::new(format!("{all}/{all} up")),
             all => Cell::coloured(Level::Warn, format!("{links_up}/{all} up")),
         };
-        let mut notes = vec![(node.name == self.status.node).then(|| "this node".to_owned())];
+        let local_note = if cluster.cut_off.is_some() { "this node, cut off" } else { "this node" };
+        let mut notes = vec![(node.name == self.status.node).then(|| local_note.to_owned())];
         if detail == Detail::List {
             notes.push(Some(cluster.remark(node)).filter(|remark| !remark.is_empty()));
         } else {
@@ -89,7 +104,7 @@ impl<'a> Objects<'a> {
         let cells = vec![
             Cell::new(&node.name),
             Cell::new(&node.role),
-            Cell::coloured(node.level(), node.state.into_str()),
+            node_state(cluster, node),
             self.age(Some(node.since)),
             links,
         ];
@@ -155,6 +170,8 @@ impl<'a> Objects<'a> {
 
     fn owned_vip(&self, vip: &'a Vip, detail: Detail) -> VipEntry<'a> {
         let (level, location) = self.deliveries.location(vip);
+        // "no owner" would invite an operator to add an address that another director may have.
+        let is_unknown = vip.owner.is_none() && self.deliveries.of_vip(&vip.name) == Delivery::Unknown;
         let note = if detail == Detail::List {
             vip.remark()
         } else {
@@ -168,7 +185,7 @@ impl<'a> Objects<'a> {
         VipEntry {
             name: &vip.name,
             addresses: &vip.addresses,
-            state: Cell::coloured(level, location),
+            state: Cell::coloured(level, if is_unknown { "owner unknown" } else { location.as_str() }),
             age: self.age(vip.state_since()),
             note,
         }
@@ -223,6 +240,9 @@ impl<'a> Objects<'a> {
 
     fn service_row(&self, service: &Service) -> Row {
         let shown = self.deliveries.shown(service);
+        let delivery = self.deliveries.of(service);
+        // An unknown owner of the VIP may still reach the realservers.
+        let is_local_view = delivery == Delivery::Unknown && !delivery.overrules(service);
         let first = first_address(service.address.split(", "));
         let address = match service.protocol.as_str() {
             "" => NO_VALUE.to_owned(),
@@ -233,12 +253,12 @@ impl<'a> Objects<'a> {
         let cells = vec![
             Cell::new(&service.name),
             Cell::new(address),
-            Cell::coloured(shown.level, shown.state),
+            Cell::coloured(shown.level, if is_local_view { "down here" } else { shown.state }),
             Cell::new(format!("{}/{}", service.serving, service.configured().count())),
             self.counter(service, &open.to_string()),
             self.counter(service, &new_connections(std::slice::from_ref(service))),
         ];
-        let is_deleted = !service.protocol.is_empty() && self.deliveries.of(service) == Delivery::NotOffered;
+        let is_deleted = !service.protocol.is_empty() && delivery == Delivery::NotOffered;
         let note = if is_deleted { shown.reason.to_owned() } else { unusual_realservers(service) };
         Row { cells, note }
     }
@@ -300,12 +320,10 @@ struct VipEntry<'a> {
     note: String,
 }
 
-pub(super) fn write_node_line(writer: &mut StyledWriter, cluster: &Cluster) {
-    let state = |node: &Node| {
-        let role = if node.role == "witness" { "witness, " } else { "" };
-        Cell::coloured(node.level(), format!("{role}{}", node.state.into_str()))
-    };
-    write_by_state(writer, "Nodes:", cluster.nodes.iter().map(|node| (node.name.as_str(), state(node))));
+/// A minority cannot tell dead nodes from a broken network.
+fn node_state(cluster: &Cluster, node: &Node) -> Cell {
+    let state = if node.is_lost() && !cluster.quorate { "not heard" } else { node.state.into_str() };
+    Cell::coloured(node.level(), state)
 }
 
 /// Writes names with their states, such as `Nodes: lb1 (dead), lb2 and lb3 (online)`.
@@ -354,6 +372,7 @@ fn unusual_realservers(service: &Service) -> String {
     }
     let phrases = names_by_state.iter().map(|(state, names)| match names[..] {
         [name] => format!("{name} {state}"),
+        _ if names.len() == service.realservers.len() => format!("all {state}"),
         _ => format!("{} realservers {state}", names.len()),
     });
     phrases.collect::<Vec<_>>().join(", ")

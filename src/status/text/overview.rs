@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::cards::{Cards, write_findings};
-use super::objects::{Detail, Objects, write_node_line};
+use super::objects::{Detail, Objects};
 use super::writer::{Cell, StyledWriter};
 use super::{Style, refusal, summary};
 use crate::status::headline::Headline;
@@ -105,7 +105,7 @@ impl Overview<'_> {
             if limits.has_cluster_tables {
                 objects.write_nodes(writer, cluster, Detail::Overview);
             } else {
-                write_node_line(writer, cluster);
+                objects.write_node_line(writer, cluster);
             }
             for risk in &cluster.risks {
                 writer.paragraph(&[Cell::coloured(Level::Warn, "unsafe:"), Cell::new(risk)]);
