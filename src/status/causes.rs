@@ -214,8 +214,8 @@ fn change_before(cause: &Cause<'_>, changes: &[&Event]) -> Option<String> {
     let event = recent.find(|event| cause.symptoms.iter().any(|symptom| can_cause(event, symptom)))?;
     let lead = age(cause.since, event.at);
     Some(match event.kind {
-        Kind::Applied => format!("The configuration was reloaded {lead} earlier."),
-        _ => truncated(&format!("{}, {lead} earlier: {}.", event.object, event.what), MAX_TEXT),
+        Kind::Applied => format!("The configuration was reloaded {lead} before the fault."),
+        _ => truncated(&format!("{}, {lead} before the fault: {}.", event.object, event.what), MAX_TEXT),
     })
 }
 

@@ -57,12 +57,28 @@ impl<'a> Effects<'a> {
         let clients = if cluster.quorate {
             "Clients probably do not reach it either.".to_owned()
         } else {
-            format!("It has no quorum. {}", self.of_quorum(cluster))
+            format!("It has no quorum. {}", self.clients_without_quorum(cluster))
         };
         format!("The fault is probably in its own network connection. {clients}")
     }
 
     pub(super) fn of_quorum(&self, cluster: &Cluster) -> String {
+        let clients = self.clients_without_quorum(cluster);
+        let lacks_votes = (1..cluster.votes_needed).contains(&cluster.votes);
+        if !lacks_votes
+            || cluster.policy != "stop"
+            || cluster.tie_break.is_some()
+            || self.status.vips.is_empty()
+        {
+            return clients;
+        }
+        format!(
+            "To rule out two owners, a director needs the votes of {} nodes for a VIP. {clients}",
+            cluster.votes_needed
+        )
+    }
+
+    fn clients_without_quorum(&self, cluster: &Cluster) -> String {
         let effect =
             self.unanswered(|_| true).or_else(|| quorum_effect(self.status, cluster, &self.deliveries));
         effect.unwrap_or_else(|| "No VIP can move until there is a quorum.".to_owned())
@@ -198,7 +214,9 @@ pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
         None => String::new(),
     };
     match Persistence::total(realservers().filter_map(|realserver| realserver.persistence)) {
-        Some(persistence) => format!("Closed to new clients, with {open} still open; {persistence}.{expiry}"),
+        Some(persistence) => {
+            format!("Closed to new clients on purpose, with {open} still open; {persistence}.{expiry}")
+        }
         None => format!("Out of service on purpose, with {open} still open.{expiry}"),
     }
 }

@@ -35,7 +35,7 @@ fn a_failed_realserver_has_its_request_and_the_preceding_reload() {
     let cause = causes(&status, &events, now()).remove(0);
     assert_eq!((cause.since, &*cause.command), (before(252), "lvsd explain realserver api/api3"));
     assert!(cause.request.unwrap().starts_with("GET http://10.0.2.3:8443/"));
-    assert_eq!(cause.change.unwrap(), "The configuration was reloaded 38s earlier.");
+    assert_eq!(cause.change.unwrap(), "The configuration was reloaded 38s before the fault.");
     let mut restored = events.clone();
     for event in &mut restored {
         event.earlier_start = Some(before(900));
@@ -85,7 +85,8 @@ fn a_dead_director_explains_its_vips_and_its_realservers() {
 
 #[test]
 fn a_lost_quorum_includes_the_dead_nodes() {
-    let expected = "No quorum: lb1 and lb3 are not heard | Unless other nodes still have a quorum, no client reaches \
+    let expected = "No quorum: lb1 and lb3 are not heard | To rule out two owners, a director needs the votes of 2 nodes \
+                    for a VIP. Unless other nodes still have a quorum, no client reaches \
                     the VIPs public and internal. | no-quorum";
     assert_eq!(lines(&NoQuorum.status()), [expected]);
 }

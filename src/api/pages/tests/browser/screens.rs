@@ -19,7 +19,7 @@ fn story(scenario: Scenario) -> (&'static str, &'static [&'static str]) {
                 "1 realserver is draining",
                 "api3 fails its checks",
                 "503",
-                "reloaded 38s earlier",
+                "reloaded 38s before the fault",
                 "lvsd explain realserver api/api3",
                 "Runbook",
             ],
