@@ -58,10 +58,11 @@ stop_web_server() {
     failed=$(count_failed "$before" "$removal")
     result "lb1 took web3 out within $duration. Until then, $failed of $((removal - before)) requests failed."
 
-    on web3 nginx
     start=$(now)
+    on web3 nginx
     wait_for "web3 does not answer the client" has_answer_after "$removal" web3
-    result "The next $SAMPLE_REQUESTS were all answered. Restarted, web3 served again within $(seconds_since "$start")."
+    duration=$(as_seconds $(($(first_answer_after "$removal" web3) - start)))
+    result "The next $SAMPLE_REQUESTS were all answered. Restarted, web3 served again after $duration."
     wait_until_healthy
 }
 
@@ -208,6 +209,9 @@ have_ended() { [ "$(ended_requests "$1" "$2" | wc -l)" = $(($2 - $1)) ]; }
 
 # has_answer_after REQUEST TEXT
 has_answer_after() { ended_requests "$1" "$(last_request)" | grep "$2"; }
+
+# first_answer_after REQUEST TEXT: prints the client's own time of that answer. A slow guest notices the answer much later.
+first_answer_after() { has_answer_after "$1" "$2" | awk 'NR == 1 { print $2 }'; }
 
 # count_failed AFTER LAST: waits for the end of these requests, since failures can take longer than answers.
 count_failed() {
