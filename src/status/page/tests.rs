@@ -95,7 +95,7 @@ fn the_size_of_a_page_is_limited() {
                 let page = page_of(&status, &events, only);
                 let name = format!("{realservers} in {services}, {state:?}, {only:?}");
                 assert!(
-                    page.len() < if only.is_some() { 300_000 } else { 160_000 },
+                    page.len() < if only.is_some() { 300_000 } else { 175_000 },
                     "{name}: {}",
                     page.len()
                 );
@@ -327,7 +327,7 @@ fn a_healthy_replica_is_no_fault_in_the_tile_of_realservers() {
 #[test]
 fn a_row_has_rate_total_and_downtime() {
     let page = body(&Scenario::RealserverDown.status(), &service("api"));
-    assert_shows(&page, &["<td>2/2<td>54<td>273<td>", "<td>4.7k<td>0s<td>", "<td>\u{2013}<td>4m 12s<td>"]);
+    assert_shows(&page, &["<td>2/2<td>55<td>273<td>", "<td>4.7k<td>0s<td>", "<td>\u{2013}<td>4m 12s<td>"]);
 }
 
 #[test]

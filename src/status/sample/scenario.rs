@@ -345,7 +345,7 @@ fn route_traffic(status: &mut Status) {
         }
         for it in &mut service.realservers {
             let gets_clients = vip.owner.is_some() && it.effective_weight > 0;
-            it.figures.rate_everywhere = Some(if gets_clients { it.active / 5 } else { 0 });
+            it.figures.rate_everywhere = Some(if gets_clients { it.active.div_ceil(5) } else { 0 });
             it.figures.downtime_seconds = Some(if it.state == RealserverState::Down { 252 } else { 0 });
             (it.active_everywhere, it.inactive_everywhere) =
                 if vip.owner.is_some() { (it.active, it.inactive) } else { (0, 0) };
