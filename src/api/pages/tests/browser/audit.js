@@ -34,8 +34,10 @@ function layoutFaults() {
     if (!hasReasonBelow && row.getBoundingClientRect().height > 38) add("more than one line", row);
   }
   for (const figure of document.querySelectorAll("figure")) {
-    const { right } = figure.getBoundingClientRect();
-    for (const label of figure.querySelectorAll(".times text")) if (label.getBoundingClientRect().right > right) add("clipped", label);
+    // As time passes, each label is centred on the right edge of the plot.
+    const room = figure.getBoundingClientRect().right - (figure.querySelector(".plot")?.getBoundingClientRect().right ?? 0);
+    const label = figure.querySelector(".times [dy]");
+    if (label && label.getBoundingClientRect().width / 2 > room) add("clipped at the edge", label);
   }
   // On a phone, `innerWidth` grows with the content.
   const { scrollWidth, clientWidth } = document.documentElement;
