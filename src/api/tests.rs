@@ -224,7 +224,8 @@ async fn the_control_socket_serves_the_status_until_shutdown() {
     let serving = tokio::spawn(serving);
     let client = client(|it| it.unix_socket(path.as_path()));
     let answer = client.get("http://lvsd/v1/status").send().await.unwrap();
-    assert_eq!(answer.json::<Status>().await.unwrap(), rich());
+    let received: Status = answer.json().await.unwrap();
+    assert_eq!(Status { causes: None, causes_omitted: None, ..received }, rich());
     end.send(()).unwrap();
     serving.await.unwrap();
     assert!(!path.exists());

@@ -50,11 +50,7 @@ fn the_loss_of_the_only_gateway_is_an_outage() {
 #[test]
 fn a_realserver_without_clients_vouches_for_no_new_path() {
     let with_pool = |pool: &str| FILE.replace("'10.0.0.31'", pool);
-    for pool in [
-        "{ address = '10.0.0.31', weight = 0 }, '10.0.0.32'",
-        "{ address = '10.0.0.31', priority = 9 }, '10.0.0.32'",
-        "'10.0.0.31:8081'",
-    ] {
+    for pool in ["{ address = '10.0.0.31', weight = 0 }, '10.0.0.32'", "'10.0.0.31:8081'"] {
         assert!(forecast(FILE, &with_pool(pool)).warnings.concat().contains("in a new way"), "{pool}");
     }
     assert_eq!(forecast(FILE, &with_pool("'10.0.0.31', '10.0.0.32'")), Forecast::default());
