@@ -64,7 +64,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No director advertises the VIP {{ $labels.vip }}."
-          runbook: /usr/share/doc/lvsd/docs/routed-vips.md
+          runbook: /usr/share/doc/lvsd/docs/concepts/routed-vips.md
 
       - alert: LvsdNoQuorum
         expr: max by (job) (lvsd_cluster_quorate) == 0

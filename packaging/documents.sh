@@ -11,7 +11,7 @@ write_documents() {
     "$1" completions zsh >"$out/completions/_lvsd"
     "$1" completions fish >"$out/completions/lvsd.fish"
     manual_page lvsd.toml 5 "configuration file of lvsd" <docs/reference/configuration.md
-    { cat docs/ipvsadm.md; printf '\n## Options\n\n```text\n'; (exec -a ipvsadm "$1" --help); printf '```\n'; } |
+    { cat docs/migration/ipvsadm.md; printf '\n## Options\n\n```text\n'; (exec -a ipvsadm "$1" --help); printf '```\n'; } |
         manual_page ipvsadm 8 "administration of Linux Virtual Server"
     for page in ipvsadm-save ipvsadm-restore; do echo '.so man8/ipvsadm.8' >"$out/man/$page.8"; done
     write_licences

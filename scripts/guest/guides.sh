@@ -23,7 +23,7 @@ both_show() {
 first_director() {
     install -D -t "$lb1/root/target/package" "${packages:?}/lvsd_1.0.0-1_amd64.deb"
     files | sort >"${work:?}/before"
-    open_guide docs/guides/first-director.md
+    open_guide docs/start/first-director.md
     follow_guide "Preview the changes"
     check "the file has no warnings" fails grep warning "$work/output"
     follow_guide
@@ -35,7 +35,7 @@ pair_with_witness() {
     start_machine witness debian12 192.0.2.23
     cp "$packages/lvsd_1.0.0-1_amd64.deb" "$lb2/root"
     cp "$packages/lvsd_1.0.0-1_amd64.deb" "$witness/root"
-    open_guide docs/guides/pair-with-witness.md
+    open_guide docs/start/pair-with-witness.md
     follow_guide "Create the cluster"
     start_load 0.5
     follow_guide "Join the witness"

@@ -28,7 +28,7 @@ fn documents() -> HashMap<PathBuf, String> {
             texts.insert(path.canonicalize().expect("an existing file"), text);
         }
     }
-    assert!(texts.keys().any(|path| path.ends_with("docs/guides/first-director.md")));
+    assert!(texts.keys().any(|path| path.ends_with("docs/start/first-director.md")));
     texts
 }
 

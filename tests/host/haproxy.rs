@@ -1,4 +1,4 @@
-//! HAProxy and lvsd get the same answers of an agent. `docs/health.md` has the differences.
+//! HAProxy and lvsd get the same answers of an agent. `docs/concepts/health.md` has the differences.
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
 

@@ -5,7 +5,7 @@
 //! format the output of `-L`, `-L -c` and `-S`; `order` reproduces ipvsadm's sort order.
 //!
 //! This module does not talk to the kernel: the caller executes commands and passes in the listings. Host and port names are resolved
-//! through [`Names`]. Behaviour differs from ipvsadm where ipvsadm would lose data or hide a failure; `docs/ipvsadm.md` has the list.
+//! through [`Names`]. Behaviour differs from ipvsadm where ipvsadm would lose data or hide a failure; `docs/migration/ipvsadm.md` has the list.
 
 mod address;
 mod builder;

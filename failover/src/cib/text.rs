@@ -1,4 +1,4 @@
-//! Reads and writes CIB documents as TOML. `docs/cib.md` describes the format.
+//! Reads and writes CIB documents as TOML. `docs/reference/cib.md` describes the format.
 
 #[cfg(test)]
 mod tests;

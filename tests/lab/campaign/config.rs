@@ -72,7 +72,7 @@ fn host(scenario: &Scenario) -> Vec<String> {
     lines.extend(scenario.has_tcx.then(|| "tcx = true".to_owned()));
     if has_firewall || has_masquerade {
         lines.push(format!("# stateful firewall: {has_firewall}; masquerade rule: {has_masquerade}"));
-        // docs/firewalls.md asks for these keys.
+        // docs/guides/firewalls.md asks for these keys.
         let has_nat = scenario.services.iter().any(|it| it.way == Way::Nat);
         lines.push(if has_nat { "conntrack = true" } else { "notrack = true" }.to_owned());
     }

@@ -19,11 +19,11 @@ use super::forwarders::Forwarders;
 use super::model::Model;
 use super::scenario::Monitor;
 
-/// The time in which checks notice a change (docs/health.md, "Rise and fall").
+/// The time in which checks notice a change (docs/concepts/health.md, "Rise and fall").
 const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT);
 /// The time in which a VIP then moves: `dampen`, and two seconds for the other directors' checks and the handover.
 const REACTION: Duration = DETECTION.saturating_add(DEADTIME).saturating_add(Duration::from_secs(2));
-/// docs/directors.md, "The return of a director": a VIP waits for a minute at most.
+/// docs/concepts/failover.md, "The return of a director": a VIP waits for a minute at most.
 const RETURN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,7 +103,7 @@ impl History {
                 !matches!(outage, Outage::Stopped | Outage::Restarted)
                     && phase.forwarders[vip].first.contains(&node)
             }
-            // docs/directors.md, "A VIP that follows a program": the owner releases the VIP at once.
+            // docs/concepts/failover.md, "A VIP that follows a program": the owner releases the VIP at once.
             Some(Action::Begin(Fault::Program(node), _)) => {
                 phase.model.scenario.monitor == Some(Monitor::Required)
                     && phase.forwarders[vip].first.contains(&node)
@@ -177,7 +177,7 @@ impl Phase {
     }
 
     /// Whether a director has advertised the service's routed VIP and can have missed a change of the service. Its kernel continues to
-    /// forward (docs/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/directors.md).
+    /// forward (docs/concepts/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/concepts/failover.md).
     fn has_outdated_forwarder(&self, service: usize) -> bool {
         let scenario = &self.model.scenario;
         let is_outdated = |node: &usize| {

@@ -1,4 +1,4 @@
-//! Gives a director files that are outdated, or that would stop clients (docs/changes.md).
+//! Gives a director files that are outdated, or that would stop clients (docs/guides/changes.md).
 
 use harness::director::Director;
 use harness::three_directors::NAMES;

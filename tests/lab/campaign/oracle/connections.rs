@@ -1,6 +1,6 @@
 //! Rules 2, 3, 7 and 9 for open connections, UDP flows and persistent clients.
 //!
-//! The sources are "Connections of a dead realserver" in docs/health.md, and "Connections after a move" in docs/directors.md.
+//! The sources are "Connections of a dead realserver" in docs/concepts/health.md, and "Connections after a move" in docs/concepts/failover.md.
 
 use std::time::{Duration, Instant};
 
@@ -161,7 +161,7 @@ impl Tracked {
         let is_removed = match model.overrides.get(&realserver) {
             Some(kind) => *kind == Override::Disable,
             None if model.is_in_file(realserver) => model.is_dead(realserver) && !service.quiesces,
-            // docs/concepts.md, "Draining".
+            // docs/concepts/kernel.md, "Draining".
             None => {
                 model.is_dead(realserver) && (service.is_persistent || service.is_udp) && service.is_in_file
             }

@@ -7,17 +7,17 @@ use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exemption {
-    // docs/health.md, "Connections of a dead realserver".
+    // docs/concepts/health.md, "Connections of a dead realserver".
     DeadRealserver,
     DisabledRealserver,
     UnreachableRealserver,
     FailedHealthPort,
     RetiredFallback,
-    // docs/concepts.md, "Draining".
+    // docs/concepts/kernel.md, "Draining".
     DeletedWithoutDrain,
     DeletedWhileDown,
     BootDuringDrain,
-    // docs/directors.md, "Connections after a move".
+    // docs/concepts/failover.md, "Connections after a move".
     MasqueradingWithoutCluster,
     /// docs/reference/status.md, "Different realservers".
     OtherAssignment,

@@ -1,4 +1,4 @@
-//! Rule 10: no old file and no old state wins (docs/changes.md, "Changes during an incident"; docs/guides/backups.md).
+//! Rule 10: no old file and no old state wins (docs/guides/changes.md, "Changes during an incident"; docs/guides/backups.md).
 
 use harness::three_directors::NAMES;
 use harness::tokens;

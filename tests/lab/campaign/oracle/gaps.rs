@@ -12,7 +12,7 @@ use crate::campaign::config::DEADTIME;
 
 /// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
 const SCHEDULING: Duration = Duration::from_millis(500);
-/// docs/directors.md, "Failure scenarios": the time in which an owner notices that it reaches no host.
+/// docs/concepts/failover.md, "Failure scenarios": the time in which an owner notices that it reaches no host.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// What a step means for a client.
@@ -66,7 +66,7 @@ impl Impact {
     fn outage(self, history: &History, vip: usize) -> Duration {
         match self {
             Self::None => Duration::ZERO,
-            // docs/directors.md, "Connections after a move": the next owner waits so long for copies.
+            // docs/concepts/failover.md, "Connections after a move": the next owner waits so long for copies.
             Self::PlannedMove => DEADTIME / 2,
             // The lease ends after the first `deadtime`. The second is for an election.
             Self::Failover => 2 * DEADTIME,

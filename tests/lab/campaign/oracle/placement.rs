@@ -1,4 +1,4 @@
-//! Rules 3 and 4: where VIPs are, and when they may move (docs/directors.md, "Placement").
+//! Rules 3 and 4: where VIPs are, and when they may move (docs/concepts/failover.md, "Placement").
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
 use crate::campaign::scenario::{Monitor, Vip};
 
-/// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
+/// docs/concepts/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
 pub(super) const WITHDRAWAL: Duration = Duration::from_secs(5);
 /// The first pause after a failure of `on_acquire`.
 const RETRY: Duration = Duration::from_secs(1);

@@ -12,9 +12,9 @@ use crate::campaign::config::DEADTIME;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);
-/// docs/directors.md, "Connections after a move": the shortest pause between two repairs, which applies to small tables.
+/// docs/concepts/failover.md, "Connections after a move": the shortest pause between two repairs, which applies to small tables.
 const REPAIR: Duration = Duration::from_secs(10);
-/// docs/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
+/// docs/concepts/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
 /// The same section: directors can disagree about the sender for 13 s after a return. They notice the return with the next heartbeat,
 /// and decide once per second.
@@ -28,7 +28,7 @@ fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
 }
 
 /// Whether the step concerns other services, and the owner has had all realservers of this one. A failure that only a standby sees is no
-/// outage, except for routed VIPs (docs/health.md, "Alerts of a cluster").
+/// outage, except for routed VIPs (docs/concepts/health.md, "Alerts of a cluster").
 fn is_unaffected(history: &History, service: usize) -> bool {
     let (model, vip) = (&history.before, history.before.scenario.services[service].vip);
     let has_all = |owner| {
@@ -44,8 +44,8 @@ fn is_about_missing_copies(problem: &Value) -> bool {
     problem["what"].as_str().unwrap().contains("connections or their realservers")
 }
 
-/// A director lacks the connections of a realserver that only the others drain (docs/concepts.md, "Draining"). The status reports that
-/// (docs/directors.md, "Connections after a move").
+/// A director lacks the connections of a realserver that only the others drain (docs/concepts/kernel.md, "Draining"). The status reports that
+/// (docs/concepts/failover.md, "Connections after a move").
 fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
     let is_named = |&(director, realserver): &(usize, usize)| {
         now.model.scenario.service_of(realserver).drains

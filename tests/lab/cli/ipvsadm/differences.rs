@@ -1,4 +1,4 @@
-//! The differences that `docs/ipvsadm.md` lists.
+//! The differences that `docs/migration/ipvsadm.md` lists.
 
 use std::fs;
 

@@ -31,7 +31,7 @@ impl Kind {
 
     /// Returns the router's file from the documentation.
     pub(super) fn router_config(self) -> String {
-        const GUIDE: &str = include_str!("../../../../docs/routed-vips.md");
+        const GUIDE: &str = include_str!("../../../../docs/concepts/routed-vips.md");
         let heading = match self {
             Self::Bird => "BIRD, `/etc/bird/bird.conf`",
             Self::Frr => "FRR, `/etc/frr/frr.conf`",
