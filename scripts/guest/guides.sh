@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# The part of system-tests that follows three guides on new machines with Debian 12. It does what their prose asks for, such as a power cut,
+# The part of system-tests that follows four guides on new machines with Debian 12. It does what their prose asks for, such as a power cut,
 # and checks what their output does not show.
 . scripts/guest/markdown.sh
 lb1=$MACHINES_DIRECTORY/lb1/root lb2=$MACHINES_DIRECTORY/lb2/root witness=$MACHINES_DIRECTORY/witness/root
 
 status_has() { { in_machine "$1" lvsd status --json || :; } | grep -cE "$2"; }
-has_vip() { ip -n "$1" address show dev eth0 | grep 192.0.2.205; }
+has_vip() { ip -n "$1" address show dev eth0 | grep -F "${2:-192.0.2.205}"; }
 answers() { first_request | grep "$1"; }
 main_pid() { in_machine lb1 systemctl show --property MainPID --value lvsd; }
 all_have() {
@@ -20,6 +20,11 @@ both_show() {
     done
 }
 
+# has_status_page FILE: whether the machine serves the page at the address that this document tells its reader to open.
+has_status_page() {
+    in_machine "$machine" curl -fsS "$(sed -n 's/.*open <\(http:[^>]*\)>.*/\1/p' "$1")" | grep -c '<title>'
+}
+
 first_director() {
     install -D -t "$lb1/root/target/package" "${packages:?}/lvsd_1.0.0-1_amd64.deb"
     files | sort >"${work:?}/before"
@@ -27,6 +32,7 @@ first_director() {
     follow_guide "Preview the changes"
     check "the file has no warnings" fails grep warning "$work/output"
     follow_guide
+    check "lb1 serves the status page" has_status_page docs/start/first-director.md
 }
 
 pair_with_witness() {
@@ -117,7 +123,6 @@ END
 }
 
 test_guides() {
-    # shellcheck disable=SC2034 # for system-tests
     machine=lb1
     start_machine lb1 debian12 192.0.2.21
     first_director
@@ -134,4 +139,28 @@ test_guides() {
     check "no drop-in is left" fails compgen -G "$lb1/etc/systemd/system/lvsd*.d"
     stop_machine lb1
     stop_machine witness
+}
+
+# The guest itself is the router that breaks the tie.
+test_floating_address() {
+    local vip=192.0.2.210 name
+    machine=proxy1
+    start_machine proxy1 debian12 192.0.2.21
+    start_machine proxy2 debian12 192.0.2.22
+    for name in proxy1 proxy2; do cp "$packages/lvsd_1.0.0-1_amd64.deb" "$MACHINES_DIRECTORY/$name/root/root"; done
+    open_guide docs/start/floating-address.md
+    follow_guide "Form the pair"
+    check "the file has no warnings" fails grep warning "$work/output"
+    follow_guide "Switch a machine off"
+    wait_for "HAProxy passes on proxy1 again" in_machine proxy1 lvsd status
+    check "the VIP has stayed on proxy2" has_vip proxy2 $vip
+    check "proxy1 has given it up" fails has_vip proxy1 $vip
+    check "a client gets an answer from proxy2" ip netns exec client chroot /mnt curl -fsS -m 30 http://$vip/
+    stop_machine proxy2
+    wait_for "proxy1 wins the tie" has_vip proxy1 $vip
+    follow_guide
+    check "proxy2 starts again" boot_machine proxy2 192.0.2.22
+    wait_for "proxy2 returns to the cluster" in_machine proxy2 lvsd status
+    stop_machine proxy1
+    stop_machine proxy2
 }

@@ -17,9 +17,9 @@ DEBIAN_DOWNLOADS="nftables iputils-ping ipvsadm mon"
 # Packages that the new Debian has for the tests. An emulated guest would need two minutes to install them.
 DEBIAN_TOOLS="crun,curl,keepalived,libtime-period-perl,mon-client,msmtp-mta,podman,systemd-container"
 
-# The roots of machines in the guest (scripts/guest/machines.sh): name, suite of Debian, and what the machines have besides systemd. The
-# last one installs packages as systems with RPM do.
-MACHINES="debian12 bookworm curl
+# The roots of machines in the guest (scripts/guest/machines.sh): name, suite of Debian, what the machines have besides systemd, and what
+# they can install besides the needs of lvsd. The last one installs packages as systems with RPM do.
+MACHINES="debian12 bookworm curl haproxy
 debian13 trixie curl,openssh-server,python3-apt
 rpm bookworm openssh-server,python3,dnf,rpm,nftables"
 
@@ -145,8 +145,8 @@ build_disk() (
     trap 'wait; remove_roots' EXIT
     remove_roots
     install_debian bookworm "$root" "$DEBIAN_TOOLS" "$DEBIAN_DOWNLOADS" & jobs+=($!)
-    while read -r name suite packages; do
-        install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping" & jobs+=($!)
+    while read -r name suite packages downloads; do
+        install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping $downloads" & jobs+=($!)
     done <<<"$MACHINES"
     for job in "${jobs[@]}"; do wait "$job" || die "cannot install Debian"; done
     as_root mkdir "$root/roots"

@@ -5,7 +5,8 @@ MACHINES_DIRECTORY=/run/machines
 
 # build_switch: creates the network.
 build_switch() {
-    ip link add switch type bridge
+    # Without an address of its own, a bridge takes that of a port, and would miss pings after that machine has stopped.
+    ip link add switch address 02:00:00:00:00:01 type bridge
     ip address add 192.0.2.1/24 dev switch
     ip link set switch up
 }
