@@ -14,7 +14,7 @@ use crate::campaign::config::DEADTIME;
 const SUMMARY: Duration = Duration::from_secs(10);
 /// docs/concepts/failover.md, "Connections after a move": the shortest pause between two repairs, which applies to small tables.
 const REPAIR: Duration = Duration::from_secs(10);
-/// docs/concepts/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
+/// docs/guides/alerts.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
 /// The same section: directors can disagree about the sender for 13 s after a return. They notice the return with the next heartbeat,
 /// and decide once per second.
@@ -28,7 +28,7 @@ fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
 }
 
 /// Whether the step concerns other services, and the owner has had all realservers of this one. A failure that only a standby sees is no
-/// outage, except for routed VIPs (docs/concepts/health.md, "Alerts of a cluster").
+/// outage, except for routed VIPs (docs/guides/alerts.md, "Alerts of a cluster").
 fn is_unaffected(history: &History, service: usize) -> bool {
     let (model, vip) = (&history.before, history.before.scenario.services[service].vip);
     let has_all = |owner| {
