@@ -228,9 +228,8 @@ pub(super) fn property(unit: &str, name: &str) -> String {
 
 pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
     let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
-    let output = output.context(
-        "cannot run systemctl; without systemd, follow the steps in docs/runbooks/moving-to-lvsd.md",
-    )?;
+    let output = output
+        .context("cannot run systemctl; without systemd, follow the steps in docs/migration/steps.md")?;
     if output.status.success() {
         return Ok(());
     }

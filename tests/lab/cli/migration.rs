@@ -27,7 +27,7 @@ use machine::Machine;
 
 /// The configuration of one of two directors with keepalived.
 ///
-/// `lvs_sync_daemon` names no instance, as "Go back" in docs/runbooks/moving-to-lvsd.md demands for priority 255. Both daemons therefore run.
+/// `lvs_sync_daemon` names no instance, as "Going back" in docs/migration/keepalived.md demands for priority 255. Both daemons therefore run.
 fn keepalived_conf(index: usize) -> String {
     let (name, priority) = (NAMES[index].to_uppercase(), 150 - 50 * index);
     let (own, peer) = (21 + index, 22 - index);

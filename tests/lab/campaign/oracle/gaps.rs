@@ -12,7 +12,7 @@ use crate::campaign::config::DEADTIME;
 
 /// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
 const SCHEDULING: Duration = Duration::from_millis(500);
-/// docs/concepts/failover.md, "Failure scenarios": the time in which an owner notices that it reaches no host.
+/// docs/concepts/failover.md, "A VIP is where its network is": the time in which an owner notices that it reaches no host.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// What a step means for a client.

@@ -12,7 +12,7 @@ use crate::campaign::config::DEADTIME;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);
-/// docs/concepts/failover.md, "Connections after a move": the shortest pause between two repairs, which applies to small tables.
+/// `MIN_PAUSE` in src/cluster/sync/shortfall.rs: the shortest pause between two repairs, which applies to small tables.
 const REPAIR: Duration = Duration::from_secs(10);
 /// docs/guides/alerts.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
@@ -45,7 +45,7 @@ fn is_about_missing_copies(problem: &Value) -> bool {
 }
 
 /// A director lacks the connections of a realserver that only the others drain (docs/concepts/kernel.md, "Draining"). The status reports that
-/// (docs/concepts/failover.md, "Connections after a move").
+/// (docs/concepts/failover.md, "Missing copies of connections").
 fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
     let is_named = |&(director, realserver): &(usize, usize)| {
         now.model.scenario.service_of(realserver).drains
