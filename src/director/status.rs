@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use failover::{NodeId, VipId};
+use failover::cib::Digest;
+use failover::core::NodeView;
+use failover::{NodeId, NotReady, VipId};
 use healthcheck::TargetHealth;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
@@ -45,6 +47,30 @@ pub(super) struct StatusPublisher {
     shown_kernel: Weak<KernelState>,
     /// The counters that the latest status was built from.
     shown_counters: Weak<Counters>,
+    shown_nodes: Vec<NodeProgress>,
+}
+
+/// How far a node has followed a change, according to its heartbeats.
+#[derive(PartialEq)]
+struct NodeProgress {
+    config_digest: u64,
+    document_digest: Option<Digest>,
+    not_ready: Option<NotReady>,
+}
+
+impl NodeProgress {
+    fn of(node: &NodeView) -> Self {
+        Self {
+            config_digest: node.status.config_digest,
+            document_digest: node.document.map(|document| document.digest),
+            not_ready: node.status.not_ready,
+        }
+    }
+
+    fn of_all(cluster: Option<&ClusterMember>) -> Vec<Self> {
+        let Some(member) = cluster else { return Vec::new() };
+        member.handle.report.borrow().view.nodes.iter().map(Self::of).collect()
+    }
 }
 
 impl StatusPublisher {
@@ -60,6 +86,7 @@ impl StatusPublisher {
             past_findings: Vec::new(),
             shown_kernel: Weak::new(),
             shown_counters: Weak::new(),
+            shown_nodes: Vec::new(),
         }
     }
 
@@ -97,8 +124,8 @@ impl StatusPublisher {
             && self.shown_counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
-    /// Whether the last status is recent and has the current CIB, the latest move and the states of the connection streams: commands wait
-    /// for these to change, and the status is read right afterwards.
+    /// Whether the last status is recent and has the current CIB, the latest move, the progress of the nodes and the states of the
+    /// connection streams: commands wait for these to change, and the status is read right afterwards.
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
@@ -111,7 +138,8 @@ impl StatusPublisher {
 
         let sync_changed_at = cluster.and_then(|member| member.handle.sync.report.borrow().last_change());
         let has_current_sync = sync_changed_at.is_none_or(|at| at.elapsed() > age.unsigned_abs());
-        is_fresh && has_current_cib && has_current_sync
+        let has_current_nodes = self.shown_nodes == NodeProgress::of_all(cluster);
+        is_fresh && has_current_cib && has_current_sync && has_current_nodes
     }
 
     #[cfg(test)]
@@ -160,6 +188,7 @@ impl Director {
         self.schedule_status();
         let start = Instant::now();
         let readings = self.take_readings(now).await;
+        self.status.shown_nodes = NodeProgress::of_all(self.cluster.as_ref());
         let (mut status, problem_starts) = self.build_status(&readings);
         if let Some(member) = &self.cluster {
             member.publish_summary(&status);

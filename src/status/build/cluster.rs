@@ -258,6 +258,10 @@ impl ClusterSnapshot<'_> {
     /// Why a node is not ready to take over VIPs. Heartbeats tell only the kind of reason.
     fn not_ready(&self, id: NodeId, node: &NodeView) -> Option<String> {
         let kind = Readiness::of(Some(node.status.not_ready?), true);
+        if kind == Readiness::Config {
+            // During a switch, all nodes report this reason, although their files are equal.
+            return Some("it has not completed the switch to the cluster's current file".to_owned());
+        }
         if kind != Readiness::Checks {
             return Some(kind.to_string());
         }
