@@ -44,8 +44,7 @@ async fn a_new_local_problem_is_published() {
 #[tokio::test]
 async fn a_status_from_the_middle_of_a_switch_ends_with_that_switch() {
     let machine = Machine::new();
-    let switching =
-        cluster_state(TEXT, |view| view.nodes[1].status.not_ready = Some(failover::NotReady::Config));
+    let switching = cluster_state(TEXT, |view| view.nodes[1].status.not_ready = Some(NotReady::Config));
     let (mut director, reports) = machine.join_as_a(ClusterReport::clone(&switching.report)).await;
     let shows_switch = |director: &Director| {
         director
