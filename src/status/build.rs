@@ -37,7 +37,12 @@ pub(crate) fn build(
     let vips = snapshot.vips();
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());
     let summaries: Vec<_> = summaries.collect();
-    summary::add_up(&mut services, &vips, &summaries);
+    let sync = if snapshot.config.syncs_connections() {
+        summary::ConnectionSync::On
+    } else {
+        summary::ConnectionSync::Off
+    };
+    summary::add_up(&mut services, &vips, sync, &summaries);
     let peer_counter_times = summaries.iter().filter_map(|summary| summary.local_counters_at());
     let oldest_counters_at = peer_counter_times.chain([snapshot.counters_at]).min();
 

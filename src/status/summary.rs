@@ -230,12 +230,26 @@ fn serves(vips: &[Vip], counts_here: impl Fn(&Vip) -> bool) -> impl Fn(&Service)
     }
 }
 
+/// Whether each director has copies of the connections of the others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConnectionSync {
+    On,
+    Off,
+}
+
 /// Adds up the traffic and the connections of this director and its peers.
-pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Summary>]) {
+pub(crate) fn add_up(
+    services: &mut [Service],
+    vips: &[Vip],
+    sync: ConnectionSync,
+    summaries: &[Arc<Summary>],
+) {
     // After a move, this director's entries stand in for the connections until the new owner reports them.
     let awaits_report = |vip: &Vip| vip.has_moved() && !summaries.iter().any(|summary| summary.counts(vip));
     let serves = serves(vips, |vip| vip.mine || awaits_report(vip));
     let are_vips_together = vips.iter().zip(vips.iter().skip(1)).all(|(vip, next)| vip.owner == next.owner);
+    // With its copies, the owner of any VIP counts all connections of a firewall mark.
+    let owner_counts_whole_mark = are_vips_together || sync == ConnectionSync::On;
     let failover_vips: FxHashSet<_> = vips.iter().map(|vip| vip.name.as_str()).collect();
     for service in services {
         let is_served = serves(service);
@@ -243,11 +257,11 @@ pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], summaries: &[Arc<Su
             summaries.iter().filter_map(|summary| summary.services.get(&service.name)).collect();
         service.elsewhere = at_peers.iter().map(|peer| peer.traffic).sum();
         // The former and the new owner of a VIP can both report the same connections.
-        let has_one_owner = match &service.vip {
+        let reports_overlap = match &service.vip {
             Some(vip) => failover_vips.contains(vip.as_str()),
-            None => service.protocol == "fwm" && !vips.is_empty() && are_vips_together,
+            None => service.protocol == "fwm" && !vips.is_empty() && owner_counts_whole_mark,
         };
-        let combine: fn(u32, u32) -> u32 = if has_one_owner { u32::max } else { u32::saturating_add };
+        let combine: fn(u32, u32) -> u32 = if reports_overlap { u32::max } else { u32::saturating_add };
 
         for realserver in &mut service.realservers {
             let mut active = if is_served { realserver.active } else { 0 };
@@ -316,6 +330,7 @@ mod tests {
                 add_up(
                     &mut status.services,
                     &status.vips,
+                    ConnectionSync::Off,
                     &[Arc::new(Summary::of(&director(peer_was_owner)))],
                 );
                 assert_eq!(status.services[1].realservers[0].active_everywhere, 3, "with a firewall mark");
@@ -324,6 +339,20 @@ mod tests {
                     "{is_owner} {peer_was_owner}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn two_owners_count_the_connections_of_a_firewall_mark_once() {
+        let mut status = rich();
+        status.vips[1].owner = Some("other".into());
+        status.vips[1].mine = false;
+        status.services[0].protocol = "fwm".into();
+        status.services[0].vip = None;
+        let summaries = [Arc::new(Summary::of(&status))];
+        for (sync, expected) in [(ConnectionSync::On, 3), (ConnectionSync::Off, 6)] {
+            add_up(&mut status.services, &status.vips, sync, &summaries);
+            assert_eq!(status.services[0].realservers[0].active_everywhere, expected);
         }
     }
 
@@ -337,7 +366,7 @@ mod tests {
         for (summary, expected) in
             [(current, Some(14)), (earlier_release, None), (Summary::default(), Some(7))]
         {
-            add_up(&mut status.services, &status.vips, &[Arc::new(summary)]);
+            add_up(&mut status.services, &status.vips, ConnectionSync::Off, &[Arc::new(summary)]);
             assert_eq!(status.services[0].realservers[0].figures.rate_everywhere, expected);
         }
     }
@@ -359,7 +388,7 @@ mod tests {
             let mut status = rich();
             [status.vips[0].mine, status.vips[1].mine] = mine;
             status.services[0].other_vips = vec![status.vips[1].name.clone()];
-            add_up(&mut status.services, &status.vips, &[]);
+            add_up(&mut status.services, &status.vips, ConnectionSync::Off, &[]);
             assert_eq!(status.services[0].realservers[0].active_everywhere, active, "{mine:?}");
             assert_eq!(Summary::of(&status).services["https"].realservers.is_empty(), active == 0);
         }
@@ -385,7 +414,7 @@ mod tests {
         }
         let mut routed = Status { vips: Vec::new(), ..rich() };
         for (status, directors) in [(&mut standby, 1), (&mut routed, 2)] {
-            add_up(&mut status.services, &status.vips, std::slice::from_ref(&summary));
+            add_up(&mut status.services, &status.vips, ConnectionSync::Off, std::slice::from_ref(&summary));
             let Service { realservers, .. } = &status.services[0];
             let connections = (realservers[0].active_everywhere, realservers[0].inactive_everywhere);
             assert_eq!(connections, (3 * directors, 12 * directors));
