@@ -47,7 +47,28 @@ pub(super) struct StatusPublisher {
     shown_kernel: Weak<KernelState>,
     /// The counters that the latest status was built from.
     shown_counters: Weak<Counters>,
-    shown_nodes: Vec<NodeProgress>,
+    shown_progress: Option<ClusterProgress>,
+}
+
+/// The changes that commands wait for. The status is read right afterwards, and must show them.
+#[derive(PartialEq)]
+struct ClusterProgress {
+    document_digest: Digest,
+    /// The time of the latest move, or of the latest change in the state of a connection stream.
+    sync_changed_at: Option<Instant>,
+    nodes: Vec<NodeProgress>,
+}
+
+impl ClusterProgress {
+    fn of(member: &ClusterMember) -> Self {
+        let sync_changed_at = member.handle.sync.report.borrow().last_change();
+        let report = member.handle.report.borrow();
+        Self {
+            document_digest: report.view.document.digest(),
+            sync_changed_at,
+            nodes: report.view.nodes.iter().map(NodeProgress::of).collect(),
+        }
+    }
 }
 
 /// How far a node has followed a change, according to its heartbeats.
@@ -66,11 +87,6 @@ impl NodeProgress {
             not_ready: node.status.not_ready,
         }
     }
-
-    fn of_all(cluster: Option<&ClusterMember>) -> Vec<Self> {
-        let Some(member) = cluster else { return Vec::new() };
-        member.handle.report.borrow().view.nodes.iter().map(Self::of).collect()
-    }
 }
 
 impl StatusPublisher {
@@ -86,7 +102,7 @@ impl StatusPublisher {
             past_findings: Vec::new(),
             shown_kernel: Weak::new(),
             shown_counters: Weak::new(),
-            shown_nodes: Vec::new(),
+            shown_progress: None,
         }
     }
 
@@ -124,22 +140,13 @@ impl StatusPublisher {
             && self.shown_counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
-    /// Whether the last status is recent and has the current CIB, the latest move, the progress of the nodes and the states of the
-    /// connection streams: commands wait for these to change, and the status is read right afterwards.
+    /// Whether the last status is recent, and shows the current progress of the cluster.
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
         // Snapshot 0 is the empty status before the first build. The age is negative if the clock was set back.
         let is_fresh = last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE;
-
-        let published_digest = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
-        let current_digest = cluster.map(|member| member.handle.report.borrow().view.document.digest());
-        let has_current_cib = published_digest == current_digest.map(|digest| digest.to_string()).as_deref();
-
-        let sync_changed_at = cluster.and_then(|member| member.handle.sync.report.borrow().last_change());
-        let has_current_sync = sync_changed_at.is_none_or(|at| at.elapsed() > age.unsigned_abs());
-        let has_current_nodes = self.shown_nodes == NodeProgress::of_all(cluster);
-        is_fresh && has_current_cib && has_current_sync && has_current_nodes
+        is_fresh && self.shown_progress == cluster.map(ClusterProgress::of)
     }
 
     #[cfg(test)]
@@ -188,7 +195,7 @@ impl Director {
         self.schedule_status();
         let start = Instant::now();
         let readings = self.take_readings(now).await;
-        self.status.shown_nodes = NodeProgress::of_all(self.cluster.as_ref());
+        self.status.shown_progress = self.cluster.as_ref().map(ClusterProgress::of);
         let (mut status, problem_starts) = self.build_status(&readings);
         if let Some(member) = &self.cluster {
             member.publish_summary(&status);

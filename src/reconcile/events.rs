@@ -1,5 +1,6 @@
 //! Records what the reconciler does: each change once, and a limited number of events however much changes.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use ipvs::{Endpoint, Op, ServiceId};
@@ -76,11 +77,12 @@ impl Reconciler {
             }
         }
 
+        let expires_templates = LazyCell::new(expires_quiescent_templates);
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
             let object = Object::IpvsService(owned.name.clone(), id.to_string());
             let is_persistent =
                 self.observed.table.get(id).is_some_and(|entry| entry.service.persistence.is_some());
-            let keeps_clients = kind == Kind::DrainStarted && is_persistent && !expires_quiescent_templates();
+            let keeps_clients = kind == Kind::DrainStarted && is_persistent && !*expires_templates;
             let exception = if keeps_clients { ", except from persistent clients" } else { "" };
             (object, format!("{what} {}{exception}", listed(&realservers, MAX_NAMES)))
         };

@@ -117,6 +117,7 @@ impl EventFile {
     }
 }
 
+/// Unlike `format::truncated`, keeps line breaks and control characters, so that an event is the same after a restart.
 fn shortened(mut text: String) -> String {
     if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_CHARS) {
         text.truncate(end);
