@@ -258,6 +258,9 @@ pub struct Vip {
     pub unmanaged_at: Option<String>,
     /// Why a node cannot take over the VIP, by node name.
     pub obstacles: BTreeMap<String, String>,
+    /// The directors with `prefer = "never"`. Location constraints do not count, since their rules can depend on a node's absence.
+    #[serde(skip)]
+    pub banned: Vec<String>,
     /// The director that will take over the VIP once it is ready or `preempt_delay` has passed.
     #[serde(default)]
     pub awaits: Option<Awaited>,
@@ -516,6 +519,11 @@ impl Realserver {
         matches!(self.state, RealserverState::Down | RealserverState::Held) && !self.other_role
     }
 
+    /// The start of the fault. A change between `held` and `down` is no new fault.
+    fn failed_at(&self) -> Timestamp {
+        self.figures.failed_at.unwrap_or(self.since)
+    }
+
     /// Whether an operator has drained or disabled the realserver.
     pub(crate) fn is_taken_out(&self) -> bool {
         self.overrides.iter().any(|entry| matches!(entry.action.as_str(), "drain" | "disable"))
@@ -540,7 +548,7 @@ impl Realserver {
     }
 }
 
-/// The figures of a realserver that only its row on the page shows.
+/// The figures of a realserver that the JSON leaves out, mostly for its row on the page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowFigures {
     /// New connections per second at this director.
@@ -549,6 +557,8 @@ pub struct RowFigures {
     pub rate_everywhere: Option<u32>,
     /// For how long the checks have found the realserver down since the daemon started. `None` without checks.
     pub downtime_seconds: Option<u64>,
+    /// When a `held` or `down` realserver failed, if that was before it entered its state.
+    pub failed_at: Option<Timestamp>,
 }
 
 /// What the reason of a realserver has in common with its last check, so that the page says nothing twice.

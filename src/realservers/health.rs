@@ -57,6 +57,8 @@ pub type Decisions = BTreeMap<Name, Decision<Name>>;
 pub struct HealthRecord {
     pub health: Health,
     pub since: Instant,
+    /// When the realserver last entered or left the state `held`, which needs no change of its health.
+    pub hold_changed_at: Option<Instant>,
     /// The check that last changed the health of this realserver or host.
     pub cause: Option<LastCheck>,
     /// The state and weight that the realserver reports for itself.
@@ -86,6 +88,7 @@ impl HealthRecord {
         Self {
             health,
             since,
+            hold_changed_at: None,
             cause: None,
             agent_report: AgentReport::default(),
             path: None,
@@ -443,12 +446,19 @@ impl HealthTracker {
             let mut decision = self.decide(now, service, overrides);
 
             let name = &service.name;
+            let last_decision = self.decisions.get(name);
             let mut other_roles = 0;
             for (realserver, member) in &mut decision.members {
                 let key = Key::Realserver(name.clone(), realserver.clone());
                 let Some(record) = self.records.get_mut(&key) else { continue };
                 if record.has_other_role && member.status == Status::Down {
                     other_roles += 1;
+                }
+                let before = last_decision.and_then(|decision| decision.members.get(realserver));
+                let was_held = before.is_some_and(|before| before.status == Status::Held);
+                let is_held = member.status == Status::Held;
+                if is_held != was_held {
+                    record.hold_changed_at = Some(now);
                 }
                 // The record keeps this director's own verdict, even if the cluster decides when connections end.
                 record.is_expiry_due = member.is_expired;

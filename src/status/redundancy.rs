@@ -2,6 +2,8 @@
 //!
 //! A cluster that is too small with all its nodes has lost nothing. The problems of its voters and `lvsd check` report that.
 
+use std::collections::BTreeSet;
+
 use super::cluster::{Cluster, Node, NodeState};
 use super::wording::{clause, joined, names};
 use super::{Status, Vip};
@@ -25,11 +27,20 @@ impl<'a> LostRedundancy<'a> {
         }
 
         let mut without_spare_director = Vec::new();
+        let mut missed_directors = BTreeSet::new();
         if cluster.nodes.iter().any(is_absent_director) {
-            let owned = status.vips.iter().filter(|vip| eligible_directors(cluster, &status.vips, vip) < 2);
-            without_spare_director.extend(owned.map(|vip| vip.name.as_str()));
-            let routed = status.routed_vips.iter().filter(|vip| vip.advertisers().count() < 2);
-            without_spare_director.extend(routed.map(|vip| vip.name.as_str()));
+            for vip in &status.vips {
+                let missed = Candidacy::new(vip, &status.vips).missed_directors(cluster);
+                if !missed.is_empty() {
+                    without_spare_director.push(vip.name.as_str());
+                    missed_directors.extend(missed);
+                }
+            }
+            for vip in status.routed_vips.iter().filter(|vip| vip.advertisers().count() < 2) {
+                without_spare_director.push(vip.name.as_str());
+                let absent = cluster.nodes.iter().filter(|node| is_absent_director(node));
+                missed_directors.extend(absent.map(|node| node.name.as_str()));
+            }
         }
 
         let lacks_vote = !without_spare_vote.is_empty();
@@ -38,7 +49,7 @@ impl<'a> LostRedundancy<'a> {
             return None;
         }
         let would_help = |node: &&Node| {
-            (lacks_vote && is_absent_voter(node)) || (lacks_director && is_absent_director(node))
+            (lacks_vote && is_absent_voter(node)) || missed_directors.contains(node.name.as_str())
         };
         let absent = cluster.nodes.iter().filter(would_help).collect();
         Some(Self { cluster, absent, without_spare_vote, without_spare_director })
@@ -99,7 +110,26 @@ pub(super) fn needs_every_vote(cluster: &Cluster) -> bool {
     let lacks_voter = !cluster.missing_voters.is_empty()
         || !cluster.abstaining.is_empty()
         || cluster.nodes.iter().any(is_absent_voter);
-    lacks_voter && cluster.usable_votes() <= cluster.votes_needed
+    lacks_voter && !has_spare_vote(cluster)
+}
+
+/// Whether the other nodes would lose their quorum if this node stopped.
+pub(crate) fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
+    // These clusters serve on without a majority. `needs_every_vote` still reports them, because they then risk two owners.
+    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
+    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
+    if breaks_tie || cluster.policy == "ignore" {
+        return false;
+    }
+    let has_peers = cluster.nodes.len() > 1;
+    let is_voter = cluster.node(name).is_some_and(|node| node.voter);
+    let abstains = cluster.abstaining.iter().any(|node| node == name);
+    let has_majority = cluster.usable_votes() >= cluster.votes_needed;
+    has_peers && is_voter && !abstains && has_majority && !has_spare_vote(cluster)
+}
+
+fn has_spare_vote(cluster: &Cluster) -> bool {
+    cluster.usable_votes() > cluster.votes_needed
 }
 
 /// Whether a node is heard, and not in standby.
@@ -115,15 +145,67 @@ fn is_absent_director(node: &Node) -> bool {
     node.role == "director" && !is_active(node)
 }
 
-/// The number of directors that own a VIP or could take it over.
-fn eligible_directors(cluster: &Cluster, vips: &[Vip], vip: &Vip) -> usize {
-    let leader = vips.iter().find(|other| vip.with.as_ref() == Some(&other.name)).unwrap_or(vip);
-    // A required monitor normally fails on all but the owner, as on the replicas of a database.
-    let awaits_promotion = |node: &Node| {
-        leader.monitors.iter().any(|monitor| monitor.required && monitor.fails_on.contains(&node.name))
-    };
-    let active = cluster.directors().filter(|node| is_active(node));
-    active.filter(|node| !vip.obstacles.contains_key(&node.name) || awaits_promotion(node)).count()
+/// Whether a director can own a VIP.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Eligibility {
+    /// The director owns the VIP, or can take it over.
+    Eligible,
+    /// A required monitor fails. That is normal on all but the owner, as on the replicas of a database.
+    AwaitsPromotion,
+    /// The director is stopped, silent or in standby, and its return may help.
+    Absent,
+    Ineligible,
+}
+
+/// Decides which directors can take over a VIP.
+pub(crate) struct Candidacy<'a> {
+    vip: &'a Vip,
+    /// The VIP that `vip` stays with, or else `vip` itself.
+    leader: &'a Vip,
+}
+
+impl<'a> Candidacy<'a> {
+    pub(crate) fn new(vip: &'a Vip, vips: &'a [Vip]) -> Self {
+        let leader = vip.with.as_ref().and_then(|name| vips.iter().find(|other| other.name == *name));
+        Self { vip, leader: leader.unwrap_or(vip) }
+    }
+
+    pub(crate) fn of(&self, director: &Node) -> Eligibility {
+        let name = &director.name;
+        let excludes = |vip: &Vip| {
+            vip.banned.contains(name) || vip.reserved_for.as_ref().is_some_and(|other| other != name)
+        };
+        if excludes(self.vip) || excludes(self.leader) {
+            Eligibility::Ineligible
+        } else if !is_active(director) {
+            Eligibility::Absent
+        } else if !self.vip.obstacles.contains_key(name) {
+            Eligibility::Eligible
+        } else if self
+            .leader
+            .monitors
+            .iter()
+            .any(|monitor| monitor.required && monitor.fails_on.contains(name))
+        {
+            Eligibility::AwaitsPromotion
+        } else {
+            Eligibility::Ineligible
+        }
+    }
+
+    /// The absent directors that may own the VIP, unless it has a spare director without them.
+    fn missed_directors<'c>(&self, cluster: &'c Cluster) -> Vec<&'c str> {
+        let mut possible_owners = 0;
+        let mut absent = Vec::new();
+        for director in cluster.directors() {
+            match self.of(director) {
+                Eligibility::Eligible | Eligibility::AwaitsPromotion => possible_owners += 1,
+                Eligibility::Absent => absent.push(director.name.as_str()),
+                Eligibility::Ineligible => {}
+            }
+        }
+        if possible_owners < 2 { absent } else { Vec::new() }
+    }
 }
 
 #[cfg(test)]

@@ -246,6 +246,7 @@ fn vips() -> Vec<Vip> {
         isolated: Vec::new(),
         pending: false,
         assignment_failed: Vec::new(),
+        banned: Vec::new(),
         awaits: None,
         announced: None,
         conflicts: Vec::new(),

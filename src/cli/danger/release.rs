@@ -5,7 +5,8 @@ use tokio::time::error::Elapsed;
 use crate::cli::client::{self, Daemon};
 use crate::reconcile::state::{self, Found, Store};
 use crate::status::cluster::Cluster;
-use crate::status::{Service, Status, Vip};
+use crate::status::redundancy::{Candidacy, Eligibility, needs_vote_of};
+use crate::status::{Service, Status};
 use crate::support::format::listed;
 
 const MAX_NAMES: usize = 5;
@@ -35,7 +36,8 @@ fn effects(status: &Status) -> Vec<String> {
     let mut moving = Vec::new();
     let mut stranded = Vec::new();
     for vip in status.vips.iter().filter(|vip| vip.mine) {
-        if cluster.is_some_and(|cluster| has_successor(cluster, vip, &status.node)) {
+        let candidacy = Candidacy::new(vip, &status.vips);
+        if cluster.is_some_and(|cluster| has_successor(cluster, &candidacy, &status.node)) {
             moving.push(&vip.name);
         } else {
             stranded.push(&vip.name);
@@ -71,21 +73,13 @@ fn effects(status: &Status) -> Vec<String> {
     effects
 }
 
-fn has_successor(cluster: &Cluster, vip: &Vip, owner: &str) -> bool {
-    let can_move = cluster.quorate && !needs_vote_of(cluster, owner) && vip.reserved_for.is_none();
-    can_move && cluster.directors().any(|node| node.name != owner && !vip.obstacles.contains_key(&node.name))
-}
-
-/// Whether the other nodes would lose their quorum without this one.
-fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
-    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
-    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
-    if cluster.nodes.len() == 1 || breaks_tie || cluster.policy == "ignore" {
+fn has_successor(cluster: &Cluster, candidacy: &Candidacy<'_>, owner: &str) -> bool {
+    if !cluster.quorate || needs_vote_of(cluster, owner) {
         return false;
     }
-    let is_voter = cluster.node(name).is_some_and(|node| node.voter);
-    let abstains = cluster.abstaining.iter().any(|node| node == name);
-    is_voter && !abstains && cluster.usable_votes() == cluster.votes_needed
+    // Stopping lvsd promotes no replica.
+    let mut others = cluster.directors().filter(|node| node.name != owner);
+    others.any(|node| candidacy.of(node) == Eligibility::Eligible)
 }
 
 /// Whether a service has clients that no VIP takes to another director.

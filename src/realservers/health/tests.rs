@@ -154,6 +154,12 @@ fn a_realserver_without_monitor_counts_towards_min_serving() {
     assert_eq!(statuses(&mut health, start), [Status::Held, Status::Up, Status::Up]);
     let proven = start + service.policy.release_delay;
     assert_eq!(statuses(&mut health, proven), [Status::Down, Status::Up, Status::Up]);
+
+    statuses(&mut health, proven + service.policy.release_delay);
+    let key = Key::Realserver(service.name.clone(), service.realservers[0].name.clone());
+    let released = health.get(&key).unwrap();
+    assert_eq!(released.since, start);
+    assert_eq!(released.hold_changed_at, Some(proven), "`down` does not continue the age of `held`");
 }
 
 #[test]

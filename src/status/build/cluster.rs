@@ -8,7 +8,7 @@ use std::time::Duration;
 use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
-use failover::{Assignment, BootTime, LinkId, NodeId, NodeState, Reachability, Role, Verdicts, VipId};
+use failover::{Assignment, BootTime, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts, VipId};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -120,6 +120,7 @@ impl ClusterSnapshot<'_> {
         let owner_view = owner.and_then(|owner| view.node(owner));
         let lacks_assignment =
             |node: &NodeView| node.status.reachability.of(id).assignment != Assignment::Holds;
+        let bans = vip.prefer.iter().filter(|(_, score)| **score == Score::NEG_INFINITY);
 
         Vip {
             name: vip.name.to_string(),
@@ -137,6 +138,7 @@ impl ClusterSnapshot<'_> {
             reserved_for: reserved_for.clone(),
             unmanaged_at: if is_unmanaged { reserved_for } else { None },
             obstacles: self.obstacles(vip, owner),
+            banned: bans.map(|(node, _)| node.to_string()).collect(),
             awaits: self.awaits(vip),
             announced: if mine { self.announcements(id) } else { None },
             moves_total: self.history.changes(Subject::Vip(id)),

@@ -363,6 +363,13 @@ impl Snapshot<'_> {
         if state == RealserverState::Failing {
             changed_at = changed_at.max(last_check.and_then(|check| check.failing_since));
         }
+        let record = self.health.get(&key);
+        let hold_changed_at = record.and_then(|record| record.hold_changed_at);
+        let mut failed_at = None;
+        if hold_changed_at > changed_at {
+            failed_at = changed_at.map(|at| self.timestamp(at));
+            changed_at = hold_changed_at;
+        }
 
         status::Realserver {
             name: realserver.name.as_str().into(),
@@ -388,7 +395,8 @@ impl Snapshot<'_> {
             figures: status::RowFigures {
                 rate: all_counters().map(|counters| counters.rate).fold(0, u32::saturating_add),
                 rate_everywhere: None,
-                downtime_seconds: self.health.get(&key).map(|record| record.downtime(self.instant).as_secs()),
+                downtime_seconds: record.map(|record| record.downtime(self.instant).as_secs()),
+                failed_at,
             },
             source_ports_used: if service.source_nat {
                 self.source_ports.used(realserver.endpoint)

@@ -114,7 +114,7 @@ impl<'a> Roots<'a> {
                 .realservers
                 .iter()
                 .filter_map(|realserver| self.failed.get(&(&*service.name, &*realserver.name)));
-            if let Some(latest) = failures.max_by_key(|failure| failure.member.realserver.since) {
+            if let Some(latest) = failures.max_by_key(|failure| failure.member.realserver.failed_at()) {
                 self.services.insert(&service.name, latest.root);
                 for vip in service.vips() {
                     self.vips.entry(vip).or_insert(latest.root);

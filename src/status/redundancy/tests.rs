@@ -62,6 +62,18 @@ fn a_standby_counts_only_if_no_successor_is_left() {
 }
 
 #[test]
+fn a_director_that_may_never_own_a_vip_is_not_missed() {
+    let mut status = status("director", Standby, Standby);
+    let follower = Vip { name: "follower".into(), with: Some("internal".into()), ..status.vips[0].clone() };
+    status.vips.push(follower);
+    status.vips[0].banned.push("lb1".into());
+    assert_eq!(LostRedundancy::of(&status).unwrap().forgotten_node().unwrap().name, "lb3");
+
+    status.vips[0].reserved_for = Some("lb2".into());
+    assert!(LostRedundancy::of(&status).is_none());
+}
+
+#[test]
 fn a_routed_vip_needs_two_advertisers_and_no_votes() {
     let mut status = status("director", Left, Online);
     status.vips.clear();

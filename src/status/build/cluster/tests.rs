@@ -199,6 +199,7 @@ fn the_status_shows_the_view_of_the_core() {
     assert_eq!(web.obstacles, [("c".to_owned(), "it is a witness, it is not heard".to_owned())].into());
     assert_eq!((mail.owner.as_deref(), mail.mine, mail.lease_remaining_seconds), (Some("b"), false, None));
     assert_eq!(mail.obstacles["a"], "lvsd.toml has prefer = \"never\" for it");
+    assert_eq!(mail.banned, ["a"]);
 }
 
 #[test]

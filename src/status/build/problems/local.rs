@@ -128,7 +128,7 @@ impl ProblemList<'_> {
             format!("lvsd explain realserver {}", operand(&name))
         };
         let topic = if realserver.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
-        self.add(topic, Health::Degraded, object, what, command, realserver.since);
+        self.add(topic, Health::Degraded, object, what, command, realserver.failed_at());
     }
 
     /// Reports the services for whose FTP transfers the kernel has the wrong modules.
