@@ -18,7 +18,7 @@ mod client;
 mod cluster;
 mod compare;
 mod connections;
-mod danger;
+mod countdown;
 mod doctor;
 mod drill;
 mod events;

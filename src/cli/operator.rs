@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::client::{self, converse};
 use super::output::{Format, exit_status, print_json};
-use super::{danger, drill, explain, list};
+use super::{countdown, drill, explain, list};
 use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
 use crate::cluster::{self, sync};
 use crate::kernel::nat::RulesThread;
@@ -158,7 +158,7 @@ pub(super) fn log_level(socket: &Path, level: Option<String>, format: Format) ->
 
 fn announce(socket: &Path, path: &str, query: &impl Serialize) -> anyhow::Result<()> {
     converse(socket, async |daemon| {
-        danger::announce(daemon, path, query).await;
+        countdown::announce(daemon, path, query).await;
         Ok(())
     })
 }
@@ -220,7 +220,7 @@ pub(super) fn print(reply: &Reply) -> ExitCode {
 pub(super) fn release(socket: &Path) -> anyhow::Result<ExitCode> {
     let reply = client::block_on(async {
         let daemon = client::Daemon::at(socket)?;
-        danger::announce_release(&daemon).await;
+        countdown::announce_release(&daemon).await;
         match daemon.post("/v1/release", &(), Vec::new()).await {
             Err(error) if client::is_absent(&error) => {
                 let message = release_without_daemon().await?;

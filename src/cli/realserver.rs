@@ -11,7 +11,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 
 use super::client::{Daemon, converse};
-use super::danger;
+use super::countdown;
 use super::output::{Format, exit_status, print_json};
 use super::{list, names};
 use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
@@ -205,7 +205,7 @@ impl Action {
         }
         // The other commands add capacity, and must not wait during an outage.
         if query.state.is_some() || query.weight == Some(0) {
-            danger::announce(daemon, "/v1/realserver", &query).await;
+            countdown::announce(daemon, "/v1/realserver", &query).await;
         }
 
         let OverrideReply { done, message, warnings } =

@@ -3,12 +3,12 @@
 //! The CIB lists them in `extensions.former`. The members ignore their heartbeats, so a node asks each director that it does not hear
 //! (`inquiry`). At a signed `notice`, its daemon stores the `removal`, releases everything, and ends.
 //!
-//! A director whose file has lost `[cluster]` is still a member for the others, and looks for them by a `roll_call`.
+//! A director whose file has lost `[cluster]` is still a member for the others, and looks for them by a `probe`.
 
 mod inquiry;
 mod notice;
+mod probe;
 mod removal;
-mod roll_call;
 #[cfg(test)]
 mod tests;
 
@@ -22,8 +22,8 @@ use toml::Value;
 use crate::config::Node;
 
 pub use inquiry::Inquiry;
+pub(crate) use probe::{ClusterProbe, Standing};
 pub use removal::Removal;
-pub(crate) use roll_call::{RollCall, Standing};
 
 const KEY: &str = "former";
 const MAX_ENTRIES: usize = 16;

@@ -80,7 +80,7 @@ pub(super) fn choose(
         return Ok((candidate, if is_stand_in { Choice::OutdatedMembers(checksum) } else { Choice::File }));
     };
 
-    let contested = last.roll_call.contested_addresses(&file);
+    let contested = last.probe.contested_addresses(&file);
     if !contested.is_empty() && (is_rejoining() || runtime.block_on(last.answers_at_start(&contested))) {
         let candidate = rejoin(&last, &file, store, node)
             .inspect_err(|_| warn_of_addresses(give_up(&last, store.directory())))?;
@@ -102,7 +102,7 @@ fn rejoin(last: &LastCluster, file: &Config, store: &Store, node: &str) -> anyho
             "{} has no [cluster], but the cluster {} runs with the same vips; copy that file, authkeys and the files that it names \
              from another director. The stored version cannot be used",
             file.path.display(),
-            last.roll_call.cluster()
+            last.probe.cluster()
         )
     })
 }
@@ -114,7 +114,7 @@ fn is_rejoining() -> bool {
 /// Removes the cluster's addresses that a daemon without a cluster has added. The next daemon corrects the state file.
 fn give_up(last: &LastCluster, state_directory: &Path) -> anyhow::Result<()> {
     let Found::State(state) = state::peek(state_directory)? else { return Ok(()) };
-    let of_cluster = last.roll_call.addresses();
+    let of_cluster = last.probe.addresses();
     let mut kernel = Addresses::open()?;
     let present: BTreeSet<_> = kernel.list()?;
     for address in &state.addresses {

@@ -15,14 +15,14 @@ use crate::support::events::{Cause, Kind};
 impl Rollout {
     /// Reports that this director takes VIPs of its last cluster.
     pub(crate) fn report_silent_cluster(&self, last: &LastCluster) {
-        let outlook = if last.roll_call.has_keys {
+        let outlook = if last.probe.has_keys {
             "until that cluster answers. If the cluster is dissolved, delete its authkeys, and restart lvsd"
         } else {
             "and cannot notice the return of that cluster, whose keys are missing"
         };
         let what = format!(
             "has no [cluster], and too few nodes of the cluster {} answer; this director takes the vips {outlook}",
-            last.roll_call.cluster()
+            last.probe.cluster()
         );
         self.0.record_event(Kind::Warned, what, Cause::Start);
     }
@@ -30,7 +30,7 @@ impl Rollout {
     /// Returns when the cluster answers while the active file has one of its VIPs. At first, these are the `contested` addresses.
     pub(crate) async fn until_cluster_answers(&self, last: &LastCluster, mut contested: BTreeSet<IpAddr>) {
         let context = &*self.0;
-        context.state.set_listeners(last.roll_call.listeners());
+        context.state.set_listeners(last.probe.listeners());
         let mut known = Checksum::default();
         loop {
             tokio::select! {
@@ -42,7 +42,7 @@ impl Rollout {
         }
         let what = format!(
             "has no [cluster], but the cluster {} answers; this director gives up the vips, and restarts as a member",
-            last.roll_call.cluster()
+            last.probe.cluster()
         );
         context.record_event(Kind::Warned, what, Cause::Start);
     }
@@ -69,7 +69,7 @@ async fn next_contested(
         let path = context.path.clone();
         let parsed = spawn_blocking(move || Config::parse_for(&Purpose::Description, &path, &text));
         let Ok(Ok(file)) = parsed.await else { continue };
-        let contested = last.roll_call.contested_addresses(&file);
+        let contested = last.probe.contested_addresses(&file);
         if contested != *before {
             return contested;
         }

@@ -16,7 +16,7 @@ use failover::rollout::Origin;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::cluster::former::{Removal, RollCall, Standing};
+use crate::cluster::former::{ClusterProbe, Removal, Standing};
 use crate::cluster::stored_node;
 use crate::config::text::decode;
 use crate::config::{Config, Purpose, edit};
@@ -25,13 +25,13 @@ use crate::rollout::storage::{Storage, record_joined_file};
 
 /// The longest delay of a start. A lost SYN costs one second.
 const START_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The pauses between two roll calls, before and after the director has taken the VIPs.
+/// The pauses between two probes, before and after the director has taken the VIPs.
 const START_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The cluster with other directors in which this director has last run.
 pub(crate) struct LastCluster {
-    pub(crate) roll_call: RollCall,
+    pub(crate) probe: ClusterProbe,
     standing: Standing,
     state_directory: PathBuf,
     node: String,
@@ -63,11 +63,11 @@ impl LastCluster {
         let stored = Config::parse_for(&file.purpose, &file.path, &text).ok();
         let is_valid = stored.is_some();
         let described = stored.or_else(|| describe(&text, file))?;
-        let roll_call = RollCall::new(&described, node, state_directory)?;
-        if has_served_alone && !roll_call.has_keys {
+        let probe = ClusterProbe::new(&described, node, state_directory)?;
+        if has_served_alone && !probe.has_keys {
             return None;
         }
-        let standing = Standing { has_served_alone, can_rejoin: is_valid && roll_call.has_keys };
+        let standing = Standing { has_served_alone, can_rejoin: is_valid && probe.has_keys };
         let file = Arc::new(Config {
             path: file.path.clone(),
             purpose: file.purpose.clone(),
@@ -75,7 +75,7 @@ impl LastCluster {
             ..Config::default()
         });
         Some(Self {
-            roll_call,
+            probe,
             standing,
             node: node.to_owned(),
             file,
@@ -87,7 +87,7 @@ impl LastCluster {
 
     /// Whether the starting director has to leave these addresses to the cluster.
     pub(crate) async fn answers_at_start(&self, addresses: &BTreeSet<IpAddr>) -> bool {
-        let found = self.roll_call.until_found(addresses, self.standing, START_PAUSE);
+        let found = self.probe.until_found(addresses, self.standing, START_PAUSE);
         timeout(START_TIMEOUT, found).await.is_ok()
     }
 
@@ -106,11 +106,11 @@ impl LastCluster {
     }
 
     async fn ask_while_serving(&self, addresses: &BTreeSet<IpAddr>) {
-        if addresses.is_empty() || !self.roll_call.has_keys {
+        if addresses.is_empty() || !self.probe.has_keys {
             return pending().await;
         }
         let standing = Standing { has_served_alone: true, ..self.standing };
-        self.roll_call.until_found(addresses, standing, PAUSE).await;
+        self.probe.until_found(addresses, standing, PAUSE).await;
     }
 
     /// The stored configuration, which stands in for `file`.

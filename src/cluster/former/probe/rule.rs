@@ -1,4 +1,4 @@
-//! Decides from the answers to a roll call whether a director without `[cluster]` leaves the VIPs to its last cluster.
+//! Decides from the answers to a probe whether a director without `[cluster]` leaves the VIPs to its last cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -43,13 +43,13 @@ struct Standalone {
     addresses: BTreeSet<IpAddr>,
 }
 
-pub(crate) struct RollCall {
+pub(crate) struct ClusterProbe {
     settings: Settings,
     rule: Rule,
     pub(crate) has_keys: bool,
 }
 
-impl RollCall {
+impl ClusterProbe {
     /// `None` unless `config` makes `node` one of several directors.
     pub(crate) fn new(config: &Config, node: &str, state_directory: &Path) -> Option<Self> {
         let cluster = config.cluster.as_ref()?;
@@ -80,7 +80,7 @@ impl RollCall {
         &self.settings.cluster
     }
 
-    /// Where this director answers during a roll call.
+    /// Where this director answers during a probe.
     pub(crate) fn listeners(&self) -> Vec<SocketAddr> {
         self.settings.own.iter().map(|link| SocketAddr::new(*link, self.settings.port)).collect()
     }
@@ -154,7 +154,7 @@ impl RollCall {
         }
     }
 
-    /// Answers the roll calls of other directors until the tasks are dropped.
+    /// Answers the probes of other directors until the tasks are dropped.
     fn answer(&self, addresses: &BTreeSet<IpAddr>) -> JoinSet<anyhow::Result<()>> {
         let json = serde_json::to_vec(&Standalone { addresses: addresses.clone() }).unwrap_or_default();
         let serve = move |_, first: Message, _: Reader, mut writer: Writer| {
