@@ -13,6 +13,7 @@
 //! | [`RoutedVips`], `VipPrograms`, [`Alerts`] | what is advertised, which programs have run, and who was notified |
 //! | `StatusPublisher` | the latest status, which no decision about traffic reads |
 
+mod address_transfers;
 mod alerts;
 mod candidate;
 mod cluster;

@@ -8,9 +8,11 @@
 //! 5. Only then do health checks, alerts and the cluster get the new configuration.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use failover::core::Shutdown;
 
+use super::address_transfers::TransferEffects;
 use super::candidate::{ActiveFile, Loaded};
 use super::error::Reply;
 use super::first_checks::{PendingForecast, Watch, Watches};
@@ -148,6 +150,10 @@ impl Director {
             ..self.describe(&plan)
         };
         preview.notes.extend(self.unusable_settings(&config));
+        let TransferEffects { notes, conflicts } = self.transfer_effects(&config);
+        preview.notes.extend(notes);
+        // A plan, a rollback and `--force` are not refused, and so need the conflicts as notes.
+        preview.notes.extend_from_slice(&conflicts);
         let interfaces = missing_interfaces(&config, self.reconciler.observed());
         preview.without_interface = interfaces.iter().map(|missing| missing.vip.name.to_string()).collect();
         if preview.changes.is_empty() && !preview.differences.is_empty() {
@@ -172,9 +178,20 @@ impl Director {
                 () = reply.closed() => return,
             };
             preview.forecast = forecast.complete(&config, &health, &tried);
+            preview.forecast.outages.extend(conflicts);
             preview.tried = Some(tried);
             drop(reply.send(Ok(preview)));
         });
+    }
+
+    fn transfer_effects(&self, config: &Config) -> TransferEffects {
+        match &self.cluster {
+            Some(member) if !config.is_witness => {
+                let report = Arc::clone(&member.handle.report.borrow());
+                TransferEffects::predict(&config.vips, &self.config.vips, &report.view)
+            }
+            _ => TransferEffects::default(),
+        }
     }
 
     /// Describes the settings that this machine accepts, but cannot use.
@@ -229,6 +246,9 @@ impl Director {
             lines.extend(plan.override_changes.iter().map(ToString::to_string));
             if is_reload {
                 lines.extend(self.unusable_settings(&config));
+                let TransferEffects { notes, conflicts } = self.transfer_effects(&config);
+                lines.extend(notes);
+                lines.extend(conflicts);
             }
             lines.push(summary.clone());
 

@@ -108,6 +108,33 @@ fn a_vip_keeps_an_owner() {
 }
 
 #[test]
+fn a_rename_of_a_vip_is_explained_and_refused_beside_an_endless_lease() {
+    let original = file("rr");
+    let renamed = original.replace("web", "www");
+    let mut cluster = start(&original);
+    let watcher = cluster.watch_arp();
+    cluster.run(1, ["vip", "move", "web", "litsha22"]);
+    cluster.until_owner(1);
+    let director = &cluster.directors[1];
+    for options in ["--dry-run", ""] {
+        let text = director.expect_exit(0, &director.apply_command(&renamed, options));
+        assert!(text.contains("without a handover") && text.contains("the pin to litsha22"), "{text}");
+    }
+    cluster.until_owner(0);
+    until_answered(&cluster.client);
+
+    cluster.run(1, ["vip", "unmanage", "www"]);
+    cluster.stop(0, Signal::SIGKILL);
+    until("the owner counts as dead", || {
+        cluster.status(1).cluster.unwrap().nodes[0].state == NodeState::Dead
+    });
+    cluster.until_dc(&[1, 2]);
+    cluster.directors[1].fail_to_apply(&original, &[REFUSED, "vip www is unmanaged on litsha21"]);
+    assert_eq!(cluster.owners(), [0]);
+    watcher.assert_one_owner();
+}
+
+#[test]
 fn broken_paths_revert_a_change_and_a_failover_does_not() {
     let mut cluster = ThreeDirectors::with_realservers(0);
     let hosts = [101, 102].map(|host| cluster.add_host(&format!("rs{host}"), host).gateway("192.168.71.1"));
