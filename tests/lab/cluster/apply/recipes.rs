@@ -23,8 +23,9 @@ const UNKNOWABLE: [(&str, &str); 2] = [
     ("vip.0.monitor.role = \"replica\"", "`role = \"replica\"`"),
 ];
 
-/// The requests to one port that an accepted change may cost, which is about a second. A request can be on its way to a realserver that
-/// leaves the file, and the kernel refuses clients while it changes a scheduler.
+/// The requests to one port that an accepted change may cost without failing the test; the summary lists each such change. A request can
+/// be on its way to a realserver that leaves the file, the kernel refuses clients while it changes a scheduler, and a cluster places a
+/// renamed VIP anew. Because the client pauses, two failed connections can stand for almost 2 s, or 4 s with the database.
 const MAX_FAILURES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +33,8 @@ enum Effect {
     Refused,
     Reverted,
     Harmless,
+    /// The client has lost requests, but at most [`MAX_FAILURES`] to each port.
+    BriefInterruption,
     /// Clients are served at the new address, or at the ports and protocols that stay in the file.
     Intended,
     /// An outage with status 0 that the manual explains.
@@ -81,11 +84,19 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request], traffic: &[Traf
     text = format!("{text}{failures} requests to one port failed");
     let effect = if !is_served || failures > MAX_FAILURES {
         if is_explained(mutation) { Effect::Unknowable } else { Effect::OutageWithStatus0 }
+    } else if failures > 0 {
+        Effect::BriefInterruption
     } else if vip == site.vip && offered.len() == requests.len() {
         Effect::Harmless
     } else {
         Effect::Intended
     };
+    if failures > 0 {
+        let recipe = site.recipe;
+        add_to_summary(&format!(
+            "recipe {recipe}, {mutation}: {effect:?}, failed requests to one port: {failures}\n"
+        ));
+    }
     (effect, text)
 }
 
