@@ -19,9 +19,11 @@
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
 //! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions). Majorities count only
-//! the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state out of all majorities.
+//! the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state out of all majorities. `addresses`
+//! settles conflicts between files that give an address to different VIPs.
 
 mod abstention;
+mod addresses;
 mod coordinator;
 mod election;
 mod env;
@@ -63,6 +65,7 @@ pub use settings::Settings;
 pub use view::{LeaseState, LinkView, NodeView, View, VipView};
 
 use abstention::Abstention;
+use addresses::AddressConflicts;
 use coordinator::{Coordinator, Nodes};
 use election::{Election, ElectionContext, Leadership};
 use env::Env;
@@ -87,6 +90,7 @@ pub struct Core {
     abstention: Option<Abstention>,
     /// The VIPs in this node's configuration.
     configured: BTreeSet<VipId>,
+    address_conflicts: AddressConflicts,
     /// The placement rules of the committed CIB document, with the names of nodes and VIPs resolved to ids.
     constraints: Constraints,
     placements: LatestPlacements,
@@ -140,6 +144,10 @@ impl Core {
             leaving: None,
             abstention: None,
             configured: configured(&env.settings),
+            address_conflicts: AddressConflicts::new(
+                &env.settings.declaration,
+                &replica.committed().cib().declaration,
+            ),
             constraints: constraints(&replica, &env.settings),
             placements: LatestPlacements::default(),
             membership: Membership::new(&env),
@@ -468,6 +476,7 @@ impl Core {
             }
         }
         self.configured = configured(&self.env.settings);
+        self.update_address_conflicts();
         self.constraints = constraints(&self.replica, &self.env.settings);
         self.election.store_lease(self.env.settings.deadtime, &mut self.out);
     }
@@ -539,6 +548,7 @@ impl Core {
 
     /// Applies a newly committed CIB document to the constraints, flap damping and fail counts.
     fn on_committed(&mut self) {
+        self.update_address_conflicts();
         let constraints = constraints(&self.replica, &self.env.settings);
         let old_constraints = std::mem::replace(&mut self.constraints, constraints);
         self.constraints.begin_moves(&old_constraints);

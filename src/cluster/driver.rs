@@ -60,6 +60,8 @@ pub(super) struct Driver {
     takeover_status: takeover::Status,
     /// The VIPs that the takeover thread believes to be on other nodes.
     elsewhere: BTreeSet<VipId>,
+    /// The yielded addresses last sent to the takeover thread.
+    yielded: BTreeSet<IpAddr>,
     handovers: Handovers,
     leases: HeldLeases,
     /// Why the kernel cannot enforce any lease.
@@ -162,6 +164,7 @@ impl Driver {
             takeover,
             takeover_status: takeover::Status { announced: resumed, ..takeover::Status::default() },
             elsewhere: BTreeSet::new(),
+            yielded: BTreeSet::new(),
             handovers,
             leases,
             lease_filter_error,
@@ -303,6 +306,11 @@ impl Driver {
 
     /// Executes the outputs of the failover core. Returns whether all of them were message transmissions.
     fn process_outputs(&mut self) -> bool {
+        // The takeover thread must know the yielded addresses before it acquires their VIP.
+        if self.core.yielded_addresses() != self.yielded {
+            self.configure_takeover();
+        }
+
         let mut only_messages = true;
         while let Some(output) = self.core.poll_output() {
             only_messages &= matches!(output, Output::Transmit { .. });
@@ -366,6 +374,13 @@ impl Driver {
         }
     }
 
+    fn configure_takeover(&mut self) {
+        self.yielded = self.core.yielded_addresses();
+        let mut config = self.settings.takeover_config(&self.foreign);
+        config.yielded.clone_from(&self.yielded);
+        self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
+    }
+
     fn send_to_takeover(&mut self, command: takeover::Command) {
         if let Some(takeover) = &mut self.takeover {
             takeover.send(command);
@@ -407,8 +422,7 @@ impl Driver {
         if let Notice::NodeUp(node) = notice {
             let was_foreign = self.foreign.remove(&node);
             if was_foreign {
-                let config = self.settings.takeover_config(&self.foreign);
-                self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
+                self.configure_takeover();
             }
         }
         match notice {
@@ -493,11 +507,13 @@ impl Driver {
         self.links.set_peers(now(), &settings.peers);
         // A slot that has passed to another member is no longer foreign.
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
-        let config = settings.takeover_config(&self.foreign);
-        self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
         let core = Box::new(settings.core.clone());
         self.settings = settings;
-        self.handle(Event::Reconfigured(core));
+        self.core.handle(now(), Event::Reconfigured(core));
+        // The yielded addresses depend on the new file and on its digest, which is part of the status.
+        self.pass_status();
+        self.configure_takeover();
+        self.process_outputs();
         self.request_report();
     }
 
@@ -532,6 +548,14 @@ impl Driver {
     }
 
     fn update_status(&mut self) {
+        let has_changed = self.pass_status();
+        if has_changed {
+            self.process_outputs();
+        }
+    }
+
+    /// Passes this node's status to the failover core if it has changed, and returns whether it has.
+    fn pass_status(&mut self) -> bool {
         let mut status = self.director_status.clone();
         if self.watchdog.hung().is_some() {
             status.not_ready = Some(NotReady::Hung);
@@ -541,10 +565,12 @@ impl Driver {
         status.faults.extend(self.takeover_status.faults.iter().copied());
         status.reachability.clone_from(&self.reachability);
         status.recovery.is_untested = self.takeover_status.has_untested_link;
-        if self.reported_status.as_ref() != Some(&status) {
-            self.reported_status = Some(status.clone());
-            self.handle(Event::LocalStatus(status));
+        if self.reported_status.as_ref() == Some(&status) {
+            return false;
         }
+        self.reported_status = Some(status.clone());
+        self.core.handle(now(), Event::LocalStatus(status));
+        true
     }
 
     fn process_takeover(&mut self) -> anyhow::Result<()> {

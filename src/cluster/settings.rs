@@ -94,6 +94,8 @@ pub enum SettingsError {
 #[derive(Clone, Debug)]
 pub(super) struct TakeoverConfig {
     pub(super) vips: Vec<(VipId, Vec<InterfaceAddress>)>,
+    /// See [`failover::core::Core::yielded_addresses`].
+    pub(super) yielded: BTreeSet<IpAddr>,
     /// The addresses of the other nodes on all links. A node that still has a VIP without a lease does not prevent its takeover, unlike any
     /// other host.
     pub(super) peers: BTreeSet<Ipv4Addr>,
@@ -181,6 +183,7 @@ impl ClusterSettings {
         let links = peers.flat_map(|(_, links)| links);
         TakeoverConfig {
             vips: self.vips.clone(),
+            yielded: BTreeSet::new(),
             peers: links.clone().filter_map(v4).collect(),
             nodes: links.copied().collect(),
             gateways: self.gateways.clone(),

@@ -142,6 +142,7 @@ impl<I: Interfaces> Takeover<I> {
 
     /// Applies a reloaded configuration.
     fn configure(&mut self, config: &TakeoverConfig) {
+        self.addresses.set_yielded(config.yielded.clone());
         self.addresses.configure(&config.vips);
         self.addresses.set_tcx(config.tcx);
         self.unheard

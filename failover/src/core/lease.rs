@@ -31,6 +31,9 @@
 //! - if it then requests the VIP again, acknowledgements of heartbeats from before the release do not count;
 //! - a grantor ignores the requests in a heartbeat that a later one overtook.
 //!
+//! A renamed VIP is another VIP with the same addresses. Therefore a grantor begins no grant of a further VIP while another node can
+//! still have its grant of a removed VIP.
+//!
 //! A node that restarts has forgotten what it held and granted. It learns from the kernel which of its leases are still valid, and
 //! [continues](super::Core::resume) them; the daemon removes all other VIPs before it starts. The node grants nothing for as long as
 //! its earlier grants can last; for this, the length of the longest one is on disk. Acknowledgements of heartbeats from before the
@@ -329,7 +332,18 @@ impl Grantor {
             self.grants.get(vip).is_none_or(allows) || !env.guards(Guard::ExclusiveGrant)
         };
         let is_placed = |vip: &VipId| placements.owner(*vip) == Some(to);
-        requested.iter().copied().filter(|vip| is_placed(vip) && is_free(vip)).collect()
+        let mut vips: Vec<VipId> =
+            requested.iter().copied().filter(|vip| is_placed(vip) && is_free(vip)).collect();
+        if self.has_granted_removed_vip(env.now, to, placements) {
+            vips.retain(|vip| self.grants.contains_key(vip));
+        }
+        vips
+    }
+
+    /// Whether a node other than `except` can still have a lease on a VIP that the DC no longer places.
+    fn has_granted_removed_vip(&self, now: BootTime, except: NodeId, placements: &Placements) -> bool {
+        let mut valid = self.grants.iter().filter(|(_, grant)| now < grant.until);
+        valid.any(|(vip, grant)| grant.to != Some(except) && placements.get(*vip).is_none())
     }
 
     /// Grants `vips` to a node. A shorter lease does not shorten an earlier grant to the same node.

@@ -76,6 +76,8 @@ pub(in crate::cluster) struct VipAddresses<I> {
     /// The network interfaces have changed, but reading them failed.
     links_outdated: bool,
     vips: BTreeMap<VipId, Vip>,
+    /// The configured addresses that another director has as part of another VIP.
+    yielded: BTreeSet<IpAddr>,
     /// The addresses that this node has added and for which VIP. An address stays here until the kernel does not
     /// list it any more: until then this node answers for it, even if removing it seemed to succeed.
     held: BTreeMap<InterfaceAddress, VipId>,
@@ -168,6 +170,7 @@ impl<I: Interfaces> VipAddresses<I> {
             links: BTreeMap::new(),
             links_outdated: false,
             vips: BTreeMap::new(),
+            yielded: BTreeSet::new(),
             held: BTreeMap::new(),
             removed: BTreeMap::new(),
             next_check: None,
@@ -249,6 +252,15 @@ impl<I: Interfaces> VipAddresses<I> {
         self.watch_addresses(now());
         // A time in the past makes the check due at once.
         self.next_check = Some(BootTime::default());
+    }
+
+    /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
+    pub(in crate::cluster) fn set_yielded(&mut self, yielded: BTreeSet<IpAddr>) {
+        self.yielded = yielded;
+    }
+
+    fn is_yielded(&self, address: &InterfaceAddress) -> bool {
+        self.yielded.contains(&address.net.addr())
     }
 
     /// Sets the realserver addresses, by which this director recognises that it is a realserver itself. Takes effect with the next
@@ -583,9 +595,9 @@ impl<I: Interfaces> VipAddresses<I> {
         self.vips.iter().filter(|(_, vip)| vip.state == VipState::Acquired).map(|(id, _)| *id)
     }
 
-    /// Whether this VIP is acquired and has the address.
+    /// Whether this VIP is acquired and has the address, and this node does not yield the address.
     fn is_needed(&self, id: VipId, address: &InterfaceAddress) -> bool {
-        self.vips.get(&id).is_some_and(|vip| vip.needs(address))
+        self.vips.get(&id).is_some_and(|vip| vip.needs(address)) && !self.is_yielded(address)
     }
 
     /// The addresses of an acquired VIP that are on this node.
@@ -595,10 +607,12 @@ impl<I: Interfaces> VipAddresses<I> {
             .map(|(address, _)| address)
     }
 
-    /// The addresses of a VIP that this node has not added.
+    /// The addresses of a VIP that this node has neither added nor yielded.
     pub(in crate::cluster) fn missing(&self, id: VipId) -> impl Iterator<Item = &InterfaceAddress> {
         let addresses = self.vips.get(&id).map(|vip| &vip.addresses[..]).unwrap_or_default();
-        addresses.iter().filter(move |address| self.held.get(address) != Some(&id))
+        addresses
+            .iter()
+            .filter(move |address| self.held.get(address) != Some(&id) && !self.is_yielded(address))
     }
 
     /// The interfaces of all VIPs.

@@ -29,6 +29,7 @@ fn vip(id: VipId, nets: &[&str]) -> (VipId, Vec<InterfaceAddress>) {
 fn config(vips: &[(VipId, Vec<InterfaceAddress>)]) -> TakeoverConfig {
     TakeoverConfig {
         vips: vips.to_vec(),
+        yielded: BTreeSet::new(),
         peers: BTreeSet::new(),
         realservers: BTreeSet::new(),
         ping_hosts: Vec::new(),

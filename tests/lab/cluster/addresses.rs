@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use harness::network::{Node, Process};
-use harness::three_directors::{self, CLUSTER, ThreeDirectors, VIP, config};
+use harness::three_directors::{self, CLUSTER, NAMES, ThreeDirectors, VIP, config};
 use harness::wait::until;
 use jiff::civil::DateTime;
 
@@ -174,6 +174,49 @@ fn a_reload_adds_an_address_once_it_is_free() {
     until("the address is removed", || !cluster.has_address(0, "192.168.71.206"));
     assert_eq!(cluster.owners(), [0]);
     assert!(!cluster.has_event(0, "drift_repaired", ""), "there was no foreign change");
+}
+
+#[test]
+fn an_address_has_one_owner_while_files_give_it_to_different_vips() {
+    const MOVING: &str = "fd00:71::205";
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    // The document follows the file of the DC, once a majority has that file.
+    let dc = cluster.until_dc(&[0, 1, 2]);
+    let owner = (dc + 1) % 3;
+    let third = (dc + 2) % 3;
+    let vip = |name: &str, addresses: &str, director: usize| {
+        let banned = [1, 2].map(|offset| format!("{} = 'never'", NAMES[(director + offset) % 3])).join(", ");
+        format!(
+            "[[vip]]\nname = '{name}'\naddresses = [{addresses}]\ninterface = 'eth0'\nprefer = {{ {banned} }}\n"
+        )
+    };
+    let reload = |directors: &[usize], vips: &str| {
+        let file = config(CLUSTER, vips).replace("vip = \"web\"", &format!("address = '{VIP}'"));
+        for index in directors {
+            let output = cluster.directors[*index].reload(&file);
+            assert!(output.status.success(), "{output:?}");
+        }
+    };
+    let is_only_on = |director| (0..3).all(|index| cluster.has_address(index, MOVING) == (index == director));
+
+    reload(&[0, 1, 2], &vip("web", &format!("'{VIP}/24', '{MOVING}/64'"), owner));
+    until("the owner of web has the address", || is_only_on(owner));
+
+    let split = vip("web", &format!("'{VIP}/24'"), owner) + &vip("mail", &format!("'{MOVING}/64'"), dc);
+    reload(&[dc, third], &split);
+    until("the director with the old file yields the address", || is_only_on(dc));
+    assert_eq!(cluster.owners(), [owner]);
+
+    // The further address shows when the owner has loaded this file.
+    let united = vip("web", &format!("'{VIP}/24', '{MOVING}/64', 'fd00:71::206/64'"), owner);
+    reload(&[owner], &split);
+    reload(&[owner], &united);
+    until("the further address is added", || cluster.has_address(owner, "fd00:71::206"));
+    assert!(is_only_on(dc), "the only director with the new file must wait");
+    reload(&[dc], &united);
+    until("the address is back", || is_only_on(owner));
 }
 
 #[test]

@@ -128,6 +128,20 @@ fn a_grantor_frees_a_vip_that_its_holder_no_longer_requests() {
 }
 
 #[test]
+fn a_renamed_vip_waits_for_the_lease_on_its_former_name() {
+    let former_name = VipId::from_bits(2);
+    let mut grantor = Grantor::new(at(0));
+    grantor.grant(at(0), node(1), &[former_name], LEASE);
+    assert_eq!(grantor.grantable(&env(1_009), node(2), &[VIP], &placed_at(2)), []);
+    assert_eq!(grantor.grantable(&env(1_010), node(2), &[VIP], &placed_at(2)), [VIP]);
+    assert_eq!(grantor.timeouts(&placed_at(2)).max(), Some(at(1_010)));
+    assert_eq!(grantor.grantable(&env(10), node(1), &[VIP], &placed_at(1)), [VIP], "the same owner");
+
+    grantor.grant(at(0), node(2), &[VIP], LEASE);
+    assert_eq!(grantor.grantable(&env(10), node(2), &[VIP], &placed_at(2)), [VIP], "a renewal");
+}
+
+#[test]
 fn a_shorter_lease_does_not_shorten_an_earlier_grant() {
     let mut grantor = Grantor::new(at(0));
     grantor.grant(at(0), node(1), &[VIP], LEASE * 3);

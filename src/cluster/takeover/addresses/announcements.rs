@@ -17,8 +17,7 @@ use crate::kernel::neighbour::watch::{Claim, Transmit};
 impl<I: Interfaces> VipAddresses<I> {
     /// Adapts announcements and conflict detection to the addresses of the acquired VIPs and the current interfaces.
     pub(super) fn watch_addresses(&mut self, now: BootTime) {
-        let needed =
-            self.held.iter().filter(|(address, id)| self.vips.get(id).is_some_and(|vip| vip.needs(address)));
+        let needed = self.held.iter().filter(|(address, id)| self.is_needed(**id, address));
         self.watch.update(now, needed.map(|(address, _)| address), &self.links);
     }
 
