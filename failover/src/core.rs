@@ -238,7 +238,10 @@ impl Core {
                     self.fail_counts.failed(&self.env, vip, &self.constraints, &mut self.out);
                 }
             }
-            Event::Reconfigured(settings) => self.on_reconfigured(*settings),
+            Event::Reconfigured { settings, config_digest } => {
+                self.on_local_status(LocalStatus { config_digest, ..self.status.clone() });
+                self.on_reconfigured(*settings);
+            }
         }
 
         self.update_membership();

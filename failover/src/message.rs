@@ -105,6 +105,8 @@ pub struct NodeStatus {
     /// Filled in and taken out by the [channel](crate::channel), so always empty in the core.
     pub sightings: Sightings,
     pub reachability: Reachabilities,
+    /// The committed document gives a VIP an address that this VIP does not have in the node's file.
+    pub lacks_committed_address: bool,
 }
 
 /// What a node knows about the machines that run as the other nodes.

@@ -146,6 +146,7 @@ impl Driver {
             view: core.view(now),
             announced: resumed.clone(),
             enforced: Vec::new(),
+            yielded: Vec::new(),
             enforcement_error: None,
             rejections: Vec::new(),
             unknown_senders: 0,
@@ -307,7 +308,7 @@ impl Driver {
     /// Executes the outputs of the failover core. Returns whether all of them were message transmissions.
     fn process_outputs(&mut self) -> bool {
         // The takeover thread must know the yielded addresses before it acquires their VIP.
-        if self.core.yielded_addresses() != self.yielded {
+        if self.yielded_addresses() != self.yielded {
             self.configure_takeover();
         }
 
@@ -374,8 +375,14 @@ impl Driver {
         }
     }
 
+    /// Leaves out the addresses for which the network answers. A provider sends their traffic to a single machine of its own choice.
+    fn yielded_addresses(&self) -> BTreeSet<IpAddr> {
+        &self.core.yielded_addresses() - &self.settings.unprobed
+    }
+
     fn configure_takeover(&mut self) {
-        self.yielded = self.core.yielded_addresses();
+        self.yielded = self.yielded_addresses();
+        self.request_report();
         let mut config = self.settings.takeover_config(&self.foreign);
         config.yielded.clone_from(&self.yielded);
         self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
@@ -509,9 +516,9 @@ impl Driver {
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
         let core = Box::new(settings.core.clone());
         self.settings = settings;
-        self.core.handle(now(), Event::Reconfigured(core));
-        // The yielded addresses depend on the new file and on its digest, which is part of the status.
-        self.pass_status();
+        let config_digest = self.settings.config_digest;
+        self.core.handle(now(), Event::Reconfigured { settings: core, config_digest });
+        // The takeover thread gets the new file together with the addresses that this node now yields.
         self.configure_takeover();
         self.process_outputs();
         self.request_report();
@@ -548,14 +555,6 @@ impl Driver {
     }
 
     fn update_status(&mut self) {
-        let has_changed = self.pass_status();
-        if has_changed {
-            self.process_outputs();
-        }
-    }
-
-    /// Passes this node's status to the failover core if it has changed, and returns whether it has.
-    fn pass_status(&mut self) -> bool {
         let mut status = self.director_status.clone();
         if self.watchdog.hung().is_some() {
             status.not_ready = Some(NotReady::Hung);
@@ -565,12 +564,10 @@ impl Driver {
         status.faults.extend(self.takeover_status.faults.iter().copied());
         status.reachability.clone_from(&self.reachability);
         status.recovery.is_untested = self.takeover_status.has_untested_link;
-        if self.reported_status.as_ref() == Some(&status) {
-            return false;
+        if self.reported_status.as_ref() != Some(&status) {
+            self.reported_status = Some(status.clone());
+            self.handle(Event::LocalStatus(status));
         }
-        self.reported_status = Some(status.clone());
-        self.core.handle(now(), Event::LocalStatus(status));
-        true
     }
 
     fn process_takeover(&mut self) -> anyhow::Result<()> {
@@ -661,6 +658,7 @@ impl Driver {
             view: self.core.view(at),
             announced: self.takeover_status.announced.clone(),
             enforced: self.takeover_status.enforced.clone(),
+            yielded: self.yielded.iter().copied().collect(),
             enforcement_error: self.enforcement_error().cloned(),
             rejections: rejections.chain([("overrun", dropped.overrun)]).collect(),
             unknown_senders: dropped.unknown_senders,

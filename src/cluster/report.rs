@@ -100,6 +100,8 @@ pub struct ClusterReport {
     pub duplicates: NodeSet,
     /// The VIPs of this node whose leases the kernel enforces.
     pub enforced: Vec<VipId>,
+    /// The configured addresses that another director has as part of another VIP.
+    pub yielded: Vec<IpAddr>,
     /// Why the kernel does not enforce some VIP leases, and what it does instead.
     pub enforcement_error: Option<String>,
     /// The cluster state file that cannot be written, and the error.

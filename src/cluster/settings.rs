@@ -36,7 +36,7 @@ pub struct ClusterSettings {
     /// See [`TakeoverConfig::gateways`].
     gateways: BTreeSet<(Interface, IpAddr)>,
     /// See [`TakeoverConfig::unprobed`].
-    unprobed: BTreeSet<IpAddr>,
+    pub(super) unprobed: BTreeSet<IpAddr>,
     /// `tcx` of `[host]`.
     pub(super) tcx: Option<bool>,
     pub(super) config_digest: u64,

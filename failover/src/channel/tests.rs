@@ -56,6 +56,7 @@ fn message(term: u64) -> Message {
             faults: Vec::new(),
             routed_vips: Vec::new(),
             sightings: Sightings::default(),
+            lacks_committed_address: false,
             reachability: crate::Reachabilities::default(),
         },
         placements: Placements::default(),

@@ -12,16 +12,31 @@ use crate::cib::Declaration;
 use crate::placement::file_digest;
 use crate::types::VipId;
 
-/// The addresses in this node's file that the committed document gives to another VIP, each with that VIP.
-#[derive(Debug)]
-pub(super) struct AddressConflicts(BTreeMap<IpAddr, VipId>);
+/// The lowest [format level](crate::wire) at which heartbeats have `lacks_committed_address`.
+const ADDRESSES_LEVEL: u8 = 5;
+
+/// How the addresses in this node's file differ from those in the committed document.
+#[derive(Debug, Default)]
+pub(super) struct AddressConflicts {
+    /// The addresses in the file that the document gives to another VIP, each with that VIP.
+    other_vips: BTreeMap<IpAddr, VipId>,
+    lacks_committed_address: bool,
+}
 
 impl AddressConflicts {
     pub(super) fn new(local: &Declaration, committed: &Declaration) -> Self {
         let local = vips_by_address(local);
-        let mut conflicts = vips_by_address(committed);
-        conflicts.retain(|address, vip| local.get(address).is_some_and(|local_vip| local_vip != vip));
-        Self(conflicts)
+        let mut conflicts = Self::default();
+        for (address, vip) in vips_by_address(committed) {
+            if local.get(&address) == Some(&vip) {
+                continue;
+            }
+            conflicts.lacks_committed_address = true;
+            if local.contains_key(&address) {
+                conflicts.other_vips.insert(address, vip);
+            }
+        }
+        conflicts
     }
 }
 
@@ -44,23 +59,41 @@ impl Core {
     /// The addresses for which this node must not answer, even with a lease on the VIP that has them in its file.
     #[must_use]
     pub fn yielded_addresses(&self) -> BTreeSet<IpAddr> {
-        let conflicts = self.address_conflicts.0.iter();
-        let yielded = conflicts.filter(|(_, vip)| self.has_owner_with_other_file(**vip));
+        let conflicts = self.address_conflicts.other_vips.iter();
+        let yielded = conflicts.filter(|(_, vip)| self.is_served_as_committed(**vip));
         yielded.map(|(address, _)| *address).collect()
     }
 
-    /// Without such an owner, nobody else answers for the address, and yielding it would stop its clients.
-    fn has_owner_with_other_file(&self, vip: VipId) -> bool {
-        let Some(owner) = self.placements.owner(vip) else { return false };
-        if owner == self.env.settings.me {
+    /// Whether a peer says that it has or wants this VIP with the addresses of the document. Otherwise yielding would stop clients.
+    fn is_served_as_committed(&self, vip: VipId) -> bool {
+        if !self.compares_addresses() {
             return false;
         }
-        let Some(heartbeat) = self.membership.last_heartbeat(owner) else { return true };
-        file_digest(heartbeat.status.config_digest) != file_digest(self.status.config_digest)
+        let mut heartbeats =
+            self.env.settings.others().filter_map(|node| self.membership.heartbeat(&self.env, node));
+        heartbeats.any(|heartbeat| {
+            // A peer with the same file has no conflict with this node, but can already know a later document.
+            let has_other_file =
+                file_digest(heartbeat.status.config_digest) != file_digest(self.status.config_digest);
+            has_other_file
+                && heartbeat.lease_requests.contains(&vip)
+                && !heartbeat.status.lacks_committed_address
+        })
+    }
+
+    fn compares_addresses(&self) -> bool {
+        self.membership.format_level(&self.env) >= ADDRESSES_LEVEL
+    }
+
+    /// See [`NodeStatus::lacks_committed_address`](crate::message::NodeStatus::lacks_committed_address).
+    pub(super) fn lacks_committed_address(&self) -> bool {
+        self.address_conflicts.lacks_committed_address && self.compares_addresses()
     }
 
     pub(super) fn update_address_conflicts(&mut self) {
+        let reported = self.lacks_committed_address();
         let committed = &self.replica.committed().cib().declaration;
         self.address_conflicts = AddressConflicts::new(&self.env.settings.declaration, committed);
+        self.out.urgent |= self.lacks_committed_address() != reported;
     }
 }

@@ -39,7 +39,11 @@ pub enum Event {
     /// A VIP's addresses cannot be added, and none of them is on the interface.
     AcquireFailed(VipId),
     /// The cluster's configuration was reloaded. Other nodes and the last links may have come or gone; this node's id is unchanged.
-    Reconfigured(Box<Settings>),
+    Reconfigured {
+        settings: Box<Settings>,
+        /// With the digest of its former file, the DC would take the new settings for those of the majority.
+        config_digest: u64,
+    },
 }
 
 /// What follows the end of the daemon. Only VIPs with required monitors, and their followers, depend on this. All others are handed over.

@@ -335,7 +335,7 @@ impl Grantor {
         let mut vips: Vec<VipId> =
             requested.iter().copied().filter(|vip| is_placed(vip) && is_free(vip)).collect();
         if self.has_granted_removed_vip(env.now, to, placements) {
-            vips.retain(|vip| self.grants.contains_key(vip));
+            vips.retain(|vip| self.grants.get(vip).is_some_and(|grant| env.now < grant.until));
         }
         vips
     }

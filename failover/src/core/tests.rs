@@ -1,6 +1,7 @@
 //! Clusters without network faults. The simulation covers faults.
 
 mod abstention;
+mod addresses;
 mod documents;
 mod faults;
 mod heartbeats;

@@ -322,6 +322,7 @@ impl Core {
             verdicts: self.reported_verdicts(),
             routed_vips: self.status.routed_vips.clone(),
             sightings: Sightings::default(),
+            lacks_committed_address: self.lacks_committed_address(),
             reachability: if self.membership.format_level(&self.env) >= ADDITIONS_LEVEL {
                 self.status.reachability.clone()
             } else {

@@ -33,6 +33,7 @@
 //! | `coverage`       | 0 or 1+7n  | n; for each VIP (4), realservers (6 bits), deficits (9 × 2 bits, node 0 last) |
 //! | `sightings`      | 0 or 5+5n  | heard (2), duplicates (2), n; for each node (1), boot (4)                     |
 //! | `reachability`   | 0 or 2+5n  | usual (1), n; for each VIP (4), network and assignment (4 bits each)          |
+//! | addresses        | 0 or 1     | 1 if the sender `lacks_committed_address`, otherwise 0                        |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -203,6 +204,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     if !reader.0.is_empty() {
         heartbeat.status.reachability = read_reachabilities(reader)?;
     }
+    if !reader.0.is_empty() {
+        heartbeat.status.lacks_committed_address = reader.bool()?;
+    }
     Ok(heartbeat)
 }
 
@@ -246,13 +250,14 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         verdicts: Vec::new(),
         coverage: Vec::new(),
         sightings: Sightings::default(),
+        lacks_committed_address: false,
         reachability: Reachabilities::default(),
     })
 }
 
 /// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
 /// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
-/// The sightings and then the reachability get the room that is left.
+/// The later fields get the room that is left.
 fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
         list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
@@ -268,7 +273,9 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     let end = sightings_end + REACHABILITY_BYTES + status.reachability.exceptions.len() * EXCEPTION_BYTES;
 
     // The reader knows a field by its position, so an empty field is written if a later one follows.
-    let has_reachability = status.reachability != Reachabilities::default() && end <= MAX_BODY_BYTES;
+    let has_addresses = status.lacks_committed_address && end < MAX_BODY_BYTES;
+    let has_reachability =
+        has_addresses || (status.reachability != Reachabilities::default() && end <= MAX_BODY_BYTES);
     let has_sightings =
         has_reachability || (status.sightings != Sightings::default() && sightings_end <= MAX_BODY_BYTES);
     let has_coverage = has_sightings || !coverage.is_empty();
@@ -289,6 +296,9 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     }
     if has_reachability {
         write_reachabilities(out, &status.reachability);
+    }
+    if has_addresses {
+        out.push(status.lacks_committed_address.into());
     }
 }
 

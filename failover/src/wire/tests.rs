@@ -62,6 +62,7 @@ fn small() -> Heartbeat {
             faults: Vec::new(),
             routed_vips: Vec::new(),
             sightings: Sightings::default(),
+            lacks_committed_address: false,
             reachability: crate::Reachabilities::default(),
         },
         placements: Placements::default(),

@@ -79,6 +79,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         storage_error: None,
         enforcement_error: None,
         left: false,
+        yielded: Vec::new(),
         staying: Vec::new(),
         duplicates: failover::NodeSet::default(),
     };

@@ -20,6 +20,7 @@ use crate::status::cluster::{
 };
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip, VipMonitor};
+use crate::support::format::listed;
 
 pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) names: &'a Names,
@@ -122,6 +123,14 @@ impl ClusterSnapshot<'_> {
             |node: &NodeView| node.status.reachability.of(id).assignment != Assignment::Holds;
         let bans = vip.prefer.iter().filter(|(_, score)| **score == Score::NEG_INFINITY);
 
+        let mut reason = self.reason(vip_view, mine);
+        let is_yielded = |address: &_| self.report.yielded.contains(address);
+        let yielded: Vec<_> = vip.addresses.iter().map(ipnet::IpNet::addr).filter(is_yielded).collect();
+        if mine && !yielded.is_empty() {
+            reason =
+                format!("{reason}; a director with another file has {} in another vip", listed(&yielded, 3));
+        }
+
         Vip {
             name: vip.name.to_string(),
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
@@ -131,7 +140,7 @@ impl ClusterSnapshot<'_> {
             mine,
             since: placed_at,
             changed_at: Some(changed_at),
-            reason: self.reason(vip_view, mine),
+            reason,
             lease,
             lease_remaining_seconds: remaining.map(|left| left.as_secs_f64()),
             moved_to: vip_view.and_then(|vip| vip.moved_to).map(|node| self.names.node(node)),

@@ -208,6 +208,7 @@ fn an_address_has_one_owner_while_files_give_it_to_different_vips() {
     reload(&[dc, third], &split);
     until("the director with the old file yields the address", || is_only_on(dc));
     assert_eq!(cluster.owners(), [owner]);
+    until("its status names the address", || cluster.status(owner).vips[0].reason.contains(MOVING));
 
     // The further address shows when the owner has loaded this file.
     let united = vip("web", &format!("'{VIP}/24', '{MOVING}/64', 'fd00:71::206/64'"), owner);

@@ -340,7 +340,8 @@ impl World {
                 let Some(file) = File::of(&self.config, node) else { return Ok(()) };
                 self.node_mut(node).file = Some(file);
                 let settings = Settings { me: node, ..self.config.clone() };
-                let event = Box::new(Event::Reconfigured(Box::new(settings)));
+                let config_digest = self.node(node).local_status.config_digest;
+                let event = Box::new(Event::Reconfigured { settings: Box::new(settings), config_digest });
                 self.process(Occurrence::Deliver { node, incarnation, event })
             }
             Occurrence::Maintenance(maintenance) => {

@@ -237,8 +237,17 @@ impl Net {
     }
 
     pub(super) fn configure(&mut self, id: usize, settings: Settings) {
-        let settings = Settings { me: node(id), ..settings };
-        self.deliver(id, Event::Reconfigured(Box::new(settings)));
+        self.reload(id, settings, self.statuses[id].config_digest);
+    }
+
+    pub(super) fn reload(&mut self, id: usize, settings: Settings, config_digest: u64) {
+        self.statuses[id].config_digest = config_digest;
+        let settings = Box::new(Settings { me: node(id), ..settings });
+        self.deliver(id, Event::Reconfigured { settings, config_digest });
+    }
+
+    pub(super) fn yields_address(&self, id: usize) -> bool {
+        !self.nodes[id].as_ref().unwrap().yielded_addresses().is_empty()
     }
 
     /// Gives all nodes a file with other members. Former members stop, and new ones start with empty disks.

@@ -125,6 +125,7 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
         faults,
         routed_vips: Vec::new(),
         sightings: Sightings::default(),
+        lacks_committed_address: false,
     });
     prop::option::weighted(0.8, known)
 }

@@ -146,6 +146,7 @@ fn status() -> impl Strategy<Value = NodeStatus> {
                     faults,
                     routed_vips,
                     sightings: Sightings::default(),
+                    lacks_committed_address: false,
                     reachability: crate::Reachabilities::default(),
                     verdicts: Vec::new(),
                     coverage: Vec::new(),

@@ -15,9 +15,9 @@ fn bytes_after_the_known_end_are_ignored() {
         if heartbeat.status.routed_vips.is_empty() {
             body.push(0);
         }
-        // The empty lists `verdicts` and `coverage`, empty `sightings`, and an unknown `reachability`.
+        // The empty lists `verdicts` and `coverage`, empty `sightings`, an unknown `reachability`, and no lacking address.
         body.extend([0; 7]);
-        body.extend([0x32, 0]);
+        body.extend([0x32, 0, 0]);
         cases.push((1, body, Body::Message(heartbeat.into())));
     }
     for message in [
@@ -88,5 +88,14 @@ fn the_reachability_follows_all_that_earlier_releases_read() {
     let body = body::write_heartbeat(&heartbeat);
     assert!(body.starts_with(&body::write_heartbeat(&small())));
     assert!(body.ends_with(&[0x42, 1, 0, 0, 0, 2, 0x01]));
+    assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
+}
+
+#[test]
+fn a_lacking_address_follows_the_reachability() {
+    let mut heartbeat = small();
+    heartbeat.status.lacks_committed_address = true;
+    let body = body::write_heartbeat(&heartbeat);
+    assert!(body.ends_with(&[0x32, 0, 1]));
     assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }

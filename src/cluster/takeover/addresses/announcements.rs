@@ -17,8 +17,8 @@ use crate::kernel::neighbour::watch::{Claim, Transmit};
 impl<I: Interfaces> VipAddresses<I> {
     /// Adapts announcements and conflict detection to the addresses of the acquired VIPs and the current interfaces.
     pub(super) fn watch_addresses(&mut self, now: BootTime) {
-        let needed = self.held.iter().filter(|(address, id)| self.is_needed(**id, address));
-        self.watch.update(now, needed.map(|(address, _)| address), &self.links);
+        let needed: Vec<_> = self.held.iter().filter(|(address, id)| self.is_needed(**id, address)).collect();
+        self.watch.update(now, needed.into_iter().map(|(address, _)| address), &self.links);
     }
 
     /// Starts to announce the addresses that this node has of one VIP, or of all VIPs if `vip` is `None`.

@@ -105,6 +105,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,
+        yielded: Vec::new(),
         staying: Vec::new(),
         duplicates: failover::NodeSet::default(),
     };

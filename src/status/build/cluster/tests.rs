@@ -141,6 +141,7 @@ fn report() -> ClusterReport {
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,
+        yielded: Vec::new(),
         staying: Vec::new(),
         duplicates: NodeSet::default(),
     }

@@ -110,7 +110,7 @@ fn a_vip_keeps_an_owner() {
 #[test]
 fn a_rename_of_a_vip_is_explained_and_refused_beside_an_endless_lease() {
     let original = file("rr");
-    let renamed = original.replace("web", "www");
+    let renamed = original.replace(VIPS, &VIPS.replace("web", "www")).replace("vip = 'web'", "vip = 'www'");
     let mut cluster = start(&original);
     let watcher = cluster.watch_arp();
     cluster.run(1, ["vip", "move", "web", "litsha22"]);

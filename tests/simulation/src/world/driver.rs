@@ -93,7 +93,7 @@ impl World {
         let Some(process) = node.process.as_mut().filter(|process| process.backlog.is_none()) else {
             return Ok(());
         };
-        if let Event::Reconfigured(settings) = &event {
+        if let Event::Reconfigured { settings, .. } = &event {
             if settings.ids != node.settings.ids {
                 process.channel.set_members(&settings.ids, &self.keys);
             }
