@@ -56,12 +56,15 @@ fn one_node_and_then_all_nodes_are_restored() {
     second.start();
     until_healthy(&network, [&first, &second, &witness]);
 
-    // Each voter catches up before the next loss, but two lost keys prevent a replacement.
-    for machine in [&mut second, &mut witness] {
+    // lb2 catches up. The witness returns to the file of its join, which lacks the new lb2, and abstains.
+    for (machine, abstaining) in [(&mut second, ""), (&mut witness, "lb3")] {
         lose_state(machine);
         until("the node is dead", || first.status().cluster.unwrap().votes == 2);
         machine.start();
-        until("the node has caught up", || machine.status().cluster.unwrap().voters == Some(3));
+        until("the node is back", || {
+            let cluster = first.status().cluster.unwrap();
+            cluster.votes == 3 && cluster.abstaining.concat() == abstaining
+        });
         let command = format!("lvsd cluster replace {}", machine.name);
         until("lb1 names the node", || {
             first.status().problems.iter().any(|problem| problem.command == command)
