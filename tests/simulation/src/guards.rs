@@ -22,7 +22,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::LeaseEpoch => 3772,
         Guard::HoldOff => 2724,
         Guard::KernelLease => 4,
-        Guard::ResumedEnd => 522,
+        Guard::ResumedEnd => 63,
         Guard::OneVote => 158,
         Guard::DurableVote => 92,
         Guard::PreVote => 5,
@@ -31,15 +31,15 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::LostConnectivity => 11,
         Guard::Coverage => 1,
         Guard::Monitors => 15,
-        Guard::Majority => 2688,
+        Guard::Majority => 4153,
         Guard::Recovery => 11,
         Guard::UpToDate => 12,
         Guard::DurableDocument => 0,
         Guard::CurrentTerm => 512,
         Guard::CompareAndSwap => 2,
-        Guard::CommittedVoters => FIRST_OF_MEMBERS + 99,
+        Guard::CommittedVoters => FIRST_OF_MEMBERS + 7,
         Guard::FormerLeases => FIRST_OF_MEMBERS + 38,
-        Guard::Abstention => FIRST_OF_MEMBERS + 31,
+        Guard::Abstention => FIRST_OF_MEMBERS + 295,
     }
 }
 
