@@ -67,7 +67,10 @@ fn find_violation(guard: Guard, seeds: u64) -> Option<(u64, Violation)> {
     let first = if stored >= FIRST_OF_MEMBERS { FIRST_OF_MEMBERS } else { 0 };
     for seed in [stored].into_iter().chain(first..first + seeds) {
         let (mut world, mut scenario) = setup::world(seed, Some(guard));
-        if let Err(violation) = world.run(&mut scenario) {
+        let Err(violation) = world.run(&mut scenario) else { continue };
+        // A seed that also fails with the guard does not show that the guard is needed.
+        let (mut world, mut scenario) = setup::world(seed, None);
+        if world.run(&mut scenario).is_ok() {
             return Some((seed, violation));
         }
     }

@@ -167,7 +167,8 @@ pub(crate) fn resume_checks(world: &mut World) {
     }
 }
 
-/// The DC and its committed document, if all members follow that DC, and have stored its term and that document.
+/// The DC and its committed document, if all members follow that DC, and have stored that document.
+/// The stored term can be earlier, since a node that starts takes the term of its document.
 fn agreement(world: &World) -> Option<(NodeId, Document)> {
     let first = world.view(world.config.nodes().next()?)?;
     for member in world.config.nodes() {
@@ -177,7 +178,7 @@ fn agreement(world: &World) -> Option<(NodeId, Document)> {
         let agrees = view.leader == first.leader
             && view.document == first.document
             && view.term == first.document.id().term
-            && disk.durable.is_some_and(|stored| stored.term == view.term)
+            && disk.durable.is_some()
             && latest == Some(&first.document)
             && disk.writing_documents.is_empty();
         if !agrees {
