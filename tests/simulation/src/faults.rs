@@ -464,6 +464,9 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
     world.network.clear();
     world.network.delay = (Duration::from_micros(50), world.config.keepalive / 8);
     world.attacker.attack_one_in = None;
+    if world.nodes.iter().all(|node| node.local_status.reachability.usual.network == Network::Lost) {
+        end(world, &Fault::CommonNetwork)?;
+    }
     for node in world.ids() {
         end(world, &Fault::Stop(node))?;
         end(world, &Fault::Leave(node))?;
