@@ -31,7 +31,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::LostConnectivity => 11,
         Guard::Coverage => 1,
         Guard::Monitors => 15,
-        Guard::Majority => 4153,
+        Guard::Majority => 4258,
         Guard::Recovery => 11,
         Guard::UpToDate => 12,
         Guard::DurableDocument => 0,
