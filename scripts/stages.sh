@@ -63,12 +63,13 @@ note_failed_checks() {
 
 has_failed() { grep -q '^FAILED' "$results/summary"; }
 
-# print_statistics: adds up what the seeds of the campaign have counted.
+# print_statistics: adds up what the seeds of the campaign have counted. Other lines, such as those of the recipes, stay as they are.
 print_statistics() {
-    say "exemptions and gaps of the campaign"
+    say "what the tests have counted"
     awk '$1 == "exemption" { $3 = harmed[$2] += $3; $5 = covered[$2] += $5 }
         $1 == "impact" { for (i = 3; i <= 5; i += 2) $i = longest[$2, i] = $i > longest[$2, i] + 0 ? $i : longest[$2, i] + 0 }
-        { lines[$1, $2] = $0 }
+        $1 == "exemption" || $1 == "impact" { lines[$1, $2] = $0; next }
+        { print }
         END { for (key in lines) print lines[key] }' "$results/statistics" | sort
 }
 
