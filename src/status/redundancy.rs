@@ -113,22 +113,7 @@ pub(super) fn needs_every_vote(cluster: &Cluster) -> bool {
     lacks_voter && !has_spare_vote(cluster)
 }
 
-/// Whether the other nodes would lose their quorum if this node stopped.
-pub(crate) fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
-    // These clusters serve on without a majority. `needs_every_vote` still reports them, because they then risk two owners.
-    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
-    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
-    if breaks_tie || cluster.policy == "ignore" {
-        return false;
-    }
-    let has_peers = cluster.nodes.len() > 1;
-    let is_voter = cluster.node(name).is_some_and(|node| node.voter);
-    let abstains = cluster.abstaining.iter().any(|node| node == name);
-    let has_majority = cluster.usable_votes() >= cluster.votes_needed;
-    has_peers && is_voter && !abstains && has_majority && !has_spare_vote(cluster)
-}
-
-fn has_spare_vote(cluster: &Cluster) -> bool {
+pub(crate) fn has_spare_vote(cluster: &Cluster) -> bool {
     cluster.usable_votes() > cluster.votes_needed
 }
 

@@ -5,7 +5,7 @@ use tokio::time::error::Elapsed;
 use crate::cli::client::{self, Daemon};
 use crate::reconcile::state::{self, Found, Store};
 use crate::status::cluster::Cluster;
-use crate::status::redundancy::{Candidacy, Eligibility, needs_vote_of};
+use crate::status::redundancy::{Candidacy, Eligibility, has_spare_vote};
 use crate::status::{Service, Status};
 use crate::support::format::listed;
 
@@ -80,6 +80,21 @@ fn has_successor(cluster: &Cluster, candidacy: &Candidacy<'_>, owner: &str) -> b
     // Stopping lvsd promotes no replica.
     let mut others = cluster.directors().filter(|node| node.name != owner);
     others.any(|node| candidacy.of(node) == Eligibility::Eligible)
+}
+
+/// Whether the other nodes would lose their quorum if this node stopped.
+fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
+    // These clusters serve on without a majority. The status still reports them, because they then risk two owners.
+    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
+    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
+    if breaks_tie || cluster.policy == "ignore" {
+        return false;
+    }
+    let has_peers = cluster.nodes.len() > 1;
+    let is_voter = cluster.node(name).is_some_and(|node| node.voter);
+    let abstains = cluster.abstaining.iter().any(|node| node == name);
+    let has_majority = cluster.usable_votes() >= cluster.votes_needed;
+    has_peers && is_voter && !abstains && has_majority && !has_spare_vote(cluster)
 }
 
 /// Whether a service has clients that no VIP takes to another director.
