@@ -94,6 +94,8 @@ const SIGHTINGS_BYTES: usize = 5;
 const BOOT_BYTES: usize = 5;
 const REACHABILITY_BYTES: usize = 2;
 const EXCEPTION_BYTES: usize = 5;
+/// All fields after `ack`, with empty lists.
+const EMPTY_ADDITIONS_BYTES: usize = 3 + SIGHTINGS_BYTES + REACHABILITY_BYTES + 1;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
 const _: () = assert!(ROUTED_VIP_BYTES < VIP_BYTES);
@@ -258,26 +260,31 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
 /// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
 /// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
 /// The later fields get the room that is left.
+///
+/// Room is reserved for `lacks_committed_address`: without that flag, a peer would yield an address that this node does not serve. The room
+/// is missing only if a node reports faults for nearly all of 64 VIPs, and at the same time requests and grants them.
 fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
-    fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
-        list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
+    fn fitting<T>(list: &[T], start: usize, limit: usize, item_bytes: usize) -> &[T] {
+        list.get(..limit.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
     }
 
-    let routed = fitting(&status.routed_vips, out.len(), ROUTED_VIP_BYTES);
+    let has_addresses = status.lacks_committed_address && out.len() + EMPTY_ADDITIONS_BYTES <= MAX_BODY_BYTES;
+    let limit = if has_addresses { MAX_BODY_BYTES - EMPTY_ADDITIONS_BYTES } else { MAX_BODY_BYTES };
+
+    let routed = fitting(&status.routed_vips, out.len(), limit, ROUTED_VIP_BYTES);
     let routed_end = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
-    let verdicts = fitting(&status.verdicts, routed_end, VERDICTS_BYTES);
+    let verdicts = fitting(&status.verdicts, routed_end, limit, VERDICTS_BYTES);
     let verdicts_end = routed_end + 1 + verdicts.len() * VERDICTS_BYTES;
-    let coverage = fitting(&status.coverage, verdicts_end, COVERAGE_BYTES);
+    let coverage = fitting(&status.coverage, verdicts_end, limit, COVERAGE_BYTES);
     let coverage_end = verdicts_end + 1 + coverage.len() * COVERAGE_BYTES;
     let sightings_end = coverage_end + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES;
+    let sightings = if sightings_end <= limit { &status.sightings } else { &Sightings::default() };
     let end = sightings_end + REACHABILITY_BYTES + status.reachability.exceptions.len() * EXCEPTION_BYTES;
+    let reachability = if end <= limit { &status.reachability } else { &Reachabilities::default() };
 
     // The reader knows a field by its position, so an empty field is written if a later one follows.
-    let has_addresses = status.lacks_committed_address && end < MAX_BODY_BYTES;
-    let has_reachability =
-        has_addresses || (status.reachability != Reachabilities::default() && end <= MAX_BODY_BYTES);
-    let has_sightings =
-        has_reachability || (status.sightings != Sightings::default() && sightings_end <= MAX_BODY_BYTES);
+    let has_reachability = has_addresses || *reachability != Reachabilities::default();
+    let has_sightings = has_reachability || *sightings != Sightings::default();
     let has_coverage = has_sightings || !coverage.is_empty();
     let has_verdicts = has_coverage || !verdicts.is_empty();
     let has_routed = has_verdicts || !routed.is_empty();
@@ -292,10 +299,10 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
         write_list(out, coverage, write_coverage);
     }
     if has_sightings {
-        write_sightings(out, &status.sightings);
+        write_sightings(out, sightings);
     }
     if has_reachability {
-        write_reachabilities(out, &status.reachability);
+        write_reachabilities(out, reachability);
     }
     if has_addresses {
         out.push(status.lacks_committed_address.into());

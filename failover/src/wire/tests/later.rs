@@ -99,3 +99,18 @@ fn a_lacking_address_follows_the_reachability() {
     assert!(body.ends_with(&[0x32, 0, 1]));
     assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }
+
+#[test]
+fn a_full_heartbeat_still_reports_a_lacking_address() {
+    // With `MAX_VIPS` in all lists, no addition fits.
+    for owned in 40..MAX_VIPS {
+        let mut heartbeat = with_vips(owned, MAX_VIPS);
+        heartbeat.status.lacks_committed_address = true;
+        let datagram = datagram(heartbeat);
+        assert!(datagram.len() <= MAX_DATAGRAM, "{owned} VIPs");
+        let Ok((_, Body::Message(Message::Heartbeat(read)))) = decode(&datagram) else {
+            panic!("the heartbeat with {owned} VIPs is unreadable");
+        };
+        assert!(read.status.lacks_committed_address, "{owned} VIPs");
+    }
+}
