@@ -383,8 +383,7 @@ impl Driver {
     fn configure_takeover(&mut self) {
         self.yielded = self.yielded_addresses();
         self.request_report();
-        let mut config = self.settings.takeover_config(&self.foreign);
-        config.yielded.clone_from(&self.yielded);
+        let config = self.settings.takeover_config(&self.foreign, self.yielded.clone());
         self.send_to_takeover(takeover::Command::Configure(Box::new(config)));
     }
 
@@ -521,7 +520,6 @@ impl Driver {
         // The takeover thread gets the new file together with the addresses that this node now yields.
         self.configure_takeover();
         self.process_outputs();
-        self.request_report();
     }
 
     fn on_committed(&mut self, document: Document) {
@@ -742,7 +740,9 @@ fn start_takeover(
 
     let lease_table = filter.as_ref().map_or_else(Leases::unenforced, LeaseFilter::leases);
     let takeover = Linux::open(filter)
-        .and_then(|interfaces| Ok(Takeover::new(interfaces, &settings.takeover_config(foreign), rules)?))
+        .and_then(|interfaces| {
+            Ok(Takeover::new(interfaces, &settings.takeover_config(foreign, BTreeSet::new()), rules)?)
+        })
         .context("remove the addresses of all vips")?;
     let leases = HeldLeases::new(lease_table, takeover.leases());
     let thread = TakeoverThread::start(takeover, waker).context("start a thread")?;

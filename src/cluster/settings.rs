@@ -178,12 +178,16 @@ impl ClusterSettings {
     }
 
     /// The settings of the takeover thread. `foreign` are nodes where another program may still manage the VIPs.
-    pub(super) fn takeover_config(&self, foreign: &BTreeSet<NodeId>) -> TakeoverConfig {
+    pub(super) fn takeover_config(
+        &self,
+        foreign: &BTreeSet<NodeId>,
+        yielded: BTreeSet<IpAddr>,
+    ) -> TakeoverConfig {
         let peers = self.peers.iter().filter(|(node, _)| !foreign.contains(node));
         let links = peers.flat_map(|(_, links)| links);
         TakeoverConfig {
             vips: self.vips.clone(),
-            yielded: BTreeSet::new(),
+            yielded,
             peers: links.clone().filter_map(v4).collect(),
             nodes: links.copied().collect(),
             gateways: self.gateways.clone(),
