@@ -25,6 +25,8 @@ mod dialer;
 pub mod encoding;
 mod expiry;
 #[cfg(feature = "io")]
+mod interface;
+#[cfg(feature = "io")]
 pub mod measure;
 mod monitor;
 #[cfg(feature = "io")]
@@ -59,6 +61,8 @@ pub use checker::{
     CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Recheck, Target, TargetHealth,
 };
 pub use expiry::Expiry;
+#[cfg(feature = "io")]
+pub use interface::interface_index;
 pub use monitor::*;
 pub use outcome::{Code, Contact, Outcome};
 pub use overrides::Override;

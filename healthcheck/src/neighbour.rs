@@ -13,10 +13,9 @@ use netlink_packet_route::neighbour::{NeighbourAttribute, NeighbourMessage, Neig
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType, RouteVia};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use netlink_sys::{Socket, protocols::NETLINK_ROUTE};
-use nix::net::if_::if_nametoindex;
 use tokio::sync::oneshot;
 
-use crate::Origin;
+use crate::{Origin, interface_index};
 
 /// A neighbour that has answered within this time is not probed again by ARP or neighbour discovery.
 const FRESH: Duration = Duration::from_secs(1);
@@ -120,8 +119,7 @@ fn next_hop(socket: &Socket, address: IpAddr, origin: &Origin) -> io::Result<Opt
         route.header.source_prefix_length = prefix_length;
         route.attributes.push(RouteAttribute::Source(source.into()));
     }
-    let bound_interface =
-        origin.interface.as_ref().map(|interface| if_nametoindex(interface.as_str())).transpose()?;
+    let bound_interface = origin.interface.as_deref().map(interface_index).transpose()?;
     route.attributes.extend(bound_interface.map(RouteAttribute::Oif));
     let RouteNetlinkMessage::NewRoute(route) = request(socket, RouteNetlinkMessage::GetRoute(route))? else {
         return Ok(None);

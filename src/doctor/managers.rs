@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use nix::net::if_::if_nametoindex;
+use healthcheck::interface_index;
 
 use crate::config::text::{decode, shell_word};
 use crate::status::findings::Code;
@@ -90,7 +90,7 @@ fn balancer(name: &str) -> Finding {
 
 fn kube_proxy() -> Option<Finding> {
     // kube-proxy creates `kube-ipvs0` only in IPVS mode.
-    if_nametoindex("kube-ipvs0").ok()?;
+    interface_index("kube-ipvs0").ok()?;
     let what = "in its mode ipvs, it deletes the services of others; change the mode, or add the vips to excludeCIDRs";
     Some(Code::OtherBalancer.finding(
         "program kube-proxy",
@@ -101,7 +101,7 @@ fn kube_proxy() -> Option<Finding> {
 
 /// Reports an interface from which systemd-networkd would remove the VIPs. Source: systemd.network(5), `KeepConfiguration=`.
 fn networkd(interface: &str) -> Option<Finding> {
-    let index = if_nametoindex(interface).ok()?;
+    let index = interface_index(interface).ok()?;
     let link = fs::read_to_string(format!("/run/systemd/netif/links/{index}")).ok()?;
     let network_file = Path::new(value(&link, "NETWORK_FILE=")?);
     if keeps_addresses(Path::new("/"), network_file) {
@@ -146,7 +146,7 @@ fn keeps_addresses(root: &Path, network_file: &Path) -> bool {
 
 /// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
 fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
-    let index = if_nametoindex(interface).ok()?;
+    let index = interface_index(interface).ok()?;
     let device = fs::read_to_string(format!("/run/NetworkManager/devices/{index}")).ok()?;
     if value(&device, "managed=") != Some("true") {
         return None;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use healthcheck::interface_index;
 use ipnet::IpNet;
-use nix::net::if_::{if_indextoname, if_nametoindex};
+use nix::net::if_::if_indextoname;
 
 use super::address::Addresses;
 use super::state::{InterfaceAddress, KernelState};
@@ -107,7 +108,7 @@ impl<'a> Resolver<'a> {
         if self.kernel.links.contains_key(name) {
             return Some(name.clone());
         }
-        let primary = if_nametoindex(name.as_str()).and_then(if_indextoname).ok()?;
+        let primary = interface_index(name.as_str()).and_then(if_indextoname).ok()?;
         Interface::new(primary.to_str().ok()?)
     }
 

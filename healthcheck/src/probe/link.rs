@@ -4,10 +4,10 @@ use std::io;
 
 use nix::errno::Errno;
 use nix::ifaddrs::getifaddrs;
-use nix::net::if_::{InterfaceFlags, if_indextoname, if_nametoindex};
+use nix::net::if_::{InterfaceFlags, if_indextoname};
 
 use super::{Attempt, ProbeResult, Result, in_background};
-use crate::Code;
+use crate::{Code, interface_index};
 
 pub(super) async fn check(attempt: &Attempt<'_>, name: &str) -> Result {
     let name = name.to_owned();
@@ -28,7 +28,7 @@ fn read(name: &str) -> io::Result<ProbeResult> {
 
 fn flags(name: &str) -> io::Result<Option<InterfaceFlags>> {
     // Only this call knows alternative names.
-    let index = match if_nametoindex(name) {
+    let index = match interface_index(name) {
         Err(Errno::ENODEV) => return Ok(None),
         index => index?,
     };

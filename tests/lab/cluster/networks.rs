@@ -1,5 +1,7 @@
 //! A VIP is where its network is.
 
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use harness::responder::Responder;
@@ -200,6 +202,32 @@ fn directors_find_interfaces_with_other_names_also_after_their_start() {
     until("the VIP follows its network", || second.has_address("eth1", "10.7.0.50"));
     until("the route follows again", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("eth1"));
     assert!(!second.has_address("ens192", "10.7.0.50"));
+}
+
+/// The kernel would run `modprobe` for each request, and the asking thread would wait for the disk.
+#[test]
+fn missing_interfaces_make_the_kernel_request_no_module() {
+    const MISSING: &str = "[[vip]]\nname = 'web'\naddresses = ['192.168.71.205/24']\ninterface = 'auto'\n\
+                           [[vip]]\nname = 'inner'\naddresses = ['10.7.0.50/24']\ninterface = 'absent0'\n\
+                           monitor = { type = 'link', interface = 'absent1' }\n";
+    let tracer = Path::new("/sys/kernel/tracing/instances/module-requests");
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    fs::create_dir_all(tracer).unwrap();
+    fs::write(tracer.join("events/module/module_request/enable"), "1").unwrap();
+
+    cluster.start_with(&(with_witness() + MISSING));
+    until("a director has the VIP", || (0..2).any(|index| cluster.has_address(index, "192.168.71.205")));
+    until("the monitor has run", || {
+        let (_, status) = cluster.directors[0].request("GET", "/v1/status").unwrap();
+        status.contains("absent1 does not exist")
+    });
+    nix::net::if_::if_nametoindex("control0").unwrap_err();
+    let trace = fs::read_to_string(tracer.join("trace")).unwrap();
+    fs::remove_dir(tracer).unwrap();
+
+    let mut requested = vec!["auto", "absent0", "absent1", "control0"];
+    requested.retain(|name| trace.contains(&format!("netdev-{name}")));
+    assert_eq!(requested, ["control0"]);
 }
 
 /// With its route, the director would refuse clients between the return of the VLAN and its next checks.
