@@ -32,7 +32,8 @@
 //! - a grantor ignores the requests in a heartbeat that a later one overtook.
 //!
 //! A renamed VIP is another VIP with the same addresses. Therefore a grantor begins no grant of a further VIP while another node can
-//! still have its grant of a removed VIP.
+//! still have its grant of a removed VIP. Existing VIPs wait too, because the same change can give them these addresses. The wait ends
+//! with the holder's next heartbeat, or after one lease if the holder is silent.
 //!
 //! A node that restarts has forgotten what it held and granted. It learns from the kernel which of its leases are still valid, and
 //! [continues](super::Core::resume) them; the daemon removes all other VIPs before it starts. The node grants nothing for as long as
