@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use harness::three_directors::NAMES;
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{History, Phase, Rule, Violation};
@@ -139,9 +140,18 @@ pub(crate) struct Alerts {
     latest: BTreeMap<usize, (Value, bool)>,
     /// When a director returned, until all messages from the following [`DISAGREEMENT`] are judged.
     returned: Option<Instant>,
+    /// The last observation of each service in a step that could cause its outage.
+    affected_until: BTreeMap<usize, Timestamp>,
 }
 
 impl Alerts {
+    /// Whether a message was written in a step that could cause an outage of the service. While a director loses its connectivity,
+    /// messages wait for longer than a step lasts; see [`ALERT`].
+    fn has_cause(&self, service: usize, message: &Value) -> bool {
+        let written: Timestamp = message["at"].as_str().unwrap().parse().unwrap();
+        self.affected_until.get(&service).is_some_and(|until| written <= *until)
+    }
+
     /// Takes all messages since the start. An outage needs one alert, and a further one only if other realservers fail.
     pub(crate) fn judge(&mut self, history: &History, messages: &[Value]) -> Vec<Violation> {
         let (now, mut violations) = (history.now(), Vec::new());
@@ -151,6 +161,9 @@ impl Alerts {
         self.latest.values_mut().for_each(|(_, flag)| *flag |= may_repeat);
         let returned = history.director_return().or(self.returned);
         self.returned = returned.filter(|at| at.elapsed() < DISAGREEMENT);
+        for service in history.before.services().filter(|service| !is_unaffected(history, *service)) {
+            self.affected_until.insert(service, Timestamp::now());
+        }
         for (index, message) in messages.iter().enumerate().skip(self.received) {
             println!(
                 "alert of {}: {} {} {}",
@@ -164,7 +177,8 @@ impl Alerts {
                 && messages[..index]
                     .iter()
                     .any(|it| has_same_content(it, message) && it["node"] != message["node"]);
-            if message["occasion"] == "down" && !is_allowed_copy && is_unaffected(history, service) {
+            let lacks_cause = is_unaffected(history, service) && !self.has_cause(service, message);
+            if message["occasion"] == "down" && !is_allowed_copy && lacks_cause {
                 violations.push(
                     Rule::Isolation
                         .violated(format!("an alert reports service{service}, whose owner misses nothing")),
