@@ -55,9 +55,13 @@ impl Webhook {
         Self { messages, _tasks: tasks }
     }
 
+    pub(crate) fn messages_with_times(&self) -> Vec<Value> {
+        self.messages.lock().unwrap().clone()
+    }
+
     /// Returns the messages without their times, which differ in each run.
     pub(crate) fn messages(&self) -> Vec<Value> {
-        let mut messages = self.messages.lock().unwrap().clone();
+        let mut messages = self.messages_with_times();
         for message in &mut messages {
             for time in ["at", "first_failure", "last_failure", "first_success", "last_success"] {
                 let time = message.as_object_mut().unwrap().remove(time).unwrap_or_default();

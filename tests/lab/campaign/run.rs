@@ -264,7 +264,7 @@ impl Run {
             self.testbed.end_distrust(director, &status);
             is_changing |= self.has_unready_director(&status);
         }
-        found.extend(self.alerts.judge(history, &self.webhook.messages()));
+        found.extend(self.alerts.judge(history, &self.webhook.messages_with_times()));
         if !runs_release() {
             found.extend(reports::incidents(history, &self.pagerduty.open_incidents()));
         }
