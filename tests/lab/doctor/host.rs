@@ -90,9 +90,14 @@ fn tables_that_are_nearly_full() {
     topology.director.set_sysctl("netfilter/nf_conntrack_udp_timeout", "600");
     let socket = topology.router.enter(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     topology.router.requests("192.168.71.205:80", 1);
-    for port in 1000..2000 {
-        socket.send_to(b"?", ("192.168.71.21", port)).unwrap();
-    }
+    // The router can drop a part of a burst, for example while it waits for ARP.
+    until("conntrack has an entry for each port", || {
+        for port in 1000..2000 {
+            socket.send_to(b"?", ("192.168.71.21", port)).unwrap();
+        }
+        let entries = topology.director.namespace().sysctl("netfilter/nf_conntrack_count").unwrap();
+        entries.parse::<u32>().unwrap() >= 1000
+    });
     let limit = Limit::set("netfilter/nf_conntrack_max", 1080);
     cures("conntrack_full");
     drop(limit);
