@@ -66,16 +66,10 @@ pub(crate) struct Entries {
 
 impl Entries {
     pub(crate) fn of(node: &Node) -> Self {
-        let table = node.enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs")).expect("IPVS");
         let mut entries = Self::default();
-        for line in table.lines() {
-            if let ["->", .., active, inactive] = line.split_whitespace().collect::<Vec<_>>()[..]
-                && let Ok(active) = active.parse::<u32>()
-                && let Ok(inactive) = inactive.parse::<u32>()
-            {
-                entries.established += active;
-                entries.all += active + inactive;
-            }
+        for destination in node.ipvs_destinations() {
+            entries.established += destination.active;
+            entries.all += destination.active + destination.inactive;
         }
         entries
     }

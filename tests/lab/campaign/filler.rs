@@ -32,9 +32,7 @@ pub(super) fn fill(cluster: &ThreeDirectors, directors: usize) {
 
 /// The number of the filler's connections in a director's kernel.
 pub(super) fn connections(node: &Node) -> u32 {
-    let table = node.enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
-    let port = format!(":{PORT:04X} ");
-    let destination = table.lines().find(|line| line.contains("->") && line.contains(&port));
-    // The columns are the arrow, the address, the method, the weight, and the active connections.
-    destination.map_or(0, |line| line.split_whitespace().nth(4).unwrap().parse().unwrap())
+    let destinations = node.ipvs_destinations();
+    let station = destinations.iter().find(|destination| destination.endpoint.port() == PORT);
+    station.map_or(0, |destination| destination.active)
 }

@@ -67,8 +67,9 @@ fn start(file: &str) -> ThreeDirectors {
 }
 
 fn uses(cluster: &ThreeDirectors, index: usize, scheduler: &str) -> bool {
-    let table = cluster.nodes[index].enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
-    cluster.directors[index].file() == file(scheduler) && table.split_whitespace().any(|it| it == scheduler)
+    let services = cluster.nodes[index].ipvs_services();
+    let is_in_kernel = services.iter().any(|listing| listing.service.scheduler.as_str() == scheduler);
+    cluster.directors[index].file() == file(scheduler) && is_in_kernel
 }
 
 #[track_caller]

@@ -1,7 +1,7 @@
 //! All directors take a realserver out of service that its clients do not reach.
 
 use std::fs;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use harness::director::LVSD;
@@ -9,6 +9,7 @@ use harness::realserver::{Forward, endpoint};
 use harness::responder::Responder;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
 use harness::wait::{throughout, until};
+use ipvs::ServiceId;
 use lvsd::status::{Health, RealserverState};
 use socket2::{Domain, Socket, Type};
 
@@ -102,10 +103,12 @@ fn a_standby_learns_of_a_broken_path_although_nobody_looks_at_a_status() {
             .iter()
             .all(|it| it.path.as_ref().is_some_and(|path| path.works))
     });
-    // This file has the address of the second realserver in hexadecimal. The checks have further services after those of TCP.
     let serves = |index: usize| {
-        let table = cluster.nodes[index].enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
-        table.split("FWM").next().unwrap().contains("C0A847DD")
+        let mut services = cluster.nodes[index].ipvs_services();
+        // The services with firewall marks belong to the checks.
+        services.retain(|service| matches!(service.id, ServiceId::Address { .. }));
+        let mut destinations = services.iter().flat_map(|service| &service.destinations);
+        destinations.any(|destination| destination.endpoint.address() == Ipv4Addr::new(192, 168, 71, 221))
     };
     // Only the owner of the VIP can test the gateway of a realserver by NAT.
     for (gateway, expected) in [("192.168.71.1", false), (VIP, true)] {

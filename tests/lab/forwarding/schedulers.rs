@@ -235,9 +235,7 @@ fn release(topology: &Topology, held: &mut Vec<Connection>, realserver: &str) {
 }
 
 fn active_connections(topology: &Topology) -> usize {
-    let table = topology.director.enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
-    let active = |line: &str| line.split_whitespace().nth(4)?.parse::<usize>().ok();
-    table.lines().filter_map(active).sum()
+    topology.director.ipvs_destinations().iter().map(|destination| destination.active as usize).sum()
 }
 
 fn held_by(held: &[Connection]) -> BTreeMap<&str, usize> {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use ipvs::{Connection, DestinationListing, ServiceListing};
 use nix::net::if_::if_nametoindex;
 
 use super::{
@@ -72,6 +73,17 @@ impl Node {
         let address: IpAddr = address.parse().expect("an address");
         let index = self.enter(|| if_nametoindex(interface));
         index.is_ok_and(|index| self.namespace().rtnl.has_address(index, address))
+    }
+
+    /// Lists the IPVS table by netlink. `/proc/net/ip_vs` skips services between two reads if other namespaces also have services.
+    pub fn ipvs_services(&self) -> Vec<ServiceListing> {
+        let mut connection = self.enter(Connection::open).expect("a connection to IPVS");
+        connection.list().expect("the IPVS table").services
+    }
+
+    /// Lists the destinations of all IPVS services.
+    pub fn ipvs_destinations(&self) -> Vec<DestinationListing> {
+        self.ipvs_services().into_iter().flat_map(|service| service.destinations).collect()
     }
 
     /// Adds a default route.
