@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use super::action::{Action, Command, Fault, Outage};
 use super::model::Model;
-use super::scenario::NODES;
+use super::scenario::{NODES, host_number};
 use super::{config, network, provider, runs_release};
 use crate::forwarding::saved_rules;
 
@@ -142,6 +142,9 @@ impl Testbed {
                 let firewall = saved_rules::listing(&self.cluster.nodes[node]);
                 self.empty_runtime_directory(node);
                 self.cluster.replace_node(node);
+                // The lab's addresses skip duplicate address detection, but the kernel's link-local address does not. For 2 s, the machine
+                // would pass checks, yet lack a source from which to solicit its router for the answers of a VIP on `lo`.
+                self.cluster.nodes[node].add_address("eth0", &format!("fe80::{}/64", host_number(node)));
                 self.cluster.directors[node] = self.install(model, node);
                 self.cluster.directors[node].use_new_boot_id();
                 if !runs_release() {
