@@ -31,6 +31,9 @@ use crate::realservers::monitors::{all_up, monitored_service, status, until, unt
 /// The client's address. The webhooks run there.
 const HOST: &str = "192.168.4.100";
 
+/// The fields of a message that have a time in UTC.
+const TIMES: [&str; 5] = ["at", "first_failure", "last_failure", "first_success", "last_success"];
+
 /// The messages that a webhook received, oldest first.
 type Messages = Arc<Mutex<Vec<Value>>>;
 
@@ -56,16 +59,19 @@ impl Webhook {
     }
 
     pub(crate) fn messages_with_times(&self) -> Vec<Value> {
-        self.messages.lock().unwrap().clone()
+        let messages = self.messages.lock().unwrap().clone();
+        for time in messages.iter().flat_map(|message| TIMES.map(|field| &message[field])) {
+            assert!(time.is_null() || time.as_str().is_some_and(|time| time.ends_with('Z')), "{time}");
+        }
+        messages
     }
 
     /// Returns the messages without their times, which differ in each run.
     pub(crate) fn messages(&self) -> Vec<Value> {
         let mut messages = self.messages_with_times();
         for message in &mut messages {
-            for time in ["at", "first_failure", "last_failure", "first_success", "last_success"] {
-                let time = message.as_object_mut().unwrap().remove(time).unwrap_or_default();
-                assert!(time.is_null() || time.as_str().is_some_and(|time| time.ends_with('Z')), "{time}");
+            for field in TIMES {
+                message.as_object_mut().unwrap().remove(field);
             }
         }
         messages

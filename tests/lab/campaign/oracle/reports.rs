@@ -145,11 +145,13 @@ pub(crate) struct Alerts {
 }
 
 impl Alerts {
-    /// Whether a message was written in a step that could cause an outage of the service. While a director loses its connectivity,
-    /// messages wait for longer than a step lasts; see [`ALERT`].
+    /// Whether a message was written in a recent step that could cause an outage of the service. While a director loses its connectivity,
+    /// messages wait for longer than a step lasts; see [`ALERT`]. The attempt to send a message can take as long again.
     fn has_cause(&self, service: usize, message: &Value) -> bool {
         let written: Timestamp = message["at"].as_str().unwrap().parse().unwrap();
-        self.affected_until.get(&service).is_some_and(|until| written <= *until)
+        self.affected_until
+            .get(&service)
+            .is_some_and(|until| written <= *until && Timestamp::now() <= *until + 2 * ALERT)
     }
 
     /// Takes all messages since the start. An outage needs one alert, and a further one only if other realservers fail.
