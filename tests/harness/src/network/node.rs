@@ -10,7 +10,6 @@ use std::{
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use ipvs::{Connection, DestinationListing, ServiceListing};
-use nix::net::if_::if_nametoindex;
 
 use super::{
     Switch,
@@ -71,7 +70,7 @@ impl Node {
 
     pub fn has_address(&self, interface: &str, address: &str) -> bool {
         let address: IpAddr = address.parse().expect("an address");
-        let index = self.enter(|| if_nametoindex(interface));
+        let index = self.enter(|| healthcheck::interface_index(interface));
         index.is_ok_and(|index| self.namespace().rtnl.has_address(index, address))
     }
 
