@@ -39,7 +39,7 @@ pub mod nat;
 pub mod neighbour;
 pub(crate) mod netlink;
 mod null;
-pub(crate) mod optional_module;
+mod optional_module;
 mod overload;
 pub(crate) mod routing;
 pub mod rtnetlink;

@@ -6,17 +6,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
-use std::sync::{LazyLock, Mutex};
 use std::time::Instant;
 
 use netlink_packet_core::{NLM_F_DUMP, parse_u32, parse_u32_be, parse_u64};
-use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
+use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
+use super::nat::conntrack::ctnetlink;
 use super::netlink::NetlinkClient;
-use super::optional_module::OptionalModule;
 use super::rtnetlink::attribute;
-use crate::support::threads;
 
 /// The counters of conntrack. A kernel without `CONFIG_NF_CONNTRACK_PROCFS` lacks the file.
 const CONNTRACK_STATISTICS: &str = "/proc/thread-self/net/stat/nf_conntrack";
@@ -143,13 +141,8 @@ pub fn conntrack() -> Option<Usage> {
 /// Reads conntrack's count of dropped packets by ctnetlink. The file in `/proc` is preferred, since it needs no further kernel module.
 #[must_use]
 pub fn drops_by_netlink() -> Option<u64> {
-    /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_GET_STATS_CPU`
-    const GET_STATISTICS: u16 = 1 << 8 | 4;
     const CTA_STATS_DROP: u16 = 10;
-    static CTNETLINK: LazyLock<Mutex<OptionalModule>> = LazyLock::new(Mutex::default);
-
-    let dump = || NetlinkClient::open(NETLINK_NETFILTER)?.request(GET_STATISTICS, NLM_F_DUMP, &[0; 4]);
-    let processors = threads::lock(&CTNETLINK).request(Instant::now(), dump).ok()?;
+    let processors = ctnetlink::statistics().ok()?;
     processors
         .iter()
         .map(|body| attribute(body.get(4..)?, CTA_STATS_DROP, parse_u32_be).ok()?.map(u64::from))

@@ -6,6 +6,7 @@
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
 //! those that work are kept. `services` decides about the clients of services.
 
+pub(in crate::kernel) mod ctnetlink;
 pub mod ftp;
 pub(super) mod liberal;
 pub(crate) mod ports;
@@ -20,7 +21,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use netlink_packet_core::{NLA_TYPE_MASK, parse_ip, parse_u8, parse_u32_be};
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::rules::tracked::Services;
@@ -28,7 +28,7 @@ use super::rules::{Action, Match, Rule};
 use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
-use crate::kernel::netlink::{NetlinkClient, malformed};
+use crate::kernel::netlink::malformed;
 use services::Entry;
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`
@@ -208,7 +208,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
         entry_without_dnat(flow, body).is_some_and(|entry| stale.blocks_client(&entry, &own_addresses))
     };
 
-    let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(during("open conntrack"))?;
+    let mut requests = ctnetlink::open().map_err(during("open conntrack"))?;
     // Look up routes only for flows that would be stale with at least one of the possible egress interfaces.
     let interfaces: Vec<Option<Interface>> = stale.interfaces().into_iter().map(Some).chain([None]).collect();
     let may_be_stale =

@@ -22,6 +22,7 @@ pub mod flood;
 pub mod limit;
 pub mod mail_server;
 pub mod members;
+pub mod modules;
 pub mod name_server;
 pub mod network;
 pub mod nginx;

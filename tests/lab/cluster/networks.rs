@@ -1,9 +1,8 @@
 //! A VIP is where its network is.
 
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
+use harness::modules::module_requests;
 use harness::responder::Responder;
 use harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, drop_packets, with_witness,
@@ -210,20 +209,16 @@ fn missing_interfaces_make_the_kernel_request_no_module() {
     const MISSING: &str = "[[vip]]\nname = 'web'\naddresses = ['192.168.71.205/24']\ninterface = 'auto'\n\
                            [[vip]]\nname = 'inner'\naddresses = ['10.7.0.50/24']\ninterface = 'absent0'\n\
                            monitor = { type = 'link', interface = 'absent1' }\n";
-    let tracer = Path::new("/sys/kernel/tracing/instances/module-requests");
     let mut cluster = ThreeDirectors::with_realservers(0);
-    fs::create_dir_all(tracer).unwrap();
-    fs::write(tracer.join("events/module/module_request/enable"), "1").unwrap();
-
-    cluster.start_with(&(with_witness() + MISSING));
-    until("a director has the VIP", || (0..2).any(|index| cluster.has_address(index, "192.168.71.205")));
-    until("the monitor has run", || {
-        let (_, status) = cluster.directors[0].request("GET", "/v1/status").unwrap();
-        status.contains("absent1 does not exist")
+    let trace = module_requests(|| {
+        cluster.start_with(&(with_witness() + MISSING));
+        until("a director has the VIP", || (0..2).any(|index| cluster.has_address(index, "192.168.71.205")));
+        until("the monitor has run", || {
+            let (_, status) = cluster.directors[0].request("GET", "/v1/status").unwrap();
+            status.contains("absent1 does not exist")
+        });
+        nix::net::if_::if_nametoindex("control0").unwrap_err();
     });
-    nix::net::if_::if_nametoindex("control0").unwrap_err();
-    let trace = fs::read_to_string(tracer.join("trace")).unwrap();
-    fs::remove_dir(tracer).unwrap();
 
     let mut requested = vec!["auto", "absent0", "absent1", "control0"];
     requested.retain(|name| trace.contains(&format!("netdev-{name}")));

@@ -3,8 +3,11 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use harness::director::{LVSD, error_message};
+use harness::modules::module_requests;
 use harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
 use harness::wait::until;
+use lvsd::kernel::nat::conntrack::transfer;
+use lvsd::kernel::tables::drops_by_netlink;
 
 const FILE: &str = r#"
     [[vip]]
@@ -80,6 +83,31 @@ fn lvsd_loads_the_module_if_the_kernel_does_not() {
     let listed = listed.unwrap();
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
     assert!(removed.unwrap().success());
+}
+
+/// Each attempt would make the asking thread wait for `modprobe`.
+#[test]
+fn a_missing_ctnetlink_is_requested_once_and_used_when_loaded() {
+    const MODULE: &str = "nf_conntrack_netlink";
+    let modprobe =
+        |arguments: &[&str]| assert!(Command::new("modprobe").args(arguments).status().unwrap().success());
+    modprobe(&["--remove", MODULE]);
+    modprobe(&["nfnetlink"]);
+    let vips = ["192.0.2.205".parse().unwrap()].into();
+
+    let hidden = HiddenModules::new();
+    let requests = module_requests(|| {
+        for _ in 0..3 {
+            let error = transfer::list(&vips).unwrap_err();
+            assert!(error.to_string().contains(&format!("`modprobe {MODULE}`")), "{error}");
+            assert_eq!(drops_by_netlink(), None);
+        }
+    });
+    assert_eq!(requests.matches("nfnetlink-subsys-1").count(), 1, "{requests}");
+
+    drop(hidden);
+    modprobe(&[MODULE]);
+    assert!(transfer::list(&vips).unwrap().is_empty());
 }
 
 #[test]

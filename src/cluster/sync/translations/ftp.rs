@@ -17,7 +17,6 @@ use crate::cluster::sync::{Context, Update, schedule};
 use crate::kernel::nat::conntrack::ftp::expectations;
 use crate::kernel::nat::conntrack::ftp::log::TransferLog;
 use crate::kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
-use crate::kernel::optional_module::OptionalModule;
 use crate::support::threads;
 use sessions::Sessions;
 
@@ -36,7 +35,6 @@ pub(super) struct Ftp {
 struct Log {
     /// `None` unless a service has `ftp`.
     socket: Option<TransferLog>,
-    module: OptionalModule,
     has_warned: bool,
     /// How often the log may have missed transfers.
     gaps: u64,
@@ -46,7 +44,7 @@ struct Log {
 
 impl Log {
     fn open(&mut self) {
-        match self.module.request(Instant::now(), TransferLog::open) {
+        match TransferLog::open() {
             Ok(socket) => self.socket = Some(socket),
             Err(error) if !self.has_warned => {
                 tracing::warn!(%error, "cannot receive the log of FTP transfers, so planned moves wait for a listing of conntrack");

@@ -9,14 +9,13 @@ use std::io;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::service_flow::liberal_tcp;
 use super::transfer::{ACKNOWLEDGE, NEW};
-use super::{GET, flow_identifier, header, parse_flow};
+use super::{GET, ctnetlink, flow_identifier, header, parse_flow};
 use crate::config::IpProtocol;
-use crate::kernel::netlink::{NetlinkClient, is};
+use crate::kernel::netlink::is;
 
 /// The number of conntrack entries that are read between two updates.
 const BATCH: usize = 1024;
@@ -26,8 +25,8 @@ pub(in crate::kernel::nat) fn make_liberal(
     vips: &BTreeSet<IpAddr>,
     is_urgent: &dyn Fn() -> bool,
 ) -> io::Result<bool> {
-    let mut reader = NetlinkClient::open(NETLINK_NETFILTER)?;
-    let mut writer = NetlinkClient::open(NETLINK_NETFILTER)?;
+    let mut reader = ctnetlink::open()?;
+    let mut writer = ctnetlink::open()?;
     let liberal_flags = liberal_tcp(None)?;
     let mut update = |batch: &mut Vec<Vec<u8>>| -> io::Result<()> {
         let mut updates = Vec::new();

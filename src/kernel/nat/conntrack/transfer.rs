@@ -8,13 +8,12 @@ use std::io;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::ftp::{FtpFlow, expectations};
 use super::service_flow::{Exchange, state};
-use super::{CREATE, CTA_STATUS, DELETE, GET, HEADER, append_attribute, header};
-use crate::kernel::netlink::{NetlinkClient, is};
+use super::{CREATE, CTA_STATUS, DELETE, GET, HEADER, append_attribute, ctnetlink, header};
+use crate::kernel::netlink::is;
 
 pub use super::FlowKey;
 pub use super::service_flow::ServiceFlow;
@@ -62,7 +61,7 @@ pub fn list_ftp(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
 }
 
 fn dump(vips: &BTreeSet<IpAddr>, filter: &[u8]) -> io::Result<Vec<ServiceFlow>> {
-    let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
+    let mut requests = ctnetlink::open()?;
     let mut flows = Vec::new();
     let headers: BTreeSet<[u8; HEADER]> = vips.iter().copied().map(header).collect();
     for header in headers {
@@ -272,7 +271,7 @@ fn send(kind: u16, flags: u16, bodies: impl Iterator<Item = io::Result<Vec<u8>>>
     if bodies.is_empty() {
         return Ok(Vec::new());
     }
-    NetlinkClient::open(NETLINK_NETFILTER)?.request_each(kind, flags, &bodies)
+    ctnetlink::open()?.request_each(kind, flags, &bodies)
 }
 
 fn has_error(answer: &Answer, errno: i32) -> bool {

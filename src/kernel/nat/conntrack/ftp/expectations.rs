@@ -6,14 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::ControlFlow;
 
 use netlink_packet_core::parse_u32_be;
-use netlink_sys::protocols::NETLINK_NETFILTER;
 
 use super::HELPER;
-use crate::kernel::nat::conntrack::{CREATE, FlowKey};
+use crate::kernel::nat::conntrack::{CREATE, FlowKey, ctnetlink};
 use crate::kernel::nat::conntrack::{
     HEADER, Tuple, append_attribute, append_nested, attribute, header, parse_tuple, tuple,
 };
-use crate::kernel::netlink::NetlinkClient;
 
 /// `NFNL_SUBSYS_CTNETLINK_EXP << 8 | IPCTNL_MSG_EXP_*`
 const NEW: u16 = 2 << 8;
@@ -49,7 +47,7 @@ pub struct Expectation {
 /// The expectation of each translated control connection that has one. The kernel keeps expectations in a small table of their own.
 pub fn list() -> io::Result<HashMap<FlowKey, Expectation>> {
     let mut expectations = HashMap::new();
-    NetlinkClient::open(NETLINK_NETFILTER)?.dump(GET, &[0; HEADER], &mut |body| {
+    ctnetlink::open()?.dump(GET, &[0; HEADER], &mut |body| {
         expectations.extend(parse(&body));
         ControlFlow::Continue(())
     })?;
@@ -94,7 +92,7 @@ impl Expectation {
         )?);
 
         // The outdated copy of another session can still expect the same port. Usually, there is nothing to delete.
-        let mut netlink = NetlinkClient::open(NETLINK_NETFILTER)?;
+        let mut netlink = ctnetlink::open()?;
         let _ = netlink.request(DELETE, 0, &body);
 
         let all_bits: IpAddr =

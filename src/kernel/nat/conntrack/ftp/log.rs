@@ -3,6 +3,7 @@
 //! Unlike conntrack's events, the log costs other connections nothing. Unlike a listing, it does not grow with the table.
 
 use std::io;
+use std::time::Instant;
 
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::sys::socket::{setsockopt, sockopt};
@@ -12,6 +13,7 @@ use crate::kernel::nat::conntrack::{
 };
 use crate::kernel::nat::rules::FTP_LOG_GROUP;
 use crate::kernel::netlink::{NetlinkClient, Subscription, messages};
+use crate::kernel::optional_module::OptionalModule;
 
 /// `NFNL_SUBSYS_ULOG << 8 | NFULNL_MSG_CONFIG`
 const CONFIGURE: u16 = 4 << 8 | 1;
@@ -36,6 +38,8 @@ pub struct Transfer {
     pub data: FlowKey,
 }
 
+static MODULE: OptionalModule = OptionalModule::new("nfnetlink_log");
+
 #[derive(Debug)]
 pub struct TransferLog(Subscription);
 
@@ -49,7 +53,8 @@ impl TransferLog {
         // By default, the kernel collects messages for up to a second.
         append_attribute(&mut body, NFULA_CFG_QTHRESH, &1_u32.to_be_bytes())?;
         append_attribute(&mut body, NFULA_CFG_FLAGS, &NFULNL_CFG_F_CONNTRACK.to_be_bytes())?;
-        let subscription = NetlinkClient::open(NETLINK_NETFILTER)?.subscribe(CONFIGURE, &body)?;
+        let subscribe = || NetlinkClient::open(NETLINK_NETFILTER)?.subscribe(CONFIGURE, &body);
+        let subscription = MODULE.request(Instant::now(), subscribe)?;
         let _ = setsockopt(&subscription.socket, sockopt::RcvBufForce, &BUFFER);
         Ok(Self(subscription))
     }
