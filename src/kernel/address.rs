@@ -24,6 +24,10 @@ use crate::config::Interface;
 /// The lifetime of an address that the kernel does not remove by itself.
 pub const FOREVER: u32 = u32::MAX;
 
+/// How many seconds a local route accepts the packets for an IPv6 address that is being replaced. The route must outlast the replacement,
+/// since the kernel adds the new address's own route later, from a work queue (`addrconf_dad_work` in `net/ipv6/addrconf.c`).
+const REPLACEMENT_ROUTE_LIFETIME: u32 = 1;
+
 /// The errors of a route lookup that mean that packets to the address do not leave this machine.
 const UNROUTABLE: [i32; 6] =
     [libc::ENETUNREACH, libc::EHOSTUNREACH, libc::EACCES, libc::EINVAL, libc::EAFNOSUPPORT, libc::EOPNOTSUPP];
@@ -47,13 +51,15 @@ type Links = BTreeMap<Interface, Link>;
 pub struct Addresses {
     requests: NetlinkClient,
     lost_routes: LostRoutes,
+    /// The addresses that may still have the local route of their replacement.
+    replaced: BTreeSet<Ipv6Addr>,
 }
 
 impl Addresses {
     pub fn open() -> Result<Self, Error> {
         let requests =
             NetlinkClient::open(NETLINK_ROUTE).map_err(|cause| Error::new(Operation::Open, cause))?;
-        Ok(Self { requests, lost_routes: LostRoutes::default() })
+        Ok(Self { requests, lost_routes: LostRoutes::default(), replaced: BTreeSet::new() })
     }
 
     /// The IPv4 and IPv6 addresses of all interfaces.
@@ -141,16 +147,70 @@ impl Addresses {
         added.map_err(|cause| Error::new(Operation::Add(address, interface.clone()), cause))
     }
 
+    /// Replaces the entries of an address that `is_former` selects, for example to change the prefix length. The machine accepts packets
+    /// for the address throughout. `lifetime` is as in [`add_for`](Self::add_for).
+    pub fn replace(
+        &mut self,
+        interface: &Interface,
+        address: IpNet,
+        lifetime: u32,
+        is_former: impl Fn(IpNet) -> bool,
+    ) -> Result<(), Error> {
+        match address.addr() {
+            IpAddr::V4(_) => {
+                self.add_for(interface, address, lifetime)?;
+                self.remove_matching(interface, address, |net| net != address && is_former(net))
+            }
+            // An interface cannot have an IPv6 address twice.
+            IpAddr::V6(ip) => {
+                self.add_replacement_route(interface, ip);
+                self.remove_matching(interface, address, is_former)?;
+                self.add_for(interface, address, lifetime)
+            }
+        }
+    }
+
+    fn add_replacement_route(&mut self, interface: &Interface, ip: Ipv6Addr) {
+        self.replaced.insert(ip);
+        let flags = NLM_F_CREATE | NLM_F_REPLACE;
+        if let Err(error) = self.change_replacement_route(libc::RTM_NEWROUTE, flags, interface, ip) {
+            tracing::warn!(%error, "cannot accept packets for {ip} while the address is replaced");
+        }
+    }
+
+    fn remove_replacement_route(&mut self, interface: &Interface, address: IpNet) {
+        if let IpAddr::V6(ip) = address.addr()
+            && self.replaced.remove(&ip)
+        {
+            // The route has usually expired already, and otherwise expires in a moment.
+            let _ = self.change_replacement_route(libc::RTM_DELROUTE, 0, interface, ip);
+        }
+    }
+
+    fn change_replacement_route(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        interface: &Interface,
+        to: Ipv6Addr,
+    ) -> io::Result<()> {
+        let index = self.index(interface)?;
+        let body = rtnetlink::expiring_local_route_body(to, index, REPLACEMENT_ROUTE_LIFETIME);
+        self.requests.request(kind, flags, &body).map(drop)
+    }
+
     /// Removes an address from an interface. Succeeds if the interface does not have it or does not exist.
     ///
     /// Removing a primary IPv4 address also removes its secondaries, unless `promote_secondaries` is set. This method therefore sets the
     /// sysctl temporarily or, if that is not permitted, adds the secondaries again.
     pub fn remove(&mut self, interface: &Interface, address: IpNet) -> Result<(), Error> {
+        self.remove_replacement_route(interface, address);
         self.remove_matching(interface, address, |net| net == address)
     }
 
     /// Removes an address like [`remove`](Self::remove), but with any prefix length.
     pub fn remove_any_prefix(&mut self, interface: &Interface, address: IpNet) -> Result<(), Error> {
+        self.remove_replacement_route(interface, address);
         self.remove_matching(interface, address, |net| net.addr() == address.addr())
     }
 
@@ -175,7 +235,7 @@ impl Addresses {
         let mut removed: Vec<(IpNet, Vec<u8>)> =
             matching.map(|(entry, body)| (entry.net, body.clone())).collect();
         // Without a listing, the given prefix length is the only one to try.
-        if listed.is_err() {
+        if listed.is_err() && matches(address) {
             removed.push((address, rtnetlink::address_body(index, address, FOREVER)));
         }
 

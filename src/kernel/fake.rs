@@ -129,6 +129,10 @@ pub(crate) fn make_change(actual: &mut KernelState, change: &KernelChange) {
         KernelChange::RemoveAddress(address) => {
             actual.addresses.remove(address);
         }
+        KernelChange::ReplaceAddress { old, new } => {
+            actual.addresses.remove(old);
+            actual.addresses.insert(new.clone());
+        }
         KernelChange::Advertise(address) => {
             actual.addresses.insert(advertised(*address));
         }

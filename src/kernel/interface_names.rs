@@ -99,7 +99,8 @@ impl<'a> Resolver<'a> {
     }
 
     fn holder(&self, vip: &Vip) -> Option<&Interface> {
-        let mut held = self.kernel.addresses.iter().filter(|address| vip.addresses.contains(&address.net));
+        let is_of_vip = |own: IpNet| vip.addresses.iter().any(|net| net.addr() == own.addr());
+        let mut held = self.kernel.addresses.iter().filter(|address| is_of_vip(address.net));
         held.find(|address| Some(&address.interface) != self.kernel.loopback())
             .map(|address| &address.interface)
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Op, ServiceId, Timeouts};
 
-use super::address::Addresses;
+use super::address::{Addresses, FOREVER};
 use super::expiry;
 use super::host::Host;
 use super::local_routes::LocalRoutes;
@@ -178,6 +178,10 @@ impl Linux {
             }
             KernelChange::RemoveAddress(address) => {
                 self.addresses.remove(&address.interface, address.net).map_err(KernelError::new)
+            }
+            KernelChange::ReplaceAddress { old, new } => {
+                let replaced = self.addresses.replace(&new.interface, new.net, FOREVER, |net| net == old.net);
+                replaced.map_err(KernelError::new)
             }
             KernelChange::AddLocalRoute(to) => {
                 self.local_routes_changed = true;

@@ -8,7 +8,7 @@ mod tests;
 
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 
 use ipnet::IpNet;
@@ -396,6 +396,25 @@ pub(super) fn local_route_body(to: IpAddr) -> Vec<u8> {
         RouteAttribute::Destination(to.into()),
         RouteAttribute::Oif(LOOPBACK),
         RouteAttribute::Priority(PRIORITY),
+    ];
+    bytes(&message)
+}
+
+/// The body of an `RTM_NEWROUTE` message for a local route that expires after `lifetime` seconds, which only IPv6 supports. The route lacks
+/// [`PROTOCOL`], since lvsd would remove it as the leftover of a routed VIP.
+pub(super) fn expiring_local_route_body(to: Ipv6Addr, interface: u32, lifetime: u32) -> Vec<u8> {
+    let to = IpAddr::V6(to);
+    let mut message = RouteMessage::default();
+    message.header = RouteHeader {
+        destination_prefix_length: IpNet::from(to).prefix_len(),
+        protocol: RouteProtocol::Static,
+        ..local_route_header(to)
+    };
+    message.attributes = vec![
+        RouteAttribute::Destination(to.into()),
+        RouteAttribute::Oif(interface),
+        RouteAttribute::Priority(PRIORITY + 1),
+        RouteAttribute::Expires(lifetime),
     ];
     bytes(&message)
 }

@@ -48,8 +48,18 @@ impl InterfaceAddress {
     /// Whether `addresses` contains this address. As in the kernel, the prefix length distinguishes IPv4 addresses, but not IPv6 addresses.
     #[must_use]
     pub fn is_in(&self, addresses: &BTreeSet<Self>) -> bool {
-        addresses.contains(self)
-            || (matches!(self.net, IpNet::V6(_)) && addresses.iter().any(|other| other.is_same_address(self)))
+        match self.net {
+            IpNet::V4(_) => addresses.contains(self),
+            IpNet::V6(_) => self.is_in_with_any_prefix(addresses),
+        }
+    }
+
+    /// Whether `addresses` contains this address on the same interface, with any prefix length.
+    #[must_use]
+    pub fn is_in_with_any_prefix(&self, addresses: &BTreeSet<Self>) -> bool {
+        // Networks are ordered by their address first.
+        let longest = Self { interface: self.interface.clone(), net: self.net.addr().into() };
+        addresses.range(..=longest).next_back().is_some_and(|other| other.is_same_address(self))
     }
 }
 
@@ -341,9 +351,24 @@ pub enum KernelChange {
     AddLocalRoute(IpAddr),
     RemoveLocalRoute(IpAddr),
     AddAddress(InterfaceAddress),
+    /// Changes the prefix length of an address without interrupting its traffic.
+    ReplaceAddress {
+        old: InterfaceAddress,
+        new: InterfaceAddress,
+    },
     /// Advertises a route to this address until [`ADVERTISED_LIFETIME`](super::ADVERTISED_LIFETIME) has passed.
     Advertise(IpAddr),
     RemoveInterface(Interface),
+}
+
+impl KernelChange {
+    /// The address that this change puts on an interface.
+    pub(crate) const fn added_address(&self) -> Option<&InterfaceAddress> {
+        match self {
+            Self::AddAddress(address) | Self::ReplaceAddress { new: address, .. } => Some(address),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for KernelChange {
@@ -352,6 +377,7 @@ impl fmt::Display for KernelChange {
             Self::Sysctl(sysctl, value) => write!(f, "set {sysctl} = {value}"),
             Self::RemoveAddress(address) => write!(f, "remove address {address}"),
             Self::AddAddress(address) => write!(f, "add address {address}"),
+            Self::ReplaceAddress { old, new } => write!(f, "remove address {old}\nadd address {new}"),
             Self::Withdraw(address) => write!(f, "withdraw the route to {address}"),
             Self::Advertise(address) => write!(f, "advertise a route to {address}"),
             Self::RemoveInterface(interface) => write!(f, "remove interface {interface}"),

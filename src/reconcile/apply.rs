@@ -83,14 +83,13 @@ impl Reconciler {
         let changes = self.expiry.restrict(changes, &before, &desired);
 
         // An address that the active configuration could not add either is no reason to reject the new configuration.
-        let fails_already = |change: &KernelChange| match change {
-            KernelChange::AddAddress(address) => self.desired.addresses.contains(address),
-            _ => false,
+        let fails_already = |change: &KernelChange| {
+            change.added_address().is_some_and(|address| self.desired.addresses.contains(address))
         };
         let (failing, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(fails_already);
 
         // The NAT rules are installed before the first address is added.
-        let adds_address = |change: &KernelChange| matches!(change, KernelChange::AddAddress(_));
+        let adds_address = |change: &KernelChange| change.added_address().is_some();
         let first_address = changes.iter().position(adds_address).unwrap_or(changes.len());
         let (before_rules, after_rules) = changes.split_at(first_address);
         let mut before_rules = Cow::Borrowed(before_rules);

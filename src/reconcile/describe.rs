@@ -56,6 +56,9 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
                 differences.push(of_host(address, "came before this machine's own address"));
             }
             KernelChange::RemoveAddress(address) => differences.push(of_host(address, "was not in the file")),
+            KernelChange::ReplaceAddress { new, .. } => {
+                differences.push(of_host(new, "had another prefix length"))
+            }
             KernelChange::AddAddress(address) if moved.contains(address) => {}
             KernelChange::AddAddress(address) => differences.push(Difference {
                 object: KernelObject::MissingAddress(address.clone()),
@@ -184,6 +187,7 @@ pub fn summary(changes: &[KernelChange]) -> String {
             KernelChange::Sysctl(sysctl, _) if sysctl.is_timeout() => count(Verb::Changed, "timeout"),
             KernelChange::Sysctl(..) => count(Verb::Changed, "sysctl"),
             KernelChange::AddAddress(_) => count(Verb::Added, "address"),
+            KernelChange::ReplaceAddress { .. } => count(Verb::Changed, "address"),
             KernelChange::RemoveAddress(_) => count(Verb::Removed, "address"),
             KernelChange::Advertise(_) | KernelChange::AddLocalRoute(_) => count(Verb::Added, "route"),
             KernelChange::Withdraw(_) | KernelChange::RemoveLocalRoute(_) => count(Verb::Removed, "route"),

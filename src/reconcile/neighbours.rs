@@ -18,7 +18,7 @@ impl Reconciler {
 
     pub(super) fn announce_changes(&mut self, changes: &[KernelChange]) {
         for change in changes {
-            if let KernelChange::AddAddress(address) = change {
+            if let Some(address) = change.added_address() {
                 self.address_watch.announce(BootTime::now(), address);
             }
         }

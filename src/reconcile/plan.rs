@@ -350,6 +350,28 @@ pub(super) fn changes(
     if !is_draining {
         changes.extend(restored_sysctls);
     }
+    with_replacements(changes)
+}
+
+/// Merges the removal of an address into its later addition with another prefix length, so that the address is never missing.
+fn with_replacements(mut changes: Vec<KernelChange>) -> Vec<KernelChange> {
+    let key = |address: &InterfaceAddress| (address.interface.clone(), address.net.addr());
+    let mut removed = BTreeMap::new();
+    let mut replaced = BTreeSet::new();
+    for change in &mut changes {
+        match change {
+            KernelChange::RemoveAddress(old) => {
+                removed.insert(key(old), old.clone());
+            }
+            KernelChange::AddAddress(new) => {
+                let Some(old) = removed.remove(&key(new)).filter(|old| old != new) else { continue };
+                replaced.insert(old.clone());
+                *change = KernelChange::ReplaceAddress { old, new: new.clone() };
+            }
+            _ => {}
+        }
+    }
+    changes.retain(|change| !matches!(change, KernelChange::RemoveAddress(old) if replaced.contains(old)));
     changes
 }
 
@@ -407,8 +429,7 @@ fn misplaced_addresses(
     observed.misplaced(&(&desired.addresses & &state.addresses))
 }
 
-/// The desired addresses that are missing and whose interface exists. An IPv6 address is removed and added again to change its prefix
-/// length.
+/// The desired addresses that are missing and whose interface exists, including owned addresses that get another prefix length.
 fn added_addresses(desired: &Desired, state: &State, observed: &KernelState) -> BTreeSet<InterfaceAddress> {
     let staying = &observed.addresses - &removed_addresses(desired, state, observed);
     let missing = desired.addresses.iter().filter(|address| !address.is_in(&staying));
@@ -448,7 +469,7 @@ pub(super) fn undo(
 
     let added = after.addresses.difference(&before.addresses).filter(is_touched);
     let removed = before.addresses.difference(&after.addresses).filter(is_touched);
-    added
+    let changes = added
         .cloned()
         .map(KernelChange::RemoveAddress)
         .chain(added_routes.advertised.into_iter().map(KernelChange::Withdraw))
@@ -457,8 +478,8 @@ pub(super) fn undo(
         .chain(removed.cloned().map(KernelChange::AddAddress))
         .chain(removed_routes.accepted.into_iter().map(KernelChange::AddLocalRoute))
         .chain(removed_routes.advertised.into_iter().map(KernelChange::Advertise))
-        .chain(sysctls::changes(&before.sysctls, &after.sysctls))
-        .collect()
+        .chain(sysctls::changes(&before.sysctls, &after.sysctls));
+    with_replacements(changes.collect())
 }
 
 /// The changes from the IPVS table `present` to `target`. Deletions are a separate, last change, so that a rejected addition costs nothing.

@@ -76,8 +76,9 @@ impl Plan {
     /// A line of text for each route or rule that this director gains or loses.
     #[must_use]
     pub fn route_changes(&self) -> Vec<String> {
-        let is_present =
-            |address: &_| self.before.has_address(address) || self.desired.addresses.contains(address);
+        let is_present = |address: &InterfaceAddress| {
+            address.is_in_with_any_prefix(&self.before.addresses) || self.desired.addresses.contains(address)
+        };
         let wanted = wanted(&self.desired.vip_routing, is_present);
         let texts: BTreeSet<_> = wanted.keys().map(ToString::to_string).collect();
         let removed = self.state.vip_routes.difference(&texts).map(|entry| format!("remove {entry}"));
@@ -100,7 +101,9 @@ impl Reconciler {
 
     /// Compares the entries with the kernel if other entries are wanted now, or if the next poll is due.
     pub(super) fn update_vip_routes(&mut self, now: Instant) {
-        let wanted = wanted(&self.desired.vip_routing, |address| self.observed.has_address(address));
+        // In a cluster, another thread gives an address its new prefix length.
+        let is_present = |address: &InterfaceAddress| address.is_in_with_any_prefix(&self.observed.addresses);
+        let wanted = wanted(&self.desired.vip_routing, is_present);
         if wanted != self.vip_routes.wanted || self.vip_routes.next_poll.is_none_or(|due| due <= now) {
             self.set_vip_routes(wanted);
         }

@@ -3,6 +3,7 @@
 pub(crate) mod drift;
 pub(crate) mod host;
 pub(crate) mod host_network;
+pub(crate) mod prefix_length;
 pub(crate) mod release;
 pub(crate) mod routed;
 pub(crate) mod routed_vip;

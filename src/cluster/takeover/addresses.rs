@@ -81,6 +81,8 @@ pub(in crate::cluster) struct VipAddresses<I> {
     /// The addresses that this node has added and for which VIP. An address stays here until the kernel does not
     /// list it any more: until then this node answers for it, even if removing it seemed to succeed.
     held: BTreeMap<InterfaceAddress, VipId>,
+    /// The held addresses whose entries in the kernel must be replaced, usually because these have a former prefix length.
+    outdated: BTreeSet<InterfaceAddress>,
     /// The addresses that were removed a moment ago, and until when the kernel drops packets for them.
     removed: BTreeMap<IpAddr, BootTime>,
     /// When to compare the VIP addresses that this node has added with those on the interfaces, even if the kernel notifies of no change.
@@ -115,7 +117,7 @@ impl Vip {
         self.lease.is_some_and(|lease| now() < lease.end())
     }
 
-    /// The lease of the previous process, if all addresses are `present` and share a lease that is still valid.
+    /// The lease of the previous process, if all addresses are `present` with any prefix length, and share a lease that is still valid.
     fn resumable_lease(
         &self,
         leases: &BTreeMap<IpAddr, Lease>,
@@ -123,10 +125,9 @@ impl Vip {
     ) -> Option<Lease> {
         let first = self.addresses.first()?;
         let lease = leases.get(&first.net.addr())?;
-        let is_complete = self
-            .addresses
-            .iter()
-            .all(|address| address.is_in(present) && leases.get(&address.net.addr()) == Some(lease));
+        let is_complete = self.addresses.iter().all(|address| {
+            address.is_in_with_any_prefix(present) && leases.get(&address.net.addr()) == Some(lease)
+        });
         (is_complete && now() < lease.end()).then_some(*lease)
     }
 
@@ -172,6 +173,7 @@ impl<I: Interfaces> VipAddresses<I> {
             vips: BTreeMap::new(),
             yielded: BTreeSet::new(),
             held: BTreeMap::new(),
+            outdated: BTreeSet::new(),
             removed: BTreeMap::new(),
             next_check: None,
             failures: BTreeMap::new(),
@@ -213,6 +215,9 @@ impl<I: Interfaces> VipAddresses<I> {
             vip.lease = Some(lease);
             for address in &vip.addresses {
                 self.held.insert(address.clone(), *id);
+                if !present.contains(address) {
+                    self.outdated.insert(address.clone());
+                }
             }
             self.local_node.restrict(*id);
         }
@@ -243,15 +248,28 @@ impl<I: Interfaces> VipAddresses<I> {
         for vip in acquired.filter(|vip| vip.addresses.is_empty()) {
             vip.state = VipState::Releasing(ReleaseCause::NoLongerOwned);
         }
-        // An address that moves from one acquired VIP to another stays on its interface.
-        for (address, holder) in &mut self.held {
-            if let Some((id, _)) = self.vips.iter().find(|(_, vip)| vip.needs(address)) {
-                *holder = *id;
-            }
-        }
+        self.keep_configured_addresses();
         self.watch_addresses(now());
         // A time in the past makes the check due at once.
         self.next_check = Some(BootTime::default());
+    }
+
+    /// Keeps each held address on its interface if the address only gets another prefix length, or moves to another acquired VIP.
+    fn keep_configured_addresses(&mut self) {
+        let mut configured = BTreeMap::new();
+        for (id, vip) in self.vips.iter().filter(|(_, vip)| vip.state == VipState::Acquired) {
+            for address in &vip.addresses {
+                configured.insert((&address.interface, address.net.addr()), (address, *id));
+            }
+        }
+        for (old, holder) in std::mem::take(&mut self.held) {
+            let kept = configured.get(&(&old.interface, old.net.addr())).copied();
+            let (new, holder) = kept.unwrap_or((&old, holder));
+            if *new != old {
+                self.outdated.insert(new.clone());
+            }
+            self.held.insert(new.clone(), holder);
+        }
     }
 
     /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
@@ -442,6 +460,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
         if is_due {
             self.remove_released(now)?;
+            self.replace_outdated(now);
         }
         let read_links = changes.links || (is_due && self.links_outdated);
         if read_links {
@@ -460,6 +479,21 @@ impl<I: Interfaces> VipAddresses<I> {
             self.links_outdated = false;
         }
         Ok(if read_links { LinkChange::Changed } else { LinkChange::Unchanged })
+    }
+
+    fn replace_outdated(&mut self, now: BootTime) {
+        self.outdated.retain(|address| self.held.contains_key(address));
+        for address in self.outdated.clone() {
+            let holder = self.held.get(&address).filter(|id| self.is_needed(**id, &address));
+            let Some(lease) = holder.and_then(|id| self.valid_lease(*id)) else { continue };
+            let replaced = self.add(&address, lease);
+            if self.check_result(&address, replaced) {
+                self.watch.announce(now, &address);
+            }
+        }
+        if !self.outdated.is_empty() {
+            self.check_by(now + RETRY);
+        }
     }
 
     /// Restores VIP addresses that another program removed, and removes VIP addresses that it added.

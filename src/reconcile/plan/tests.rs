@@ -279,6 +279,21 @@ fn an_address_waits_for_its_interface() {
 }
 
 #[test]
+fn another_prefix_length_and_its_undo_replace_the_address() {
+    for nets in [["192.0.2.10/24", "192.0.2.10/32"], ["2001:db8::1/128", "2001:db8::1/64"]] {
+        let [old, new] = nets.map(assignment);
+        let desired = Desired { addresses: [new.clone()].into(), ..Desired::default() };
+        let state = State { addresses: [old.clone(), new.clone()].into(), ..State::default() };
+        let before = with_eth0(KernelState { addresses: [old.clone()].into(), ..KernelState::default() });
+
+        let planned = changes(&desired, &state, &before, BootTime::now());
+        assert_eq!(planned, [KernelChange::ReplaceAddress { old: old.clone(), new: new.clone() }]);
+        let undone = undo(&desired, &state, &before, &apply_changes(&before, &planned));
+        assert_eq!(undone, [KernelChange::ReplaceAddress { old: new, new: old }]);
+    }
+}
+
+#[test]
 fn addresses_are_added_last_and_removed_first() {
     let now = BootTime::now();
     let mut desired = wanted(&[(WEB, &[(ONE, 1)])]);

@@ -162,18 +162,3 @@ fn a_vip_with_both_address_families_has_two_services() {
     until("the IPv6 service is removed", || !host.rules().contains("fd00"));
     assert!(!host.addresses().contains(&"fd00:71::205/64".to_owned()));
 }
-
-#[test]
-fn an_ipv6_prefix_length_can_change() {
-    let host = StandaloneDirector::new();
-    let file = |prefix| {
-        format!("[[vip]]\nname = 'web'\naddresses = ['fd00:71::205/{prefix}']\ninterface = 'eth0'\n")
-    };
-    let director = Director::start(&host.node, &file(64));
-    for prefix in [128, 64] {
-        let output = director.reload(&file(prefix));
-        assert!(output.status.success(), "{output:?}");
-        let addresses = host.addresses();
-        assert!(addresses.contains(&format!("fd00:71::205/{prefix}")), "{addresses:?}");
-    }
-}

@@ -49,19 +49,28 @@ impl<I: Interfaces> VipAddresses<I> {
     fn set_lifetime(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         let ip = address.net.addr();
         if !self.needs_lifetime(ip) {
-            self.interfaces.add(address, FOREVER)?;
+            self.write(address, FOREVER)?;
             self.expiring.remove(&ip);
             return Ok(());
         }
 
         // A permanent IPv6 address would give its new lifetime to the route of its network. So would an address with `FOREVER`.
         if ip.is_ipv6() && self.held.contains_key(address) && !self.expiring.contains(&ip) {
-            self.interfaces.remove(address)?;
+            self.outdated.insert(address.clone());
         }
         let lifetime = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
         let seconds = u32::try_from(lifetime.as_secs().max(1)).unwrap_or(FOREVER - 1);
-        self.interfaces.add(address, seconds)?;
+        self.write(address, seconds)?;
         self.expiring.insert(ip);
+        Ok(())
+    }
+
+    fn write(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {
+        if !self.outdated.contains(address) {
+            return self.interfaces.add(address, lifetime);
+        }
+        self.interfaces.replace(address, lifetime)?;
+        self.outdated.remove(address);
         Ok(())
     }
 

@@ -105,6 +105,41 @@ fn the_removal_of_an_address_by_a_reload_is_retried() {
 }
 
 #[test]
+fn an_address_stays_until_it_has_its_new_prefix_length() {
+    for (old, new) in [("192.0.2.1/24", "192.0.2.1/32"), ("192.0.2.1/32", "192.0.2.1/24")] {
+        let (fake, mut addresses) = owner(&[vip(WEB, &[old])], &[WEB]);
+        fake.state().failing = [Call::Add].into();
+        addresses.configure(&[vip(WEB, &[new])]);
+        run(&mut addresses, 1, 1000);
+        assert_eq!(fake.state().addresses, [on_eth0(old)].into());
+        assert_eq!(addresses.missing(WEB).count(), 0, "{new} needs no probe");
+        assert_eq!(events(&mut addresses).len(), 1, "one event for the failure");
+
+        fake.state().failing.clear();
+        run(&mut addresses, 1000, 2000);
+        assert_eq!(fake.state().addresses, [on_eth0(new)].into());
+        assert_eq!((addresses.take_outcomes(), events(&mut addresses)), (vec![], vec![]));
+
+        run(&mut addresses, 2000, 60_000);
+        let announcements = addresses.announcements(WEB);
+        run(&mut addresses, 60_000, 120_000);
+        assert!(addresses.announcements(WEB) > announcements, "the periodic announcements continue");
+    }
+}
+
+#[test]
+fn a_restart_with_another_prefix_length_resumes_the_vip() {
+    let (fake, _) = owner(&[vip(WEB, &["192.0.2.1/24", "2001:db8::1/64"])], &[WEB]);
+    let changed = ["192.0.2.1/32", "2001:db8::1/128"];
+    let mut restarted =
+        VipAddresses::new(fake.clone(), &[vip(WEB, &changed)], BTreeSet::new(), DEADTIME).unwrap();
+    run(&mut restarted, 1, 1000);
+    assert_eq!(restarted.acquired().collect::<Vec<_>>(), [WEB]);
+    assert_eq!(fake.state().addresses, changed.map(on_eth0).into());
+    assert_eq!(events(&mut restarted), [""; 0]);
+}
+
+#[test]
 fn a_vip_is_released_once_the_kernel_lists_none_of_its_addresses() {
     // (name, VIPs after a reload)
     let kept = vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"]);

@@ -131,6 +131,12 @@ impl Interfaces for Fake {
         Ok(())
     }
 
+    fn replace(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {
+        self.add(address, lifetime)?;
+        self.state().addresses.retain(|other| other == address || !other.is_same_address(address));
+        Ok(())
+    }
+
     fn remove(&mut self, address: &InterfaceAddress) -> Result<(), Error> {
         self.state().writes += 1;
         self.check(Call::Remove, Operation::Remove(address.net, address.interface.clone()))?;
