@@ -21,6 +21,7 @@ mod bpf;
 mod connection_sample;
 pub mod connection_table;
 mod counters;
+mod ctnetlink;
 mod error;
 mod expiry;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use netlink_packet_core::{NLM_F_DUMP, parse_u32, parse_u32_be, parse_u64};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::nat::conntrack::ctnetlink;
+use super::ctnetlink;
 use super::netlink::NetlinkClient;
 use super::rtnetlink::attribute;
 

@@ -6,7 +6,6 @@
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
 //! those that work are kept. `services` decides about the clients of services.
 
-pub(in crate::kernel) mod ctnetlink;
 pub mod ftp;
 pub(super) mod liberal;
 pub(crate) mod ports;
@@ -28,6 +27,7 @@ use super::rules::{Action, Match, Rule};
 use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
+use crate::kernel::ctnetlink;
 use crate::kernel::netlink::malformed;
 use services::Entry;
 

@@ -13,8 +13,9 @@ use nix::libc;
 
 use super::service_flow::liberal_tcp;
 use super::transfer::{ACKNOWLEDGE, NEW};
-use super::{GET, ctnetlink, flow_identifier, header, parse_flow};
+use super::{GET, flow_identifier, header, parse_flow};
 use crate::config::IpProtocol;
+use crate::kernel::ctnetlink;
 use crate::kernel::netlink::is;
 
 /// The number of conntrack entries that are read between two updates.

@@ -12,7 +12,8 @@ use nix::libc;
 
 use super::ftp::{FtpFlow, expectations};
 use super::service_flow::{Exchange, state};
-use super::{CREATE, CTA_STATUS, DELETE, GET, HEADER, append_attribute, ctnetlink, header};
+use super::{CREATE, CTA_STATUS, DELETE, GET, HEADER, append_attribute, header};
+use crate::kernel::ctnetlink;
 use crate::kernel::netlink::is;
 
 pub use super::FlowKey;

@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 use netlink_packet_core::parse_u32_be;
 
 use super::HELPER;
-use crate::kernel::nat::conntrack::{CREATE, FlowKey, ctnetlink};
+use crate::kernel::ctnetlink;
+use crate::kernel::nat::conntrack::{CREATE, FlowKey};
 use crate::kernel::nat::conntrack::{
     HEADER, Tuple, append_attribute, append_nested, attribute, header, parse_tuple, tuple,
 };

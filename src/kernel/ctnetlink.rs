@@ -6,12 +6,13 @@ use std::time::Instant;
 use netlink_packet_core::NLM_F_DUMP;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 
-use super::HEADER;
-use crate::kernel::netlink::NetlinkClient;
-use crate::kernel::optional_module::OptionalModule;
+use super::netlink::NetlinkClient;
+use super::optional_module::OptionalModule;
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_GET_STATS_CPU`
 const GET_STATISTICS: u16 = 1 << 8 | 4;
+/// `struct nfgenmsg` with `AF_UNSPEC`.
+const ANY_FAMILY: [u8; 4] = [0; 4];
 
 static MODULE: OptionalModule = OptionalModule::new("nf_conntrack_netlink");
 
@@ -25,7 +26,7 @@ pub(super) fn open() -> io::Result<NetlinkClient> {
 }
 
 /// Returns a message with conntrack's counters for each processor.
-pub(in crate::kernel) fn statistics() -> io::Result<Vec<Vec<u8>>> {
-    let dump = || NetlinkClient::open(NETLINK_NETFILTER)?.request(GET_STATISTICS, NLM_F_DUMP, &[0; HEADER]);
+pub(super) fn statistics() -> io::Result<Vec<Vec<u8>>> {
+    let dump = || NetlinkClient::open(NETLINK_NETFILTER)?.request(GET_STATISTICS, NLM_F_DUMP, &ANY_FAMILY);
     MODULE.request(Instant::now(), dump)
 }
