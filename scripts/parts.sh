@@ -11,8 +11,8 @@ OPERATIONS="($FURTHER) & test(/^(cluster::(apply|cib_|members|deployment|drill|o
 CLUSTER="($FURTHER) & test(/^cluster::/) - ($OPERATIONS)"
 DIRECTOR="($FURTHER) - ($OPERATIONS) - ($CLUSTER)"
 
-# Kernels differ in the conntrack entries that they accept from a program, and in their hooks for filters.
-BY_KERNEL='test(/^(cluster::translations::a_power_loss_|forwarding::ftp::announced_|cluster::lease::hosts::)/)'
+# Kernels differ in the conntrack entries that they accept from a program, in their hooks for filters, and in their local routes.
+BY_KERNEL='test(/^(cluster::translations::a_power_loss_|forwarding::ftp::announced_|cluster::lease::hosts::|reconcile::replaced_addresses::)/)'
 
 run_part() {
     case $1 in

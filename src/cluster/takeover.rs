@@ -381,6 +381,7 @@ impl<I: Interfaces> Takeover<I> {
         let Some(addition) = self.additions.get_mut(&vip) else { return };
         addition.next_probe = Some(now + ADDITION_RETRY);
         let is_new = addition.last_result != result;
+        let is_first = addition.last_result == ProbeResult::Free;
         addition.last_result = result;
 
         if matches!(result, ProbeResult::Unknown(..)) {
@@ -395,10 +396,16 @@ impl<I: Interfaces> Takeover<I> {
                 }
                 self.add_addresses(vip, now);
             }
-            ProbeResult::Director(address, mac) | ProbeResult::Unknown(address, mac) if is_new => {
-                self.events.push(ClusterEvent::AddedAddressInUse(vip, address, mac));
+            ProbeResult::Director(address, mac) | ProbeResult::Unknown(address, mac) => {
+                if is_new {
+                    self.events.push(ClusterEvent::AddedAddressInUse(vip, address, mac));
+                }
+                // Only the second probe recognises a realserver.
+                if !is_first {
+                    self.addresses.leave_former_interface(vip, now);
+                    self.forget_removed_addresses();
+                }
             }
-            ProbeResult::Director(..) | ProbeResult::Unknown(..) => {}
         }
     }
 

@@ -24,9 +24,9 @@ use crate::config::Interface;
 /// The lifetime of an address that the kernel does not remove by itself.
 pub const FOREVER: u32 = u32::MAX;
 
-/// How many seconds a local route accepts the packets for an IPv6 address that is being replaced. The route must outlast the replacement,
-/// since the kernel adds the new address's own route later, from a work queue (`addrconf_dad_work` in `net/ipv6/addrconf.c`).
-const REPLACEMENT_ROUTE_LIFETIME: u32 = 1;
+/// How many seconds a temporary route or entry accepts the packets for an address that is being replaced. For IPv6, the route must outlast
+/// the replacement, since the kernel adds the new address's own route later (`addrconf_dad_work` in `net/ipv6/addrconf.c`).
+const REPLACEMENT_LIFETIME: u32 = 1;
 
 /// The errors of a route lookup that mean that packets to the address do not leave this machine.
 const UNROUTABLE: [i32; 6] =
@@ -52,7 +52,7 @@ pub struct Addresses {
     requests: NetlinkClient,
     lost_routes: LostRoutes,
     /// The addresses that may still have the local route of their replacement.
-    replaced: BTreeSet<Ipv6Addr>,
+    replaced: BTreeSet<(Interface, Ipv6Addr)>,
 }
 
 impl Addresses {
@@ -148,30 +148,51 @@ impl Addresses {
     }
 
     /// Replaces the entries of an address that `is_former` selects, for example to change the prefix length. The machine accepts packets
-    /// for the address throughout. `lifetime` is as in [`add_for`](Self::add_for).
+    /// for the address throughout. `lifetime` returns the argument for [`add_for`](Self::add_for), since the steps before can be slow.
     pub fn replace(
         &mut self,
         interface: &Interface,
         address: IpNet,
-        lifetime: u32,
+        lifetime: impl Fn() -> u32,
         is_former: impl Fn(IpNet) -> bool,
     ) -> Result<(), Error> {
         match address.addr() {
-            IpAddr::V4(_) => {
-                self.add_for(interface, address, lifetime)?;
-                self.remove_matching(interface, address, |net| net != address && is_former(net))
-            }
+            IpAddr::V4(_) => self.replace_ipv4(interface, address, lifetime, is_former),
             // An interface cannot have an IPv6 address twice.
             IpAddr::V6(ip) => {
                 self.add_replacement_route(interface, ip);
                 self.remove_matching(interface, address, is_former)?;
-                self.add_for(interface, address, lifetime)
+                self.add_for(interface, address, lifetime())
             }
         }
     }
 
+    fn replace_ipv4(
+        &mut self,
+        interface: &Interface,
+        address: IpNet,
+        lifetime: impl Fn() -> u32,
+        is_former: impl Fn(IpNet) -> bool,
+    ) -> Result<(), Error> {
+        let present = self.list()?;
+        let has = |net| present.contains(&InterfaceAddress { interface: interface.clone(), net });
+        // An entry that replaces itself becomes the last of its network. An entry with the prefix length 32 accepts packets meanwhile.
+        let host = IpNet::from(address.addr());
+        let replaces_itself = address != host && is_former(address) && has(address);
+        let adds_host = replaces_itself && !has(host);
+        if adds_host {
+            self.add_for(interface, host, REPLACEMENT_LIFETIME)?;
+        }
+        if replaces_itself {
+            self.remove(interface, address)?;
+        }
+        self.add_for(interface, address, lifetime())?;
+        let is_unwanted = |net| is_former(net) || (adds_host && net == host);
+        self.remove_matching(interface, address, |net| net != address && is_unwanted(net))
+    }
+
     fn add_replacement_route(&mut self, interface: &Interface, ip: Ipv6Addr) {
-        self.replaced.insert(ip);
+        self.replaced.insert((interface.clone(), ip));
         let flags = NLM_F_CREATE | NLM_F_REPLACE;
         if let Err(error) = self.change_replacement_route(libc::RTM_NEWROUTE, flags, interface, ip) {
             tracing::warn!(%error, "cannot accept packets for {ip} while the address is replaced");
@@ -180,7 +201,7 @@ impl Addresses {
 
     fn remove_replacement_route(&mut self, interface: &Interface, address: IpNet) {
         if let IpAddr::V6(ip) = address.addr()
-            && self.replaced.remove(&ip)
+            && self.replaced.remove(&(interface.clone(), ip))
         {
             // The route has usually expired already, and otherwise expires in a moment.
             let _ = self.change_replacement_route(libc::RTM_DELROUTE, 0, interface, ip);
@@ -195,7 +216,7 @@ impl Addresses {
         to: Ipv6Addr,
     ) -> io::Result<()> {
         let index = self.index(interface)?;
-        let body = rtnetlink::expiring_local_route_body(to, index, REPLACEMENT_ROUTE_LIFETIME);
+        let body = rtnetlink::expiring_local_route_body(to, index, REPLACEMENT_LIFETIME);
         self.requests.request(kind, flags, &body).map(drop)
     }
 
@@ -247,13 +268,14 @@ impl Addresses {
             let is_promoted = promotion.as_ref().is_some_and(Promotion::is_permitted);
             let lost_secondaries = if is_promoted { Vec::new() } else { dependents };
 
-            // The kernel removes the routes of an interface together with its last IPv4 address.
+            // The kernel removes the routes of an interface together with its last IPv4 address, and each route whose `src` is lost.
             let is_remaining_ipv4 = |candidate: &(AddressEntry, Vec<u8>)| {
                 let (entry, _) = candidate;
                 let is_removed = matches(entry.net) || lost_secondaries.contains(&candidate);
                 entry.interface == index && entry.net.addr().is_ipv4() && !is_removed
             };
-            if net.addr().is_ipv4() && !entries.iter().any(is_remaining_ipv4) {
+            let is_last = net.addr().is_ipv4() && !entries.iter().any(is_remaining_ipv4);
+            if is_last || !lost_secondaries.is_empty() {
                 self.lost_routes.save(index, interface);
             }
 

@@ -104,7 +104,9 @@ impl World {
     fn make_change(&mut self, change: &KernelChange) -> Vec<Failure> {
         match change {
             KernelChange::Table(ops) => return ops.iter().filter_map(|op| self.change(op)).collect(),
-            KernelChange::AddAddress(address) if self.refused_addresses.contains(address) => {
+            KernelChange::AddAddress(address) | KernelChange::ReplaceAddress { new: address, .. }
+                if self.refused_addresses.contains(address) =>
+            {
                 return vec![Failure::Refused(KernelError::other(format!("cannot add {address}")))];
             }
             other => make_change(&mut self.actual, other),

@@ -157,8 +157,9 @@ pub struct LeaseFilter {
     forwarders: HashMap<MapData, Key, [i64; 2]>,
     leases: Leases,
     served: Served,
-    /// The VIP addresses with leases, and the indices of their interfaces.
-    leased: BTreeMap<IpAddr, u32>,
+    /// The VIP addresses with leases, and the indices of their present and former interfaces. A former interface keeps its filter until
+    /// the address is released, since neighbours can still send packets there.
+    leased: BTreeMap<IpAddr, BTreeSet<u32>>,
     /// The indices of the interfaces on which a takeover can need the filter.
     prepared: BTreeSet<u32>,
     answering: BTreeSet<Answering>,
@@ -251,7 +252,8 @@ impl LeaseFilter {
         }
         let inserted = self.addresses.insert(address, lease.slot);
         inserted.map_err(Error::new("add an address to the leases"))?;
-        let is_new = self.leased.insert(address, link.index).is_none();
+        let is_new = !self.leased.contains_key(&address);
+        self.leased.entry(address).or_default().insert(link.index);
         if is_new {
             self.set_forwarder(address, NOBODY)?;
         }
@@ -273,8 +275,10 @@ impl LeaseFilter {
         } else {
             self.addresses.remove(address)
         };
-        if let Some(interface) = self.leased.remove(&address) {
-            self.detach_unused(interface);
+        if let Some(interfaces) = self.leased.remove(&address) {
+            for interface in interfaces {
+                self.detach_unused(interface);
+            }
             for further in self.answering.clone() {
                 self.detach_unused(further.interface);
             }
@@ -289,7 +293,7 @@ impl LeaseFilter {
 
     /// Removes the lease filters from the interface with this index, also those of an earlier process, unless an address needs them.
     pub fn detach_unused(&mut self, interface: u32) {
-        let has_lease = |index| self.leased.values().any(|leased| *leased == index);
+        let has_lease = |index| self.leased.values().any(|interfaces| interfaces.contains(&index));
         let answers_for_lease =
             |further: &Answering| further.interface == interface && has_lease(further.for_interface);
         let is_needed = self.served.interfaces.contains(&interface)

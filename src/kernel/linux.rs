@@ -168,6 +168,15 @@ impl Linux {
         self.table.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
     }
 
+    fn replace_address(&mut self, old: &InterfaceAddress, new: &InterfaceAddress) -> Result<(), KernelError> {
+        let is_former = |net| old.interface == new.interface && net == old.net;
+        self.addresses.replace(&new.interface, new.net, || FOREVER, is_former).map_err(KernelError::new)?;
+        if old.interface != new.interface {
+            self.addresses.remove(&old.interface, old.net).map_err(KernelError::new)?;
+        }
+        Ok(())
+    }
+
     /// Adds refusals to `failures`. An error means that the state of the IPVS table is unknown.
     fn make_change(&mut self, change: &KernelChange, failures: &mut Vec<Failure>) -> Result<(), KernelError> {
         let result = match change {
@@ -179,10 +188,7 @@ impl Linux {
             KernelChange::RemoveAddress(address) => {
                 self.addresses.remove(&address.interface, address.net).map_err(KernelError::new)
             }
-            KernelChange::ReplaceAddress { old, new } => {
-                let replaced = self.addresses.replace(&new.interface, new.net, FOREVER, |net| net == old.net);
-                replaced.map_err(KernelError::new)
-            }
+            KernelChange::ReplaceAddress { old, new } => self.replace_address(old, new),
             KernelChange::AddLocalRoute(to) => {
                 self.local_routes_changed = true;
                 self.local_routes.add(*to).map_err(KernelError::new)

@@ -13,15 +13,15 @@ use super::netlink::{NetlinkClient, is};
 use super::rtnetlink;
 use crate::config::Interface;
 
-/// The saved routes through each interface that has lost its last IPv4 address, by interface index.
+/// The saved routes through each interface that has lost addresses, by interface index.
 #[derive(Debug, Default)]
 pub(super) struct LostRoutes(BTreeMap<u32, Vec<Vec<u8>>>);
 
 impl LostRoutes {
-    /// Remembers the routes through an interface that is about to lose its last address.
+    /// Remembers the routes through an interface that is about to lose its last address, or its secondary addresses.
     pub(super) fn save(&mut self, index: u32, interface: &Interface) {
         if let Err(error) = self.try_save(index) {
-            tracing::warn!(%error, %interface, "the routes of an interface are lost with its last address");
+            tracing::warn!(%error, %interface, "the routes of an interface are lost with its addresses");
         }
     }
 

@@ -413,6 +413,7 @@ pub(super) fn expiring_local_route_body(to: Ipv6Addr, interface: u32, lifetime: 
     message.attributes = vec![
         RouteAttribute::Destination(to.into()),
         RouteAttribute::Oif(interface),
+        // With the same metric, this route would replace the route of a routed VIP.
         RouteAttribute::Priority(PRIORITY + 1),
         RouteAttribute::Expires(lifetime),
     ];

@@ -351,7 +351,8 @@ pub enum KernelChange {
     AddLocalRoute(IpAddr),
     RemoveLocalRoute(IpAddr),
     AddAddress(InterfaceAddress),
-    /// Changes the prefix length of an address without interrupting its traffic.
+    /// Changes the prefix length or the interface of an address without interrupting its traffic. An IPv4 address that replaces itself
+    /// becomes the last of its network.
     ReplaceAddress {
         old: InterfaceAddress,
         new: InterfaceAddress,

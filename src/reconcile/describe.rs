@@ -1,6 +1,6 @@
 //! Describes changes for events and summaries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use ipvs::{Destination, Endpoint, Op, Service, ServiceId, Table};
@@ -34,7 +34,6 @@ pub(super) enum KernelObject {
 pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> Vec<Difference> {
     let mut services: BTreeMap<ServiceId, ServiceDifference> = BTreeMap::new();
     let mut differences = Vec::new();
-    let moved = readded_addresses(changes);
     for change in changes {
         match change {
             KernelChange::Table(ops) => {
@@ -52,18 +51,15 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
             KernelChange::AddLocalRoute(to) => differences.push(of_host(to, "had no local route")),
             KernelChange::RemoveLocalRoute(to) => differences.push(of_host(to, "had a local route")),
             KernelChange::RemoveInterface(name) => differences.push(of_host(name, "was not needed")),
-            KernelChange::RemoveAddress(address) if moved.contains(address) => {
-                differences.push(of_host(address, "came before this machine's own address"));
+            KernelChange::RemoveAddress(address) => differences.push(of_unwanted_address(address)),
+            KernelChange::AddAddress(address) => differences.push(of_missing_address(address)),
+            KernelChange::ReplaceAddress { old, new } if old == new => {
+                differences.push(of_host(old, "came before this machine's own address"));
             }
-            KernelChange::RemoveAddress(address) => differences.push(of_host(address, "was not in the file")),
-            KernelChange::ReplaceAddress { new, .. } => {
-                differences.push(of_host(new, "had another prefix length"))
+            KernelChange::ReplaceAddress { old, new } => {
+                differences.push(of_unwanted_address(old));
+                differences.push(of_missing_address(new));
             }
-            KernelChange::AddAddress(address) if moved.contains(address) => {}
-            KernelChange::AddAddress(address) => differences.push(Difference {
-                object: KernelObject::MissingAddress(address.clone()),
-                found: "was missing".into(),
-            }),
         }
     }
     for (id, service) in services {
@@ -72,22 +68,12 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
     differences
 }
 
-/// The addresses that `changes` remove and add again.
-fn readded_addresses(changes: &[KernelChange]) -> BTreeSet<&InterfaceAddress> {
-    let mut removed = BTreeSet::new();
-    let mut added = BTreeSet::new();
-    for change in changes {
-        match change {
-            KernelChange::RemoveAddress(address) => {
-                removed.insert(address);
-            }
-            KernelChange::AddAddress(address) => {
-                added.insert(address);
-            }
-            _ => {}
-        }
-    }
-    &removed & &added
+fn of_unwanted_address(address: &InterfaceAddress) -> Difference {
+    of_host(address, "was not in the file")
+}
+
+fn of_missing_address(address: &InterfaceAddress) -> Difference {
+    Difference { object: KernelObject::MissingAddress(address.clone()), found: "was missing".into() }
 }
 
 fn of_host(object: impl fmt::Display, found: &str) -> Difference {
@@ -187,7 +173,10 @@ pub fn summary(changes: &[KernelChange]) -> String {
             KernelChange::Sysctl(sysctl, _) if sysctl.is_timeout() => count(Verb::Changed, "timeout"),
             KernelChange::Sysctl(..) => count(Verb::Changed, "sysctl"),
             KernelChange::AddAddress(_) => count(Verb::Added, "address"),
-            KernelChange::ReplaceAddress { .. } => count(Verb::Changed, "address"),
+            KernelChange::ReplaceAddress { .. } => {
+                count(Verb::Removed, "address");
+                count(Verb::Added, "address");
+            }
             KernelChange::RemoveAddress(_) => count(Verb::Removed, "address"),
             KernelChange::Advertise(_) | KernelChange::AddLocalRoute(_) => count(Verb::Added, "route"),
             KernelChange::Withdraw(_) | KernelChange::RemoveLocalRoute(_) => count(Verb::Removed, "route"),

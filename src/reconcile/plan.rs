@@ -336,8 +336,7 @@ pub(super) fn changes(
     changes.extend(table);
     changes.extend(added_routes.accepted.into_iter().map(KernelChange::AddLocalRoute));
     for address in misplaced {
-        changes.push(KernelChange::RemoveAddress(address.clone()));
-        changes.push(KernelChange::AddAddress(address));
+        changes.push(KernelChange::ReplaceAddress { old: address.clone(), new: address });
     }
     changes.extend(added.into_iter().map(KernelChange::AddAddress));
     changes.extend(added_routes.advertised.into_iter().map(KernelChange::Advertise));
@@ -353,18 +352,17 @@ pub(super) fn changes(
     with_replacements(changes)
 }
 
-/// Merges the removal of an address into its later addition with another prefix length, so that the address is never missing.
+/// Merges the removal of an address into its later addition with another prefix length or interface, so that the address is never missing.
 fn with_replacements(mut changes: Vec<KernelChange>) -> Vec<KernelChange> {
-    let key = |address: &InterfaceAddress| (address.interface.clone(), address.net.addr());
     let mut removed = BTreeMap::new();
     let mut replaced = BTreeSet::new();
     for change in &mut changes {
         match change {
             KernelChange::RemoveAddress(old) => {
-                removed.insert(key(old), old.clone());
+                removed.insert(old.net.addr(), old.clone());
             }
             KernelChange::AddAddress(new) => {
-                let Some(old) = removed.remove(&key(new)).filter(|old| old != new) else { continue };
+                let Some(old) = removed.remove(&new.net.addr()) else { continue };
                 replaced.insert(old.clone());
                 *change = KernelChange::ReplaceAddress { old, new: new.clone() };
             }
@@ -419,7 +417,7 @@ fn removed_addresses(desired: &Desired, state: &State, observed: &KernelState) -
     unwanted.filter(|address| address.is_in(&state.addresses)).cloned().collect()
 }
 
-/// The VIP addresses that must be removed and added again to become secondaries of this machine's own address. VIPs that lvsd does not own
+/// The VIP addresses that must be replaced to become secondaries of this machine's own address. VIPs that lvsd does not own
 /// count as the machine's addresses, and stay.
 fn misplaced_addresses(
     desired: &Desired,
@@ -573,9 +571,9 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
     let unwanted = &observed.addresses - &desired.addresses;
     state.addresses.retain(|address| desired.addresses.contains(address) || address.is_in(&unwanted));
     state.cluster_addresses.retain(|address| {
-        let is_same = |other: &InterfaceAddress| other.is_same_address(address);
         // A former cluster VIP is no leftover if this director, now standalone, has the same address in its configuration.
-        let is_left = observed.addresses.iter().any(is_same) && !desired.addresses.iter().any(is_same);
+        let is_left = address.is_in_with_any_prefix(&observed.addresses)
+            && !address.is_in_with_any_prefix(&desired.addresses);
         desired.cluster_addresses.contains(address) || is_left
     });
 

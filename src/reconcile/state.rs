@@ -163,9 +163,7 @@ impl State {
         &self,
         present: impl IntoIterator<Item = &'a InterfaceAddress>,
     ) -> impl Iterator<Item = &'a InterfaceAddress> {
-        present
-            .into_iter()
-            .filter(|address| self.cluster_addresses.iter().any(|vip| vip.is_same_address(address)))
+        present.into_iter().filter(|address| address.is_in_with_any_prefix(&self.cluster_addresses))
     }
 }
 

@@ -76,8 +76,13 @@ impl Plan {
     /// A line of text for each route or rule that this director gains or loses.
     #[must_use]
     pub fn route_changes(&self) -> Vec<String> {
+        // The owner keeps a VIP that gets another interface.
+        let owned: BTreeSet<_> =
+            self.state.of_cluster(&self.before.addresses).map(|address| address.net.addr()).collect();
         let is_present = |address: &InterfaceAddress| {
-            address.is_in_with_any_prefix(&self.before.addresses) || self.desired.addresses.contains(address)
+            owned.contains(&address.net.addr())
+                || address.is_in_with_any_prefix(&self.before.addresses)
+                || self.desired.addresses.contains(address)
         };
         let wanted = wanted(&self.desired.vip_routing, is_present);
         let texts: BTreeSet<_> = wanted.keys().map(ToString::to_string).collect();
@@ -103,10 +108,27 @@ impl Reconciler {
     pub(super) fn update_vip_routes(&mut self, now: Instant) {
         // In a cluster, another thread gives an address its new prefix length.
         let is_present = |address: &InterfaceAddress| address.is_in_with_any_prefix(&self.observed.addresses);
-        let wanted = wanted(&self.desired.vip_routing, is_present);
+        let mut wanted = wanted(&self.desired.vip_routing, is_present);
+        let waiting = self.vips_on_former_interfaces();
+        for (entry, vip) in self.vip_routes.wanted.iter().filter(|(_, vip)| waiting.contains(vip)) {
+            wanted.entry(entry.clone()).or_insert_with(|| vip.clone());
+        }
         if wanted != self.vip_routes.wanted || self.vip_routes.next_poll.is_none_or(|due| due <= now) {
             self.set_vip_routes(wanted);
         }
+    }
+
+    /// The VIPs that a cluster has yet to move to their new interfaces. They keep their former entries until then.
+    fn vips_on_former_interfaces(&self) -> BTreeSet<&Name> {
+        let present = &self.observed.addresses;
+        let former = self.state.cluster_addresses.difference(&self.desired.cluster_addresses);
+        let remaining = former.filter(|address| address.is_in_with_any_prefix(present));
+        let remaining: BTreeSet<_> = remaining.map(|address| address.net.addr()).collect();
+        let is_waiting = |vip: &&VipRouting| {
+            vip.addresses.iter().any(|address| remaining.contains(&address.net.addr()))
+                && !vip.addresses.iter().any(|address| address.is_in_with_any_prefix(present))
+        };
+        self.desired.vip_routing.iter().filter(is_waiting).map(|vip| &vip.name).collect()
     }
 
     /// Makes `wanted` the only entries of lvsd.

@@ -6,10 +6,12 @@
 //! - `lease_enforcement` ties each address to its lease in the kernel's filter.
 //! - `announcements` tells the neighbours where the addresses are, and detects address conflicts.
 //! - `local_node` configures the filter on a director that is also a realserver.
+//! - `replacements` changes the prefix length, the interface or the order of addresses that are in use.
 
 mod announcements;
 mod lease_enforcement;
 mod local_node;
+mod replacements;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +30,7 @@ use crate::config::Interface;
 use crate::kernel::lease_filter::Lease;
 use crate::kernel::neighbour::watch::AddressWatch;
 use crate::kernel::rtnetlink::{Error, Link};
-use crate::kernel::{InterfaceAddress, KernelState, error_text};
+use crate::kernel::{InterfaceAddress, error_text};
 
 use local_node::LocalNode;
 
@@ -83,6 +85,8 @@ pub(in crate::cluster) struct VipAddresses<I> {
     held: BTreeMap<InterfaceAddress, VipId>,
     /// The held addresses whose entries in the kernel must be replaced, usually because these have a former prefix length.
     outdated: BTreeSet<InterfaceAddress>,
+    /// The acquired VIPs whose addresses stay on a former interface until this node has tried the configured interface.
+    changing_interface: BTreeSet<VipId>,
     /// The addresses that were removed a moment ago, and until when the kernel drops packets for them.
     removed: BTreeMap<IpAddr, BootTime>,
     /// When to compare the VIP addresses that this node has added with those on the interfaces, even if the kernel notifies of no change.
@@ -174,6 +178,7 @@ impl<I: Interfaces> VipAddresses<I> {
             yielded: BTreeSet::new(),
             held: BTreeMap::new(),
             outdated: BTreeSet::new(),
+            changing_interface: BTreeSet::new(),
             removed: BTreeMap::new(),
             next_check: None,
             failures: BTreeMap::new(),
@@ -254,24 +259,6 @@ impl<I: Interfaces> VipAddresses<I> {
         self.next_check = Some(BootTime::default());
     }
 
-    /// Keeps each held address on its interface if the address only gets another prefix length, or moves to another acquired VIP.
-    fn keep_configured_addresses(&mut self) {
-        let mut configured = BTreeMap::new();
-        for (id, vip) in self.vips.iter().filter(|(_, vip)| vip.state == VipState::Acquired) {
-            for address in &vip.addresses {
-                configured.insert((&address.interface, address.net.addr()), (address, *id));
-            }
-        }
-        for (old, holder) in std::mem::take(&mut self.held) {
-            let kept = configured.get(&(&old.interface, old.net.addr())).copied();
-            let (new, holder) = kept.unwrap_or((&old, holder));
-            if *new != old {
-                self.outdated.insert(new.clone());
-            }
-            self.held.insert(new.clone(), holder);
-        }
-    }
-
     /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
     pub(in crate::cluster) fn set_yielded(&mut self, yielded: BTreeSet<IpAddr>) {
         self.yielded = yielded;
@@ -316,8 +303,12 @@ impl<I: Interfaces> VipAddresses<I> {
             self.local_node.restrict(id);
         }
 
+        let is_replacement = self.leave_former_interface(id, now);
         let mut changed = !was_acquired;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
+            if is_replacement {
+                self.outdated.insert(address.clone());
+            }
             let added = self.add(&address, lease);
             if self.check_result(&address, added) {
                 // If a reload changed the prefix length, removing the old address would remove the new one as well.
@@ -346,6 +337,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Reports that a VIP cannot be acquired. A VIP that is already acquired stays, since it only lacks addresses that a reload added.
     pub(in crate::cluster) fn fail(&mut self, id: VipId, now: BootTime, error: String) {
+        self.leave_former_interface(id, now);
         if !self.acquired().any(|acquired| acquired == id) {
             self.events.push(ClusterEvent::InterfaceError(error));
             self.start_release(id, now, ReleaseCause::AcquireFailed);
@@ -363,6 +355,7 @@ impl<I: Interfaces> VipAddresses<I> {
             return;
         };
         vip.state = VipState::Releasing(cause);
+        self.changing_interface.remove(&id);
         // Also remove the addresses that could not be added: the kernel may have them nevertheless.
         for address in &vip.addresses {
             self.held.entry(address.clone()).or_insert(id);
@@ -397,7 +390,7 @@ impl<I: Interfaces> VipAddresses<I> {
             }
         };
         for address in released {
-            if present.iter().any(|other| other.is_same_address(address)) {
+            if address.is_in_with_any_prefix(&present) {
                 self.check_by(now + REMOVE_RETRY);
             } else {
                 self.held.remove(address);
@@ -481,21 +474,6 @@ impl<I: Interfaces> VipAddresses<I> {
         Ok(if read_links { LinkChange::Changed } else { LinkChange::Unchanged })
     }
 
-    fn replace_outdated(&mut self, now: BootTime) {
-        self.outdated.retain(|address| self.held.contains_key(address));
-        for address in self.outdated.clone() {
-            let holder = self.held.get(&address).filter(|id| self.is_needed(**id, &address));
-            let Some(lease) = holder.and_then(|id| self.valid_lease(*id)) else { continue };
-            let replaced = self.add(&address, lease);
-            if self.check_result(&address, replaced) {
-                self.watch.announce(now, &address);
-            }
-        }
-        if !self.outdated.is_empty() {
-            self.check_by(now + RETRY);
-        }
-    }
-
     /// Restores VIP addresses that another program removed, and removes VIP addresses that it added.
     fn repair(&mut self, now: BootTime) -> Result<(), Error> {
         let kernel = self.interfaces.read()?;
@@ -533,29 +511,6 @@ impl<I: Interfaces> VipAddresses<I> {
             }
         }
         Ok(())
-    }
-
-    /// Removes and re-adds VIP addresses where a VIP has become the primary address of its subnet, which the kernel uses as the source.
-    fn repair_order(&mut self, kernel: &KernelState, now: BootTime) {
-        let is_movable = |(address, id): &(&InterfaceAddress, &VipId)| {
-            self.is_needed(**id, address) && self.valid_lease(**id).is_some()
-        };
-        let movable: BTreeMap<_, _> =
-            self.held.iter().filter(is_movable).map(|(address, id)| (address.clone(), *id)).collect();
-        for address in kernel.misplaced(&movable.keys().cloned().collect()) {
-            let mut moved = self.interfaces.remove(&address);
-            // Check the lease again, since the removal may have been slow. Without a lease, the address stays off until the next lease.
-            let lease = movable.get(&address).and_then(|id| self.valid_lease(*id));
-            if moved.is_ok()
-                && let Some(lease) = lease
-            {
-                moved = self.add(&address, lease);
-            }
-            let has_succeeded = self.check_result(&address, moved);
-            if !has_succeeded || lease.is_none() {
-                self.check_by(now + RETRY);
-            }
-        }
     }
 
     /// The addresses of released VIPs among those that are present, on any interface and with any prefix length.
@@ -629,9 +584,10 @@ impl<I: Interfaces> VipAddresses<I> {
         self.vips.iter().filter(|(_, vip)| vip.state == VipState::Acquired).map(|(id, _)| *id)
     }
 
-    /// Whether this VIP is acquired and has the address, and this node does not yield the address.
+    /// Whether this VIP is acquired and uses the address, and this node does not yield the address.
     fn is_needed(&self, id: VipId, address: &InterfaceAddress) -> bool {
-        self.vips.get(&id).is_some_and(|vip| vip.needs(address)) && !self.is_yielded(address)
+        let is_configured = self.vips.get(&id).is_some_and(|vip| vip.needs(address));
+        (is_configured || self.awaits_other_interface(id, address)) && !self.is_yielded(address)
     }
 
     /// The addresses of an acquired VIP that are on this node.

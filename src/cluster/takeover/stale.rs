@@ -53,7 +53,7 @@ pub(crate) fn release_removed_vips(store: &Store, settings: Option<&ClusterSetti
     let configured = settings.iter().flat_map(|settings| &settings.vips).flat_map(|(_, addresses)| addresses);
     let configured: BTreeSet<_> = configured.cloned().collect();
     let Some(state) = last_state(store)?.filter(State::has_objects) else { return Ok(()) };
-    remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))?;
+    remove(&state, &configured, |address| address.is_in_with_any_prefix(&configured))?;
     Ok(())
 }
 

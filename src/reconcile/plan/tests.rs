@@ -258,11 +258,10 @@ fn a_vip_comes_after_the_addresses_of_this_machine() {
         let actual = with_eth0(KernelState { addresses, secondary, ..KernelState::default() });
         let state = State { addresses: vips.clone(), ..State::default() };
         let desired = Desired { addresses: vips, ..Desired::default() };
-        let replaced = |text: &&str| {
-            [KernelChange::RemoveAddress(assignment(text)), KernelChange::AddAddress(assignment(text))]
-        };
+        let replaced =
+            |text: &&str| KernelChange::ReplaceAddress { old: assignment(text), new: assignment(text) };
         let planned = changes(&desired, &state, &actual, BootTime::now());
-        assert_eq!(planned, moved.iter().flat_map(replaced).collect::<Vec<_>>(), "{name}");
+        assert_eq!(planned, moved.iter().map(replaced).collect::<Vec<_>>(), "{name}");
         let found = differences(&planned, &actual);
         assert_eq!(found.len(), moved.len(), "{name}: one difference for each address: {found:?}");
     }
@@ -288,6 +287,7 @@ fn another_prefix_length_and_its_undo_replace_the_address() {
 
         let planned = changes(&desired, &state, &before, BootTime::now());
         assert_eq!(planned, [KernelChange::ReplaceAddress { old: old.clone(), new: new.clone() }]);
+        assert_eq!(summary(&planned), "1 address added, 1 address removed");
         let undone = undo(&desired, &state, &before, &apply_changes(&before, &planned));
         assert_eq!(undone, [KernelChange::ReplaceAddress { old: new, new: old }]);
     }

@@ -200,7 +200,7 @@ fn directors_find_interfaces_with_other_names_also_after_their_start() {
     second.add_address("eth1", "10.7.0.22/24");
     until("the VIP follows its network", || second.has_address("eth1", "10.7.0.50"));
     until("the route follows again", || second.run(["ip", "route", "show", "10.8.0.0/24"]).contains("eth1"));
-    assert!(!second.has_address("ens192", "10.7.0.50"));
+    until("the former interface has lost the VIP", || !second.has_address("ens192", "10.7.0.50"));
 }
 
 /// The kernel would run `modprobe` for each request, and the asking thread would wait for the disk.

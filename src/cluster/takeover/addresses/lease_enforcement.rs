@@ -1,6 +1,7 @@
 //! Makes the kernel enforce the leases on addresses. If it cannot, limits the lifetimes of the addresses instead.
 
 use std::net::IpAddr;
+use std::slice;
 use std::time::Duration;
 
 use failover::{BootTime, VipId};
@@ -49,7 +50,7 @@ impl<I: Interfaces> VipAddresses<I> {
     fn set_lifetime(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         let ip = address.net.addr();
         if !self.needs_lifetime(ip) {
-            self.write(address, FOREVER)?;
+            self.write(address, || FOREVER)?;
             self.expiring.remove(&ip);
             return Ok(());
         }
@@ -58,16 +59,18 @@ impl<I: Interfaces> VipAddresses<I> {
         if ip.is_ipv6() && self.held.contains_key(address) && !self.expiring.contains(&ip) {
             self.outdated.insert(address.clone());
         }
-        let lifetime = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
-        let seconds = u32::try_from(lifetime.as_secs().max(1)).unwrap_or(FOREVER - 1);
+        let seconds = || {
+            let lifetime = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
+            u32::try_from(lifetime.as_secs().max(1)).unwrap_or(FOREVER - 1)
+        };
         self.write(address, seconds)?;
         self.expiring.insert(ip);
         Ok(())
     }
 
-    fn write(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {
+    fn write(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error> {
         if !self.outdated.contains(address) {
-            return self.interfaces.add(address, lifetime);
+            return self.interfaces.add(address, lifetime());
         }
         self.interfaces.replace(address, lifetime)?;
         self.outdated.remove(address);
@@ -122,7 +125,10 @@ impl<I: Interfaces> VipAddresses<I> {
             self.events.push(ClusterEvent::LeaseFilterRestored);
         }
 
-        let vips: Vec<_> = self.vips.values().map(|vip| vip.addresses.as_slice()).collect();
+        let on_former_interfaces =
+            self.held.iter().filter(|(held, id)| self.awaits_other_interface(**id, held));
+        let mut vips: Vec<_> = on_former_interfaces.map(|(held, _)| slice::from_ref(held)).collect();
+        vips.extend(self.vips.values().map(|vip| vip.addresses.as_slice()));
         let mut to_prepare = self.interfaces.update_answering(&vips, &self.links);
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);

@@ -86,7 +86,7 @@ fn an_address_that_came_before_this_machines_own_is_added_again() {
     fake.state().secondary = [on_eth0("192.0.2.2/24"), on_eth0("192.0.2.7/24")].into();
     let before = fake.state().writes;
     run(&mut addresses, 1, 1000);
-    assert_eq!(fake.state().writes, before + 4, "both are removed and added");
+    assert_eq!(fake.state().writes, before + 2, "both are replaced");
     assert_eq!(fake.state().addresses.len(), 3);
     assert_eq!((addresses.take_outcomes(), events(&mut addresses)), (vec![], vec![]));
 }
@@ -125,6 +125,38 @@ fn an_address_stays_until_it_has_its_new_prefix_length() {
         run(&mut addresses, 60_000, 120_000);
         assert!(addresses.announcements(WEB) > announcements, "the periodic announcements continue");
     }
+}
+
+/// The owner of `old`, after a reload has moved the address to `eth1`. Also returns the new address.
+fn owner_with_another_interface(old: &InterfaceAddress) -> (Fake, VipAddresses<Fake>, InterfaceAddress) {
+    let (fake, mut addresses) = owner(&[(WEB, vec![old.clone()])], &[WEB]);
+    let new = InterfaceAddress { interface: Interface::new("eth1").unwrap(), net: old.net };
+    let link = fake.state().links[&old.interface];
+    fake.state().links.insert(new.interface.clone(), Link { index: link.index + 1, ..link });
+    fake.state().changes.links = true;
+    addresses.configure(&[(WEB, vec![new.clone()])]);
+    run(&mut addresses, 1, 1000);
+    (fake, addresses, new)
+}
+
+#[test]
+fn an_address_stays_until_its_new_interface_has_it() {
+    let old = on_eth0("192.0.2.1/24");
+    let (fake, mut addresses, new) = owner_with_another_interface(&old);
+    assert_eq!(addresses.missing(WEB).collect::<Vec<_>>(), [&new], "the new interface needs a probe");
+    addresses.acquire(WEB, at(1000));
+    assert_eq!(fake.state().addresses, [old, new.clone()].into());
+    run(&mut addresses, 1000, 5000);
+    assert_eq!(fake.state().addresses, [new].into());
+    assert_eq!((addresses.take_outcomes(), events(&mut addresses)), (vec![], vec![]));
+}
+
+#[test]
+fn a_release_removes_the_address_from_its_former_interface() {
+    let (fake, mut addresses, _) = owner_with_another_interface(&on_eth0("192.0.2.1/24"));
+    addresses.release(WEB, at(1000));
+    assert_eq!(fake.state().addresses, [].into());
+    assert_eq!(addresses.take_outcomes(), [Outcome::Released(WEB)]);
 }
 
 #[test]

@@ -31,8 +31,11 @@ pub(super) struct ArpFlux {
 }
 
 impl ArpFlux {
+    /// An address appears twice while it moves to another interface. New findings belong to the interface of its last entry, and the
+    /// findings for its former interface are kept.
     pub(super) fn configure(&mut self, vips: &[&[InterfaceAddress]], links: &BTreeMap<Interface, Link>) {
         let mut targets = BTreeMap::new();
+        let mut vip_interfaces = BTreeSet::new();
         for addresses in vips {
             let first = addresses.iter().find_map(|address| match address.net.addr() {
                 IpAddr::V4(ip) => Some((ip, links.get(&address.interface)?)),
@@ -40,6 +43,7 @@ impl ArpFlux {
             });
             let Some((ip, link)) = first else { continue };
             targets.insert(ip, link.index);
+            vip_interfaces.insert(link.index);
             // The parent of a macvlan receives the broadcasts of other hosts, but not the announcements of this machine.
             if let Some(parent) = link.macvlan_parent {
                 self.found.insert((parent, link.index));
@@ -48,7 +52,7 @@ impl ArpFlux {
 
         self.found.retain(|(further, vip_interface)| {
             let exists = links.values().any(|link| link.index == *further && link.mac.is_some());
-            exists && targets.values().any(|index| index == vip_interface)
+            exists && vip_interfaces.contains(vip_interface)
         });
 
         if !targets.keys().eq(self.targets.keys()) {

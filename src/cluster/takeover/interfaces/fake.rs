@@ -131,8 +131,9 @@ impl Interfaces for Fake {
         Ok(())
     }
 
-    fn replace(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {
-        self.add(address, lifetime)?;
+    fn replace(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error> {
+        self.add(address, lifetime())?;
+        self.state().secondary.clear();
         self.state().addresses.retain(|other| other == address || !other.is_same_address(address));
         Ok(())
     }
