@@ -148,21 +148,29 @@ impl Addresses {
     }
 
     /// Replaces the entries of an address that `is_former` selects, for example to change the prefix length. The machine accepts packets
-    /// for the address throughout. `lifetime` returns the argument for [`add_for`](Self::add_for), since the steps before can be slow.
+    /// for the address throughout.
+    ///
+    /// Any step can be slow. `lifetime` is therefore called before each addition, and returns the argument for [`add_for`](Self::add_for).
+    /// `None` means that the lease has expired: the replacement then fails, and removes its temporary route or entry.
     pub fn replace(
         &mut self,
         interface: &Interface,
         address: IpNet,
-        lifetime: impl Fn() -> u32,
+        lifetime: impl Fn() -> Option<u32>,
         is_former: impl Fn(IpNet) -> bool,
     ) -> Result<(), Error> {
         match address.addr() {
             IpAddr::V4(_) => self.replace_ipv4(interface, address, lifetime, is_former),
             // An interface cannot have an IPv6 address twice.
             IpAddr::V6(ip) => {
+                lifetime().ok_or_else(|| lease_expired(interface, address))?;
                 self.add_replacement_route(interface, ip);
                 self.remove_matching(interface, address, is_former)?;
-                self.add_for(interface, address, lifetime())
+                let Some(seconds) = lifetime() else {
+                    self.remove_replacement_route(interface, address);
+                    return Err(lease_expired(interface, address));
+                };
+                self.add_for(interface, address, seconds)
             }
         }
     }
@@ -171,22 +179,31 @@ impl Addresses {
         &mut self,
         interface: &Interface,
         address: IpNet,
-        lifetime: impl Fn() -> u32,
+        lifetime: impl Fn() -> Option<u32>,
         is_former: impl Fn(IpNet) -> bool,
     ) -> Result<(), Error> {
-        let present = self.list()?;
-        let has = |net| present.contains(&InterfaceAddress { interface: interface.clone(), net });
+        let operation = Operation::Add(address, interface.clone());
+        let index = self.index(interface).map_err(|cause| Error::new(operation, cause))?;
+        let entries = self.entries()?;
+        let has = |net| entries.iter().any(|(entry, _)| entry.interface == index && entry.net == net);
         // An entry that replaces itself becomes the last of its network. An entry with the prefix length 32 accepts packets meanwhile.
         let host = IpNet::from(address.addr());
         let replaces_itself = address != host && is_former(address) && has(address);
         let adds_host = replaces_itself && !has(host);
         if adds_host {
+            lifetime().ok_or_else(|| lease_expired(interface, address))?;
             self.add_for(interface, host, REPLACEMENT_LIFETIME)?;
         }
         if replaces_itself {
             self.remove(interface, address)?;
         }
-        self.add_for(interface, address, lifetime())?;
+        let Some(seconds) = lifetime() else {
+            if adds_host {
+                self.remove(interface, host)?;
+            }
+            return Err(lease_expired(interface, address));
+        };
+        self.add_for(interface, address, seconds)?;
         let is_unwanted = |net| is_former(net) || (adds_host && net == host);
         self.remove_matching(interface, address, |net| net != address && is_unwanted(net))
     }
@@ -416,6 +433,10 @@ impl Addresses {
             _ => Err(io::Error::from_raw_os_error(libc::ENODEV)),
         }
     }
+}
+
+fn lease_expired(interface: &Interface, address: IpNet) -> Error {
+    Error::LeaseExpired { operation: Operation::Add(address, interface.clone()) }
 }
 
 /// A guard that enables `promote_secondaries` on an interface, so that secondary addresses survive the removal of their primary.

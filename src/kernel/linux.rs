@@ -170,7 +170,9 @@ impl Linux {
 
     fn replace_address(&mut self, old: &InterfaceAddress, new: &InterfaceAddress) -> Result<(), KernelError> {
         let is_former = |net| old.interface == new.interface && net == old.net;
-        self.addresses.replace(&new.interface, new.net, || FOREVER, is_former).map_err(KernelError::new)?;
+        self.addresses
+            .replace(&new.interface, new.net, || Some(FOREVER), is_former)
+            .map_err(KernelError::new)?;
         if old.interface != new.interface {
             self.addresses.remove(&old.interface, old.net).map_err(KernelError::new)?;
         }

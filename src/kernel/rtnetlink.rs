@@ -111,6 +111,8 @@ pub enum Error {
     NoInterface { operation: Operation },
     #[error("{operation}: IPv6 is disabled there; `net/ipv6/conf/{interface}/disable_ipv6` should be 0")]
     Ipv6Disabled { operation: Operation, interface: Interface, source: io::Error },
+    #[error("{operation}: the lease has expired")]
+    LeaseExpired { operation: Operation },
 }
 
 impl Error {

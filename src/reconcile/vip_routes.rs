@@ -120,6 +120,9 @@ impl Reconciler {
 
     /// The VIPs that a cluster has yet to move to their new interfaces. They keep their former entries until then.
     fn vips_on_former_interfaces(&self) -> BTreeSet<&Name> {
+        if self.vip_routes.wanted.is_empty() {
+            return BTreeSet::new();
+        }
         let present = &self.observed.addresses;
         let former = self.state.cluster_addresses.difference(&self.desired.cluster_addresses);
         let remaining = former.filter(|address| address.is_in_with_any_prefix(present));

@@ -306,6 +306,10 @@ impl<I: Interfaces> VipAddresses<I> {
         let is_replacement = self.leave_former_interface(id, now);
         let mut changed = !was_acquired;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
+            if self.valid_lease(id).is_none() {
+                self.start_release(id, now, ReleaseCause::NoLongerOwned);
+                return false;
+            }
             if is_replacement {
                 self.outdated.insert(address.clone());
             }

@@ -51,8 +51,12 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Adds an address, or changes its lifetime. The kernel removes it after `lifetime` seconds.
     fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error>;
 
-    /// Replaces an address of any prefix length without interrupting its traffic, or adds the address.
-    fn replace(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error>;
+    /// Replaces an address of any prefix length without interrupting its traffic, or adds the address. See [`Addresses::replace`].
+    fn replace(
+        &mut self,
+        address: &InterfaceAddress,
+        lifetime: impl Fn() -> Option<u32>,
+    ) -> Result<(), Error>;
 
     /// Removes an address with any prefix length. Succeeds if it does not exist.
     fn remove(&mut self, address: &InterfaceAddress) -> Result<(), Error>;
@@ -179,7 +183,11 @@ impl Interfaces for Linux {
         self.addresses.add_for(&address.interface, address.net, lifetime)
     }
 
-    fn replace(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error> {
+    fn replace(
+        &mut self,
+        address: &InterfaceAddress,
+        lifetime: impl Fn() -> Option<u32>,
+    ) -> Result<(), Error> {
         let ip = address.net.addr();
         self.addresses.replace(&address.interface, address.net, lifetime, |net| net.addr() == ip)
     }

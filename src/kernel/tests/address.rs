@@ -45,6 +45,29 @@ fn adding_and_removing_an_address_is_idempotent() {
 
 #[test]
 #[ignore = "needs the lab's kernel"]
+fn a_replacement_that_outlasts_the_lease_leaves_nothing() {
+    enter_new_network();
+    ip("link add eth0 type dummy");
+    ip("link set eth0 up");
+    let eth0 = interface("eth0");
+    let mut addresses = Addresses::open().unwrap();
+    for net in ["192.168.71.205/24", "2001:db8::205/64"] {
+        let net: IpNet = net.parse().unwrap();
+        addresses.add(&eth0, net).unwrap();
+        addresses.replace(&eth0, net, || None, |former| former == net).unwrap_err();
+        assert_eq!(listed("eth0"), [net.to_string()], "without a lease, no replacement begins");
+
+        let until_removal = || listed("eth0").contains(&net.to_string()).then_some(FOREVER);
+        let result = addresses.replace(&eth0, net, until_removal, |former| former == net);
+        assert!(matches!(result, Err(Error::LeaseExpired { .. })), "{result:?}");
+        assert_eq!(listed("eth0"), [""; 0]);
+        let routes = ip("route show table all");
+        assert!(!routes.contains(&net.addr().to_string()), "{routes}");
+    }
+}
+
+#[test]
+#[ignore = "needs the lab's kernel"]
 fn the_kernel_removes_an_address_after_its_lifetime() {
     enter_new_network();
     ip("link add eth0 type dummy");

@@ -240,17 +240,20 @@ fn both_interfaces_fall_silent_with_the_lease() {
 }
 
 /// Lets the VIP become the primary address, as a restart of the network does.
-fn assert_order_is_repaired(owner: &Node) {
+fn assert_order_is_repaired(site: &ThreeDirectors) {
+    let owner = &site.nodes[0];
     until_served(owner);
     // The kernel removes this route if the machine lacks the source address for a moment.
     owner.run(["ip", "route", "add", "203.0.113.0/24", "dev", "eth1", "src", VIP]);
     owner.set_sysctl("ipv4/conf/eth0/promote_secondaries", "1");
     owner.run(["ip", "address", "del", "192.168.71.21/24", "dev", "eth0"]);
-    owner.add_address("eth0", "192.168.71.21/24");
-    until("the VIP is a secondary address", || {
-        owner.run(["ip", "-4", "address", "show", "dev", "eth0", "secondary"]).contains(NETWORKS[0])
+    assert_no_loss(site, || {
+        owner.add_address("eth0", "192.168.71.21/24");
+        until("the VIP is a secondary address", || {
+            owner.run(["ip", "-4", "address", "show", "dev", "eth0", "secondary"]).contains(NETWORKS[0])
+        });
+        until_served(owner);
     });
-    until_served(owner);
     let routes = owner.run(["ip", "route"]);
     assert!(routes.contains("203.0.113.0/24"), "{routes}");
 }
@@ -258,8 +261,11 @@ fn assert_order_is_repaired(owner: &Node) {
 #[test]
 fn a_single_director_keeps_an_address_while_it_repairs_the_order() {
     let site = site();
-    let _director = Director::start(&site.nodes[0], &standalone(NETWORKS, "eth0"));
-    assert_order_is_repaired(&site.nodes[0]);
+    // The flow starts while the director lacks its own address, and needs a source that stays valid.
+    let source = format!("vip = 'four'\nsource_addresses = ['{VIP}']");
+    let _director =
+        Director::start(&site.nodes[0], &standalone(NETWORKS, "eth0").replace("vip = 'four'", &source));
+    assert_order_is_repaired(&site);
 }
 
 #[test]
@@ -267,5 +273,5 @@ fn the_owner_in_a_cluster_keeps_an_address_while_it_repairs_the_order() {
     let mut site = site();
     site.start_with(&clustered(NETWORKS, "eth0"));
     site.until_dc(&[0, 1, 2]);
-    assert_order_is_repaired(&site.nodes[0]);
+    assert_order_is_repaired(&site);
 }

@@ -50,7 +50,7 @@ impl<I: Interfaces> VipAddresses<I> {
     fn set_lifetime(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         let ip = address.net.addr();
         if !self.needs_lifetime(ip) {
-            self.write(address, || FOREVER)?;
+            self.write(address, lease, || FOREVER)?;
             self.expiring.remove(&ip);
             return Ok(());
         }
@@ -63,16 +63,22 @@ impl<I: Interfaces> VipAddresses<I> {
             let lifetime = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
             u32::try_from(lifetime.as_secs().max(1)).unwrap_or(FOREVER - 1)
         };
-        self.write(address, seconds)?;
+        self.write(address, lease, seconds)?;
         self.expiring.insert(ip);
         Ok(())
     }
 
-    fn write(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error> {
+    fn write(
+        &mut self,
+        address: &InterfaceAddress,
+        lease: Lease,
+        lifetime: impl Fn() -> u32,
+    ) -> Result<(), Error> {
         if !self.outdated.contains(address) {
             return self.interfaces.add(address, lifetime());
         }
-        self.interfaces.replace(address, lifetime)?;
+        let while_leased = || (os::now() < lease.end()).then(&lifetime);
+        self.interfaces.replace(address, while_leased)?;
         self.outdated.remove(address);
         Ok(())
     }

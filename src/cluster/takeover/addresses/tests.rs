@@ -92,6 +92,20 @@ fn an_address_that_came_before_this_machines_own_is_added_again() {
 }
 
 #[test]
+fn a_slow_replacement_adds_no_address_after_the_lease() {
+    let (fake, mut addresses) = owner(&[vip(WEB, &["2001:db8::1/64"])], &[WEB]);
+    let lease = addresses.valid_lease(WEB).unwrap();
+    fake.state().expires_in_replacement = Some(lease);
+    addresses.configure(&[vip(WEB, &["2001:db8::1/128"])]);
+    run(&mut addresses, 1, 1000);
+    assert_eq!(fake.state().addresses, [].into());
+
+    lease.set_end(BootTime::MAX);
+    run(&mut addresses, 1000, 2000);
+    assert_eq!(fake.state().addresses, [on_eth0("2001:db8::1/128")].into());
+}
+
+#[test]
 fn the_removal_of_an_address_by_a_reload_is_retried() {
     let (fake, mut addresses) = owner(&[vip(WEB, &["192.0.2.1/24", "2001:db8::1/64"])], &[WEB]);
     fake.state().failing = [Call::Remove].into();

@@ -43,6 +43,8 @@ pub(in crate::cluster) struct State {
     pub(in crate::cluster) changes: Changes,
     /// The operations that fail.
     pub(in crate::cluster) failing: BTreeSet<Call>,
+    /// This lease expires while the next replacement removes the former entry.
+    pub(in crate::cluster) expires_in_replacement: Option<Lease>,
     /// The number of attempts to add or remove an address.
     pub(in crate::cluster) writes: usize,
     pub(in crate::cluster) sent: Vec<Vec<u8>>,
@@ -131,8 +133,19 @@ impl Interfaces for Fake {
         Ok(())
     }
 
-    fn replace(&mut self, address: &InterfaceAddress, lifetime: impl Fn() -> u32) -> Result<(), Error> {
-        self.add(address, lifetime())?;
+    fn replace(
+        &mut self,
+        address: &InterfaceAddress,
+        lifetime: impl Fn() -> Option<u32>,
+    ) -> Result<(), Error> {
+        let expiring = self.state().expires_in_replacement.take();
+        if let Some(lease) = expiring {
+            self.remove(address)?;
+            lease.set_end(BootTime::default());
+        }
+        let operation = Operation::Add(address.net, address.interface.clone());
+        let seconds = lifetime().ok_or(Error::LeaseExpired { operation })?;
+        self.add(address, seconds)?;
         self.state().secondary.clear();
         self.state().addresses.retain(|other| other == address || !other.is_same_address(address));
         Ok(())
