@@ -27,6 +27,7 @@ pub mod cib;
 mod driver;
 #[cfg(test)]
 pub(crate) mod fake;
+mod first_placements;
 pub mod former;
 mod handovers;
 pub(crate) mod history;

@@ -21,6 +21,7 @@ use failover::{
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::first_placements::FirstPlacements;
 use super::handovers::{FinishedHandover, Handovers};
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
@@ -63,6 +64,7 @@ pub(super) struct Driver {
     /// The yielded addresses last sent to the takeover thread.
     yielded: BTreeSet<IpAddr>,
     handovers: Handovers,
+    first_placements: FirstPlacements,
     leases: HeldLeases,
     /// Why the kernel cannot enforce any lease.
     lease_filter_error: Option<String>,
@@ -167,6 +169,7 @@ impl Driver {
             elsewhere: BTreeSet::new(),
             yielded: BTreeSet::new(),
             handovers,
+            first_placements: FirstPlacements::default(),
             leases,
             lease_filter_error,
             storage,
@@ -360,6 +363,7 @@ impl Driver {
         let is_synced = released && self.settings.sync.connections;
         let drop_resets_until = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
         lease.drop_resets(drop_resets_until);
+        let released = released && !self.first_placements.may_be_unprobed(vip, now());
         self.send_to_takeover(takeover::Command::Acquire { vip, released, lease });
     }
 
@@ -425,6 +429,7 @@ impl Driver {
     }
 
     fn on_notice(&mut self, notice: Notice) {
+        self.first_placements.on_notice(&notice, now());
         if let Notice::NodeUp(node) = notice {
             let was_foreign = self.foreign.remove(&node);
             if was_foreign {
@@ -515,6 +520,7 @@ impl Driver {
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
         let core = Box::new(settings.core.clone());
         self.settings = settings;
+        self.first_placements.on_reload(now());
         let config_digest = self.settings.config_digest;
         self.core.handle(now(), Event::Reconfigured { settings: core, config_digest });
         // The takeover thread gets the new file together with the addresses that this node now yields.

@@ -72,13 +72,22 @@ pub(super) struct Takeover<I = Linux> {
     awaiting_rules: BTreeSet<VipId>,
     /// The acquired VIPs that still lack addresses which a reload added to their configuration.
     additions: BTreeMap<VipId, Addition>,
-    /// The VIPs with an address that an unknown host uses, each with the end of [`ADDRESS_IN_USE_HOLD`].
-    in_use: BTreeMap<VipId, BootTime>,
+    /// The VIPs with an address that an unknown host uses.
+    in_use: BTreeMap<VipId, AddressInUse>,
     hosts: Hosts,
     next_gateway_lookup: BootTime,
     /// See [`TakeoverConfig::unprobed`].
     unprobed: BTreeSet<IpAddr>,
     events: Vec<ClusterEvent>,
+}
+
+struct AddressInUse {
+    /// The addresses of the VIP at the end of the probe.
+    probed: Vec<InterfaceAddress>,
+    /// The fault must last until the DC has taken the VIP away, since only a new grant starts another takeover.
+    is_released: bool,
+    /// The end of [`ADDRESS_IN_USE_HOLD`].
+    until: BootTime,
 }
 
 /// The state of the ARP probe that precedes a VIP takeover.
@@ -149,6 +158,14 @@ impl<I: Interfaces> Takeover<I> {
             .retain(|vip, address| self.addresses.missing(vip).any(|missing| missing.net.addr() == address));
         self.forget_removed_addresses();
         self.set_config(config);
+    }
+
+    /// Ends the fault of a VIP after [`ADDRESS_IN_USE_HOLD`], or as soon as a reload has corrected its addresses.
+    fn forget_conflicts(&mut self, now: BootTime) {
+        self.in_use.retain(|vip, in_use| {
+            let is_corrected = in_use.is_released && self.addresses.missing(*vip).ne(&in_use.probed);
+            now < in_use.until && !is_corrected
+        });
     }
 
     fn set_config(&mut self, config: &TakeoverConfig) {
@@ -239,6 +256,9 @@ impl<I: Interfaces> Takeover<I> {
     fn release(&mut self, vip: VipId, now: BootTime) {
         self.probes.remove(&vip);
         self.additions.remove(&vip);
+        if let Some(in_use) = self.in_use.get_mut(&vip) {
+            in_use.is_released = true;
+        }
         self.awaiting_rules.remove(&vip);
         self.neighbours.cancel_probe(vip);
         self.unheard.cancel(vip);
@@ -255,7 +275,7 @@ impl<I: Interfaces> Takeover<I> {
 
     /// Handles ARP frames, completed SNAT rules, interface changes and expired timers.
     fn update(&mut self, now: BootTime) -> Result<(), Error> {
-        self.in_use.retain(|_, until| now < *until);
+        self.forget_conflicts(now);
         // Adding addresses can be slow, and the announcements of one VIP must not wait until all other VIPs are added.
         let start = Instant::now();
 
@@ -337,7 +357,11 @@ impl<I: Interfaces> Takeover<I> {
             }
             ProbeResult::Unknown(address, mac) => {
                 self.events.push(ClusterEvent::AddressInUse(vip, address, mac));
-                self.in_use.insert(vip, now + ADDRESS_IN_USE_HOLD);
+                let probed = self.addresses.missing(vip).cloned().collect();
+                self.in_use.insert(
+                    vip,
+                    AddressInUse { probed, is_released: false, until: now + ADDRESS_IN_USE_HOLD },
+                );
             }
             // The other director's lease has expired, so it should have released the address. If it still has not by the next probe, its
             // daemon probably hangs. The VIP is acquired then, since waiting longer would not help the clients.
@@ -381,7 +405,7 @@ impl<I: Interfaces> Takeover<I> {
         let Some(addition) = self.additions.get_mut(&vip) else { return };
         addition.next_probe = Some(now + ADDITION_RETRY);
         let is_new = addition.last_result != result;
-        let is_first = addition.last_result == ProbeResult::Free;
+        let is_first_conflict = addition.last_result == ProbeResult::Free;
         addition.last_result = result;
 
         if matches!(result, ProbeResult::Unknown(..)) {
@@ -401,7 +425,7 @@ impl<I: Interfaces> Takeover<I> {
                     self.events.push(ClusterEvent::AddedAddressInUse(vip, address, mac));
                 }
                 // Only the second probe recognises a realserver.
-                if !is_first {
+                if !is_first_conflict {
                     self.addresses.leave_former_interface(vip, now);
                     self.forget_removed_addresses();
                 }
@@ -487,7 +511,7 @@ impl<I: Interfaces> Takeover<I> {
             self.addresses.poll_timeout(),
             self.neighbours.poll_timeout(),
             self.unheard.poll_timeout(),
-            self.in_use.values().min().copied(),
+            self.in_use.values().map(|in_use| in_use.until).min(),
             self.additions.values().filter_map(|addition| addition.next_probe).min(),
         ];
         timeouts.into_iter().flatten().min()

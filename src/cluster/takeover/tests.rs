@@ -139,6 +139,25 @@ fn an_address_from_a_reload_is_added_once_no_other_host_has_it() {
 }
 
 #[test]
+fn a_corrected_address_ends_the_fault_of_a_conflict() {
+    let with_mail = |net| [vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &[net])];
+    let mut node = Node::new(&with_mail("192.0.2.2/24"));
+    node.takeover.acquire(MAIL, at(1), false, node.lease);
+    for now in 1..1000 {
+        node.run(now, now + 1);
+        node.claim(Ipv4Addr::new(192, 0, 2, 2));
+    }
+    node.takeover.release(MAIL, at(1000));
+    node.configure(&with_mail("192.0.2.2/24"));
+    node.run(1000, 2000);
+    assert_eq!(node.takeover.status().faults, [(MAIL, VipFault::AddressInUse)]);
+
+    node.configure(&with_mail("192.0.2.3/24"));
+    node.run(2000, 2001);
+    assert_eq!(node.takeover.status().faults, []);
+}
+
+#[test]
 fn an_address_moved_to_a_vip_of_another_node_is_no_conflict() {
     let address = Ipv4Addr::new(192, 0, 2, 2);
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"]), vip(MAIL, &["192.0.2.3/24"])]);
