@@ -3,11 +3,13 @@
 //! A load notes in a `Watch` what was served and differs now. `rollout` then asks for the verdict until that is final. After a version, a
 //! failure causes a revert. After a reload, the operator only gets a report.
 
+mod absent_addresses;
 mod changed_services;
 mod changed_vip;
 mod forecast;
 mod forwarded_service;
 mod lost_addresses;
+mod moved_service;
 mod path_tests;
 mod reload_checks;
 mod verdict;
@@ -26,9 +28,11 @@ use crate::cluster::now;
 use crate::config::{Config, Name};
 use crate::realservers::health::Key;
 use crate::status::usage::ForwardingRole;
+use absent_addresses::{AbsentAddresses, absent_addresses};
 use changed_services::{FormerPaths, ServiceRisks, changed_services, needs_examination};
 use changed_vip::{ChangedVip, Surroundings};
 use forwarded_service::ForwardedService;
+use moved_service::MovedService;
 use path_tests::PathTests;
 
 pub use forecast::Forecast;
@@ -56,7 +60,8 @@ impl Watches {
         if watch.as_ref().is_some_and(|watch| watch.has_new_text) {
             self.version = None;
         }
-        self.reload = watch;
+        // The DC places a new VIP only after the operator has reloaded most nodes.
+        self.reload = watch.map(|watch| Watch { placement_timeout: PLACEMENT, ..watch });
     }
 
     /// The services that need checks through the VIP only for their first checks.
@@ -76,6 +81,9 @@ pub(super) struct Watch {
     /// The services with new paths by NAT, which has no automatic checks through the VIP. They get the checks of `lvsd doctor`.
     examined: BTreeSet<Name>,
     vips: Vec<ChangedVip>,
+    moved_services: Vec<MovedService>,
+    /// How long a moved service waits for the placement of its VIP.
+    placement_timeout: Duration,
     /// A changed service can be at one of these VIPs, and no director judges that service until the VIP has an owner.
     new_vips: Vec<VipId>,
     /// After a reload: the targets with new or changed checks.
@@ -94,6 +102,16 @@ impl Watch {
         Self { since: Instant::now(), ..self }
     }
 
+    fn check_moved_services(&mut self, absent: &AbsentAddresses, view: &View) -> FirstChecks {
+        let may_wait = self.since.elapsed() < self.placement_timeout;
+        let mut verdict = FirstChecks::Passed;
+        for service in &mut self.moved_services {
+            let undecided = if may_wait { FirstChecks::Running } else { FirstChecks::Passed };
+            verdict = verdict.and(service.first_checks(absent, view, Instant::now()).unwrap_or(undecided));
+        }
+        verdict
+    }
+
     /// Remembers the owners of the VIPs, and the time if they have changed.
     fn record_owners(&mut self, view: &View) {
         let owners: Vec<_> = view.vips.iter().map(|vip| vip.owner).collect();
@@ -105,7 +123,7 @@ impl Watch {
 
     /// Whether a VIP is about to get a new owner or has just got one, whose first checks then count.
     fn is_failing_over(&mut self, view: &View, me: Option<NodeId>) -> bool {
-        if self.services.is_empty() && self.vips.is_empty() {
+        if self.services.is_empty() && self.vips.is_empty() && self.moved_services.is_empty() {
             return false;
         }
         self.record_owners(view);
@@ -137,6 +155,8 @@ impl Director {
             services,
             path_tests: PathTests::default(),
             vips: Vec::new(),
+            moved_services: Vec::new(),
+            placement_timeout: GUARD_TIMEOUT,
             new_vips: Vec::new(),
             targets: targets.into(),
             has_new_text: new.text != self.config.text,
@@ -149,6 +169,14 @@ impl Director {
             let report = Arc::clone(&member.handle.report.borrow());
             watch.record_owners(&report.view);
             watch.vips = ChangedVip::all(new, &self.config, &report.view, member.me);
+            if let Some(me) = member.me
+                && !new.is_witness
+            {
+                let absent =
+                    absent_addresses(&self.config, &member.cluster_state(), me, self.reconciler.observed());
+                watch.moved_services =
+                    MovedService::all(new, &self.config, self.realservers.health(), &absent);
+            }
             let ids = new.vips.iter().map(|vip| VipId::of(vip.name.as_str()));
             watch.new_vips = ids.filter(|id| report.view.vip(*id).is_none()).collect();
         }
@@ -209,6 +237,10 @@ impl Director {
             };
             for vip in &mut watch.vips {
                 verdict = verdict.and(vip.first_checks(&surroundings));
+            }
+            if !watch.moved_services.is_empty() {
+                let absent = absent_addresses(&self.config, &member.cluster_state(), me, surroundings.kernel);
+                verdict = verdict.and(watch.check_moved_services(&absent, &report.view));
             }
         }
         // While `lvsd doctor` runs, the checks through VIPs do not follow changes.

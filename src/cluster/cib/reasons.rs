@@ -103,7 +103,7 @@ impl PredictedPlacement {
     }
 
     /// Lists the nodes that cannot own the VIP, each with the reason.
-    fn obstacles(&self) -> String {
+    pub(crate) fn obstacles(&self) -> String {
         let mut obstacles = Vec::new();
         for candidate in &self.candidates {
             if let Some(obstacle) = &candidate.obstacle {

@@ -16,7 +16,7 @@ use crate::config::{Config, Vip};
 use crate::kernel::KernelState;
 
 /// The time for the other directors to load the file and take the VIP, or for this director to probe and add new addresses.
-const GRACE: Duration = Duration::from_secs(5);
+pub(super) const GRACE: Duration = Duration::from_secs(5);
 
 /// What this director knows now.
 pub(super) struct Surroundings<'a> {
@@ -39,7 +39,7 @@ impl ChangedVip {
     pub(super) fn all(config: &Config, active: &Config, view: &View, me: Option<NodeId>) -> Vec<Self> {
         let changed = config.vips.iter().filter_map(|new| {
             let old = new.predecessor(&active.vips)?;
-            if new.makes_same_demands(old) {
+            if new.makes_same_demands(old) && new.with == old.with {
                 return None;
             }
             let owner = view.vip(VipId::of(old.name.as_str()))?.owner?;
@@ -96,11 +96,17 @@ impl ChangedVip {
         if old.interface != new.interface && !now.kernel.has_carrier(&new.interface) {
             return Some(format!("the interface {} is missing or has no carrier", new.interface));
         }
+        let faults = &now.view.node(now.me)?.status.faults;
+        if let Some(leader) = &new.with
+            && old.with != new.with
+            && faults.contains(&(VipId::of(leader.as_str()), VipFault::AddressInUse))
+        {
+            return Some(format!("it stays with vip {leader}, whose address another host uses"));
+        }
         if old.interface == new.interface && old.addresses == new.addresses {
             return None;
         }
 
-        let faults = &now.view.node(now.me)?.status.faults;
         for fault in [VipFault::AddressInUse, VipFault::FailedTooOften] {
             if faults.contains(&(self.id(), fault)) {
                 return Some(fault.to_string());

@@ -108,6 +108,64 @@ fn a_vip_keeps_an_owner() {
 }
 
 #[test]
+fn a_move_to_an_interface_where_another_host_has_the_address_is_reverted() {
+    let good = file("rr");
+    let cluster = start(&good);
+    let stranger = cluster.add_machine("stranger", 9);
+    stranger.run(["ip", "link", "set", "eth0", "down"]);
+    stranger.add_address("eth1", &format!("{VIP}/32"));
+
+    cluster.directors[1].fail_to_apply(&good.replace("eth0", "eth1"), &[REVERTED, "vip web has stopped"]);
+    cluster.until_owner(0);
+    until_answered(&cluster.client);
+}
+
+#[test]
+fn a_service_moves_only_to_an_address_that_a_director_gets() {
+    const IN_USE: &str = "192.168.71.99";
+    const FREE: &str = "192.168.71.206";
+    let good = file("rr");
+    let cluster = start(&good);
+    let director = &cluster.directors[1];
+    let with_address = |address: &str| good.replace("205/24\"", &format!("205/24\", '{address}/24'"));
+    let at_added_address =
+        |address: &str| with_address(address).replace("vip = 'web'", &format!("address = '{address}'"));
+    let at_new_vip = |address: &str, settings: &str| {
+        let moved = good.replace("vip = 'web'", "vip = 'new'");
+        format!(
+            "{moved}[[vip]]\nname = 'new'\naddresses = ['{address}/24']\ninterface = 'eth0'\n{settings}\n"
+        )
+    };
+
+    let assert_reverted = |mistake: &str, cause: &str| {
+        director.fail_to_apply(mistake, &[REVERTED, "service http has stopped", cause]);
+        until_answered(&cluster.client);
+    };
+    let assert_kept = |moved: &str| {
+        director.apply(moved, "");
+        until("the new address serves", || cluster.client.request(&format!("{FREE}:80")).is_ok());
+        director.apply(&good, "");
+        until_answered(&cluster.client);
+    };
+
+    let misspelt = "monitor = { type = 'process', name = 'pyhton3', required = true }";
+    assert_reverted(&at_new_vip(FREE, misspelt), "pyhton3");
+    assert_reverted(&at_new_vip(IN_USE, ""), "another host uses");
+    let following = at_new_vip(IN_USE, "").replace("prefer = { litsha21 = 200 }", "with = 'new'");
+    for mistake in [following.clone(), following.replace("name = 'http'", "name = 'other'")] {
+        director.fail_to_apply(&mistake, &[REVERTED, "has stopped", "another host uses"]);
+        until_answered(&cluster.client);
+    }
+    assert_kept(&at_new_vip(FREE, "with = 'web'"));
+
+    assert_reverted(&at_added_address(IN_USE), "192.168.71.99 cannot be added");
+    // An address can wait for its former host as long as the service keeps another address.
+    director.apply(&with_address(IN_USE), "");
+    assert_reverted(&at_added_address(IN_USE), "192.168.71.99 cannot be added");
+    assert_kept(&at_added_address(FREE));
+}
+
+#[test]
 fn a_rename_of_a_vip_is_explained_and_refused_beside_an_endless_lease() {
     let original = file("rr");
     let renamed = original.replace(VIPS, &VIPS.replace("web", "www")).replace("vip = 'web'", "vip = 'www'");
