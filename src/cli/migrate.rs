@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use failover::BootTime;
 use ipnet::IpNet;
 
 use super::operator::{self, VipCommand};
@@ -18,14 +19,17 @@ use super::output::Format;
 use super::{client, run};
 use crate::cluster::sync;
 use crate::config::text::shell_word;
-use crate::config::{Config, Interface};
+use crate::config::{Config, Interface, Purpose};
 use crate::kernel::address::Addresses;
-use crate::kernel::{InterfaceAddress, lease_filter, missing_interface};
+use crate::kernel::{InterfaceAddress, interface_names, lease_filter, missing_interface};
+use crate::reconcile::state::Store;
+use crate::rollout::last_loaded_copy;
 use crate::status::Status;
 
 use sync_daemons::StoppedDaemons;
 
 const LVSD: &str = "lvsd";
+const UNPROTECTED: &str = "clients may have to wait until the other program has its addresses";
 
 /// How long a killed program may take to disappear.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,7 +54,7 @@ pub(super) struct Options {
 pub(super) fn migrate(socket: &Path, config: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let Options { unit, back } = options;
     if *back {
-        restore(socket, unit)?
+        restore(socket, config, unit)?
     } else {
         replace(config, unit)?
     }
@@ -159,7 +163,7 @@ fn stop_lvsd() -> anyhow::Result<()> {
 }
 
 /// Stops lvsd so that the kernel keeps its services and addresses, and starts the previous load-balancer daemon.
-fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
+fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<()> {
     let mut addresses = Vec::new();
     if is_running(LVSD) {
         let status: Status = client::converse(socket, async |daemon| daemon.get("/v1/status", &()).await)?;
@@ -174,6 +178,11 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
                 }
             }
         }
+    } else {
+        match remaining_vips(file) {
+            Ok(vips) => addresses.extend(vips.iter().map(ToString::to_string)),
+            Err(error) => eprintln!("{UNPROTECTED}: {error:#}"),
+        }
     }
 
     let mut kernel = Addresses::open()?;
@@ -185,6 +194,24 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
     add_for(&mut kernel, &copies, TAKEOVER_SECONDS);
     println!("{unit} has replaced lvsd");
     Ok(())
+}
+
+/// The addresses that this machine serves without a daemon: the VIPs of a single director, or the VIPs with endless leases.
+fn remaining_vips(file: &Path) -> anyhow::Result<Vec<IpNet>> {
+    // A wrong edit of the file can be the reason why lvsd does not run.
+    let source = last_loaded_copy(&Store::default_directory()).unwrap_or_else(|| file.to_owned());
+    let text = fs::read(&source).with_context(|| format!("read {}", source.display()))?;
+    let config = Config::parse_for(&Purpose::Description, file, &text)
+        .map_err(|report| super::file_error(&source, &report))?;
+    let config = interface_names::resolve(config, &[]);
+
+    let kernel = Addresses::open()?.read()?;
+    let leases = lease_filter::last_leases().unwrap_or_default();
+    let remains = |net: &IpNet| {
+        let may_answer = config.cluster.is_none() || leases.get(&net.addr()) == Some(&BootTime::MAX);
+        may_answer && kernel.owns(&config, net.addr())
+    };
+    Ok(config.vips.iter().flat_map(|vip| &vip.addresses).copied().filter(remains).collect())
 }
 
 /// Returns the addresses to add to the loopback interface until the other program has its own.
@@ -209,7 +236,7 @@ fn local_copies(
 fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
     for copy in copies {
         if let Err(error) = kernel.add_for(&copy.interface, copy.net, seconds) {
-            eprintln!("clients may have to wait until the other program has its addresses: {error}");
+            eprintln!("{UNPROTECTED}: {error}");
         }
     }
 }

@@ -151,6 +151,7 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     for index in [0, 1] {
         cluster.stop(index, Signal::SIGTERM);
         machines[index].expect_exit(0, "lvsd migrate --back keepalived");
+        assert_eq!(cluster.nodes[index].has_address("lo", VIP), index == 0, "only the owner needs a copy");
         keepalived.push(start_keepalived(&cluster.nodes[index], "keepalived.conf", &[]));
         until("the first director is master", || cluster.owners() == [0]);
         probe.wait_for_answers(20);
@@ -163,6 +164,32 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     let results = probe.stop();
     println!("{} requests answered, longest gap {:?}", results.answered(), results.longest_gap());
     results.assert_no_failures();
+}
+
+#[test]
+fn keepalived_replaces_a_dead_lvsd_without_an_outage() {
+    let mut site = ThreeDirectors::new();
+    let node = site.nodes[0].clone();
+    let file = format!(
+        "[[vip]]\nname = 'web'\naddresses = ['{VIP}/24']\ninterface = 'eth0'\n\
+         [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'\nrealservers = ['192.168.71.220']\nmonitor = 'none'\n"
+    );
+    // lvsd has taken this address over from keepalived.
+    node.add_address("eth0", &format!("{VIP}/24"));
+    site.directors.push(Director::start(&node, &file));
+    until("the service answers", || site.client.request(&format!("{VIP}:80")).is_ok());
+    until("lvsd has stored its file", || lvsd::rollout::last_loaded_copy(node.directory()).is_some());
+    site.stop(0, Signal::SIGKILL);
+    site.directors[0].write("a broken file");
+
+    Machine::without_keepalived(&node).expect_exit(0, "lvsd migrate --back keepalived");
+    let probe = site.probe();
+    fs::write(node.directory().join("keepalived.conf"), keepalived_conf(0)).unwrap();
+    let _keepalived = start_keepalived(&node, "keepalived.conf", &[]);
+    until("keepalived has removed the address", || !site.has_vip(0));
+    until("keepalived is master", || site.has_vip(0));
+    probe.wait_for_answers(20);
+    probe.stop().assert_no_failures();
 }
 
 /// The sample configurations in Debian's packages. `scripts/test` extracts them.

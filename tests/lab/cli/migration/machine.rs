@@ -19,13 +19,13 @@ case "$*" in
 esac
 "#;
 
-/// Gives a command the host name in `$0`, and the current directory as `/etc/lvsd`.
+/// Gives a command the host name in `$0`, and the current directory as `/etc/lvsd` and state directory.
 const SURROUNDINGS: &str = r#"
 echo "$0" >/proc/sys/kernel/hostname
 mkdir -p /etc/lvsd /run/systemd
 mount --bind . /etc/lvsd
 mount -t tmpfs tmpfs /run/systemd
-export PATH="$PWD:$PATH"
+export PATH="$PWD:$PATH" STATE_DIRECTORY="$PWD"
 exec "$@"
 "#;
 
@@ -33,10 +33,14 @@ pub(super) struct Machine(Node);
 
 impl Machine {
     pub(super) fn new(node: &Node, keepalived: &Process) -> Self {
+        fs::write(node.directory().join("group"), keepalived.id().to_string()).unwrap();
+        Self::without_keepalived(node)
+    }
+
+    pub(super) fn without_keepalived(node: &Node) -> Self {
         let systemctl = node.directory().join("systemctl");
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).unwrap();
-        fs::write(node.directory().join("group"), keepalived.id().to_string()).unwrap();
         Self(node.clone())
     }
 
