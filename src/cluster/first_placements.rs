@@ -32,7 +32,10 @@ impl FirstPlacements {
         self.reloaded_at = Some(now);
     }
 
-    /// Only holds after a reload. All placements look new to a node that has just started, and a probe would delay its failback.
+    /// Whether the first owner of a VIP may not have finished its probe.
+    ///
+    /// The result is `false` without a recent reload. All placements look new to a node that has just started, and a probe would
+    /// delay its failback.
     pub(super) fn may_be_unprobed(&self, vip: VipId, now: BootTime) -> bool {
         let is_recent = |at: BootTime| now < at + PROBING;
         self.reloaded_at.is_some_and(is_recent) && self.placed_at.get(&vip).copied().is_some_and(is_recent)

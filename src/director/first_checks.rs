@@ -28,7 +28,7 @@ use crate::cluster::now;
 use crate::config::{Config, Name};
 use crate::realservers::health::Key;
 use crate::status::usage::ForwardingRole;
-use absent_addresses::{AbsentAddresses, absent_addresses};
+use absent_addresses::absent_addresses;
 use changed_services::{FormerPaths, ServiceRisks, changed_services, needs_examination};
 use changed_vip::{ChangedVip, Surroundings};
 use forwarded_service::ForwardedService;
@@ -82,7 +82,7 @@ pub(super) struct Watch {
     examined: BTreeSet<Name>,
     vips: Vec<ChangedVip>,
     moved_services: Vec<MovedService>,
-    /// How long a moved service waits for the placement of its VIP.
+    /// How long the verdict waits for the placement of a VIP.
     placement_timeout: Duration,
     /// A changed service can be at one of these VIPs, and no director judges that service until the VIP has an owner.
     new_vips: Vec<VipId>,
@@ -102,12 +102,16 @@ impl Watch {
         Self { since: Instant::now(), ..self }
     }
 
-    fn check_moved_services(&mut self, absent: &AbsentAddresses, view: &View) -> FirstChecks {
-        let may_wait = self.since.elapsed() < self.placement_timeout;
+    /// The verdict on the changed VIPs and the moved services.
+    fn check_addresses(&mut self, now: &Surroundings<'_>) -> FirstChecks {
         let mut verdict = FirstChecks::Passed;
+        for vip in &mut self.vips {
+            verdict = verdict.and(vip.first_checks(now));
+        }
         for service in &mut self.moved_services {
-            let undecided = if may_wait { FirstChecks::Running } else { FirstChecks::Passed };
-            verdict = verdict.and(service.first_checks(absent, view, Instant::now()).unwrap_or(undecided));
+            let undecided = if now.awaits_placement { FirstChecks::Running } else { FirstChecks::Passed };
+            verdict =
+                verdict.and(service.first_checks(now.absent, now.view, Instant::now()).unwrap_or(undecided));
         }
         verdict
     }
@@ -228,19 +232,19 @@ impl Director {
         {
             let report = Arc::clone(&member.handle.report.borrow());
             is_moving = watch.is_failing_over(&report.view, member.me);
-            let verdicts = self.realservers.checks().vip_results(&self.config, health).verdicts(now());
-            let surroundings = Surroundings {
-                view: &report.view,
-                me,
-                kernel: self.reconciler.observed(),
-                verdicts: &verdicts,
-            };
-            for vip in &mut watch.vips {
-                verdict = verdict.and(vip.first_checks(&surroundings));
-            }
-            if !watch.moved_services.is_empty() {
-                let absent = absent_addresses(&self.config, &member.cluster_state(), me, surroundings.kernel);
-                verdict = verdict.and(watch.check_moved_services(&absent, &report.view));
+            if !watch.vips.is_empty() || !watch.moved_services.is_empty() {
+                let kernel = self.reconciler.observed();
+                let verdicts = self.realservers.checks().vip_results(&self.config, health).verdicts(now());
+                let state = member.cluster_state();
+                let surroundings = Surroundings {
+                    view: state.view(),
+                    me,
+                    kernel,
+                    verdicts: &verdicts,
+                    absent: &absent_addresses(&self.config, &state, me, kernel),
+                    awaits_placement: watch.since.elapsed() < watch.placement_timeout,
+                };
+                verdict = watch.check_addresses(&surroundings);
             }
         }
         // While `lvsd doctor` runs, the checks through VIPs do not follow changes.

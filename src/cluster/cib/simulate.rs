@@ -41,6 +41,8 @@ pub struct Candidate {
     pub terms: Vec<(String, Score)>,
     /// Why the node cannot own the VIP.
     pub obstacle: Option<String>,
+    /// Whether the only obstacle is that the node does not get the VIP named by `with`.
+    lacks_only_leader: bool,
     /// Why an operator cannot move the VIP to this node: the node cannot own it, or could not serve clients.
     pub move_error: Option<MoveError>,
     /// The names of the VIP's monitors that fail on the node.
@@ -240,6 +242,12 @@ impl PredictedPlacement {
         self.candidates.iter().find(|candidate| candidate.node() == node)
     }
 
+    /// The VIP named by `with`, if nothing else keeps this VIP from one of the nodes.
+    pub(crate) fn blocking_leader(&self) -> Option<&str> {
+        let blocks = self.candidates.iter().any(|candidate| candidate.lacks_only_leader);
+        self.leader.as_deref().filter(|_| blocks)
+    }
+
     pub(super) fn name(&self, node: Option<NodeId>) -> Option<&str> {
         self.candidate(node?).map(|candidate| candidate.name.as_str())
     }
@@ -264,6 +272,7 @@ impl Candidate {
         let cluster_failure = checks.failure(name);
 
         let mut obstacle = None;
+        let mut lacks_only_leader = false;
         let move_error = if priority.is_eligible() {
             MoveError::not_ready(priority.readiness)
                 .or_else(|| MoveError::unconnected(allocation, priority, node, cluster_failure.as_deref()))
@@ -271,6 +280,7 @@ impl Candidate {
         } else {
             let vetoes: Vec<_> = terms.iter().filter(|term| term.score == Score::NEG_INFINITY).collect();
             obstacle = Some(describe_vetoes(&vetoes, |veto| veto.to_string()));
+            lacks_only_leader = matches!(vetoes[..], [veto] if matches!(veto.reason, Reason::Follows { .. }));
             let help = vetoes.iter().filter_map(|veto| remedy(vip, name, veto.reason)).collect();
             Some(MoveError { why: describe_vetoes(&vetoes, sentence), help })
         };
@@ -283,6 +293,7 @@ impl Candidate {
             trusted_in,
             terms,
             obstacle,
+            lacks_only_leader,
             move_error,
             failing,
             reaches: checks.reached(priority.connectivity),

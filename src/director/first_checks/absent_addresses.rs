@@ -19,6 +19,8 @@ pub(super) enum Absence {
     Undecided,
     /// Why no director gets the address.
     Blocked(String),
+    /// Why no director gets the address, if a director would get the address without the VIP's `with`.
+    BlockedByLeader(String),
 }
 
 /// The addresses of the VIPs without an owner, and the addresses that this director lacks as their owner. Other owners judge for themselves.
@@ -78,10 +80,15 @@ fn best_case(state: &ClusterState) -> ClusterState {
 }
 
 fn without_owner(vip: &Vip, predictions: &[PredictedPlacement]) -> Absence {
-    match predictions.iter().find(|prediction| prediction.vip == vip.name.as_str()) {
-        Some(prediction) if prediction.then.is_none() => {
-            Absence::Blocked(format!("vip {} has no owner ({})", vip.name, prediction.obstacles()))
-        }
-        _ => Absence::Undecided,
+    let unplaced = |name: &str| {
+        predictions.iter().find(|prediction| prediction.vip == name && prediction.then.is_none())
+    };
+    let describe = |prediction: &PredictedPlacement| {
+        format!("vip {} has no owner ({})", prediction.vip, prediction.obstacles())
+    };
+    let Some(prediction) = unplaced(vip.name.as_str()) else { return Absence::Undecided };
+    match prediction.blocking_leader() {
+        Some(leader) => Absence::BlockedByLeader(describe(unplaced(leader).unwrap_or(prediction))),
+        None => Absence::Blocked(describe(prediction)),
     }
 }

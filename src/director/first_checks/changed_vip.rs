@@ -10,9 +10,10 @@ use failover::{NodeId, Verdicts, VipFault, VipId};
 use ipnet::IpNet;
 use ipvs::Family;
 
+use super::absent_addresses::{Absence, AbsentAddresses};
 use super::changed_services::family_name;
 use super::verdict::FirstChecks;
-use crate::config::{Config, Vip};
+use crate::config::{Config, Name, Vip};
 use crate::kernel::KernelState;
 
 /// The time for the other directors to load the file and take the VIP, or for this director to probe and add new addresses.
@@ -25,6 +26,9 @@ pub(super) struct Surroundings<'a> {
     pub(super) kernel: &'a KernelState,
     /// The results of the monitors of VIPs on this director.
     pub(super) verdicts: &'a [Verdicts],
+    pub(super) absent: &'a AbsentAddresses,
+    /// Whether the verdict can still wait for the placement of a VIP.
+    pub(super) awaits_placement: bool,
 }
 
 /// A VIP that had an owner, and makes other demands on its owner now.
@@ -66,6 +70,10 @@ impl ChangedVip {
         }
 
         let obstacle = self.new_obstacle(now);
+        if obstacle.is_none() && now.awaits_placement && self.awaits_new_leader(now) {
+            self.stopped_at = None;
+            return FirstChecks::Running;
+        }
         if is_here && obstacle.is_none() {
             self.stopped_at = None;
             let awaits_monitor = self.new_required_monitor(now, |verdicts| verdicts.unknown).is_some();
@@ -96,17 +104,16 @@ impl ChangedVip {
         if old.interface != new.interface && !now.kernel.has_carrier(&new.interface) {
             return Some(format!("the interface {} is missing or has no carrier", new.interface));
         }
-        let faults = &now.view.node(now.me)?.status.faults;
-        if let Some(leader) = &new.with
-            && old.with != new.with
-            && faults.contains(&(VipId::of(leader.as_str()), VipFault::AddressInUse))
+        if let Some(leader) = self.new_leader()
+            && let Some(Absence::BlockedByLeader(why)) = self.absence(now)
         {
-            return Some(format!("it stays with vip {leader}, whose address another host uses"));
+            return Some(format!("it now stays with vip {leader}, and {why}"));
         }
         if old.interface == new.interface && old.addresses == new.addresses {
             return None;
         }
 
+        let faults = &now.view.node(now.me)?.status.faults;
         for fault in [VipFault::AddressInUse, VipFault::FailedTooOften] {
             if faults.contains(&(self.id(), fault)) {
                 return Some(fault.to_string());
@@ -118,20 +125,39 @@ impl ChangedVip {
         }
         let family = [Family::V4, Family::V6]
             .into_iter()
-            .find(|family| self.lacks_new_addresses(*family, now.kernel))?;
+            .find(|family| self.lacks_new_addresses(*family, now.absent))?;
         Some(format!("its new {} addresses cannot be added; `lvsd events` shows why", family_name(family)))
     }
 
+    /// The VIP named by `with`, if the former file named another VIP or none.
+    fn new_leader(&self) -> Option<&Name> {
+        self.new.with.as_ref().filter(|_| self.new.with != self.old.with)
+    }
+
+    /// Whether the VIP has joined a group that may still get an owner.
+    fn awaits_new_leader(&self, now: &Surroundings<'_>) -> bool {
+        let Some(leader) = self.new_leader() else { return false };
+        let has_owner = now.view.vip(VipId::of(leader.as_str())).is_some_and(|vip| vip.owner.is_some());
+        match self.absence(now) {
+            Some(absence) => matches!(absence, Absence::Undecided),
+            // The VIP keeps its owner until the DC has learnt of the group.
+            None => now.view.quorate && !has_owner,
+        }
+    }
+
+    fn absence<'a>(&self, now: &Surroundings<'a>) -> Option<&'a Absence> {
+        now.absent.get(&self.new.addresses.first()?.addr())
+    }
+
     /// Whether the change replaces or moves the addresses of a family, and the interface has none of them.
-    fn lacks_new_addresses(&self, family: Family, kernel: &KernelState) -> bool {
+    fn lacks_new_addresses(&self, family: Family, absent: &AbsentAddresses) -> bool {
         let Self { old, new, .. } = self;
         let of_family = |vip: &Vip| -> Vec<IpNet> {
             vip.addresses.iter().copied().filter(|net| Family::from(net.addr()) == family).collect()
         };
         let wanted = of_family(new);
         let is_changed = old.interface != new.interface || of_family(old) != wanted;
-        let mut present = kernel.addresses.iter().filter(|own| own.interface == new.interface);
-        is_changed && !wanted.is_empty() && !present.any(|own| wanted.contains(&own.net))
+        is_changed && !wanted.is_empty() && wanted.iter().all(|net| absent.contains_key(&net.addr()))
     }
 
     /// The name of a monitor in a set of the verdicts that the former file did not require.

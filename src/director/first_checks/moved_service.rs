@@ -78,7 +78,7 @@ impl MovedService {
         for absence in self.addresses.iter().filter_map(|address| absent.get(address)) {
             match absence {
                 Absence::Undecided => return None,
-                Absence::Blocked(why) => obstacle = obstacle.or(Some(why)),
+                Absence::Blocked(why) | Absence::BlockedByLeader(why) => obstacle = obstacle.or(Some(why)),
             }
         }
         // A service with a firewall mark has no address.

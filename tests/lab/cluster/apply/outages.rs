@@ -136,6 +136,9 @@ fn a_service_moves_only_to_an_address_that_a_director_gets() {
             "{moved}[[vip]]\nname = 'new'\naddresses = ['{address}/24']\ninterface = 'eth0'\n{settings}\n"
         )
     };
+    let as_leader = |address: &str, settings: &str| {
+        at_new_vip(address, settings).replace("prefer = { litsha21 = 200 }", "with = 'new'")
+    };
 
     let assert_reverted = |mistake: &str, cause: &str| {
         director.fail_to_apply(mistake, &[REVERTED, "service http has stopped", cause]);
@@ -151,12 +154,17 @@ fn a_service_moves_only_to_an_address_that_a_director_gets() {
     let misspelt = "monitor = { type = 'process', name = 'pyhton3', required = true }";
     assert_reverted(&at_new_vip(FREE, misspelt), "pyhton3");
     assert_reverted(&at_new_vip(IN_USE, ""), "another host uses");
-    let following = at_new_vip(IN_USE, "").replace("prefer = { litsha21 = 200 }", "with = 'new'");
+    let following = as_leader(IN_USE, "");
     for mistake in [following.clone(), following.replace("name = 'http'", "name = 'other'")] {
         director.fail_to_apply(&mistake, &[REVERTED, "has stopped", "another host uses"]);
         until_answered(&cluster.client);
     }
+    let passes_trial = "monitor = { type = 'http', address = '192.168.71.220', port = 8099, path = '/once', required = true }";
+    let without_served_service = as_leader(FREE, passes_trial).replace("name = 'http'", "name = 'other'");
+    director.fail_to_apply(&without_served_service, &[REVERTED, "vip web has stopped", "monitor"]);
+    until_answered(&cluster.client);
     assert_kept(&at_new_vip(FREE, "with = 'web'"));
+    assert_kept(&as_leader(FREE, ""));
 
     assert_reverted(&at_added_address(IN_USE), "192.168.71.99 cannot be added");
     // An address can wait for its former host as long as the service keeps another address.
