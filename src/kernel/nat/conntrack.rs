@@ -103,8 +103,12 @@ impl FlowKey {
 pub struct StaleFlows {
     /// The NAT rules that are in the kernel.
     pub rules: Vec<Rule>,
-    /// All addresses that SNAT rules have ever set as the source.
+    /// All addresses that SNAT rules have ever set as the source, except in place of masquerading.
     pub former_sources: BTreeSet<IpAddr>,
+    /// The VIPs that removed rules of services have set in place of masquerading.
+    pub former_primary_vips: BTreeSet<IpAddr>,
+    /// The `former_primary_vips` that have lost their rule since the previous search. Later flows have such a source from masquerading.
+    pub demoted_vips: BTreeSet<IpAddr>,
     /// The addresses of this node and of its services. The rules of VIPs and of the host do not apply to flows to them.
     pub local: BTreeSet<IpAddr>,
     pub services: Arc<Services>,

@@ -7,6 +7,7 @@ mod local_node;
 mod lookup;
 mod marks;
 mod notrack;
+mod primary_vips;
 mod services;
 mod standby;
 pub(super) mod tracked;
@@ -29,6 +30,7 @@ use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 use crate::support::format::listed;
 use notrack::Notrack;
+use primary_vips::PrimaryVips;
 use standby::Standby;
 use tracked::Services;
 
@@ -140,11 +142,7 @@ impl Rule {
     /// The rule in nft's syntax, without the comment.
     #[must_use]
     pub fn text(&self) -> String {
-        let clients = match &self.matches {
-            Match::Service(_, clients) | Match::MarkedService(_, clients) => Some(clients),
-            _ => None,
-        };
-        let action = match clients {
+        let action = match self.matches.clients() {
             Some(clients) if clients.has_low_port => services::with_all_ports(self.action),
             // The address often stays the same, and the helper for FTP works only in connections that netfilter has changed.
             Some(clients) if clients.is_on_standby => format!("{} random", self.action.text()),
@@ -239,6 +237,13 @@ impl fmt::Display for Rule {
 }
 
 impl Match {
+    const fn clients(&self) -> Option<&Clients> {
+        match self {
+            Self::Service(_, clients) | Self::MarkedService(_, clients) => Some(clients),
+            _ => None,
+        }
+    }
+
     /// The ports, if this matches the clients of a service with several ranges.
     fn scattered_ports(&self) -> Option<&PortGroup> {
         match self {
@@ -418,6 +423,7 @@ pub struct RuleSet {
     /// The rules that exempt cluster heartbeats from the source NAT of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
+    primary_vips: PrimaryVips,
     vips: Vec<(VipId, Vec<Rule>)>,
     host: Vec<Rule>,
     /// The addresses of each VIP of the cluster.
@@ -458,6 +464,7 @@ impl RuleSet {
             tracked: Arc::new(Services::new(config, sources, marks)),
             heartbeats: heartbeat_rules(config),
             services: sources.iter().flat_map(|source| source.rules(config, marks)).collect(),
+            primary_vips: PrimaryVips::new(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -477,7 +484,8 @@ impl RuleSet {
     pub fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
         let is_standby_changed = self.standby.observe(kernel);
         let is_notrack_changed = self.notrack.observe(owned, kernel);
-        is_standby_changed || is_notrack_changed
+        let are_primaries_changed = self.primary_vips.observe(&self.tracked.vips, kernel);
+        is_standby_changed || is_notrack_changed || are_primaries_changed
     }
 
     /// The addresses of those VIPs of the cluster that `is_wanted` selects.
@@ -504,7 +512,10 @@ impl RuleSet {
         if !outgoing_nat.is_empty() {
             rules.extend_from_slice(&self.heartbeats);
         }
-        rules.extend_from_slice(&self.services);
+        for rule in &self.services {
+            rules.extend(self.primary_vips.rules_before(rule));
+            rules.push(rule.clone());
+        }
         rules.extend(outgoing_nat.into_iter().cloned());
         rules.extend(self.standby.rules());
         // The sort is stable, so the rules of each chain keep the order above.

@@ -99,6 +99,11 @@ struct Worker<'a, T> {
     initial: Option<Vec<InstalledRule>>,
     /// All addresses that SNAT rules have ever set as the source.
     former_sources: BTreeSet<IpAddr>,
+    /// The VIPs that removed rules have set in place of masquerading. They are separate from `former_sources`, because the host's
+    /// masqueraded flows can have the same source and must not be deleted.
+    former_primary_vips: BTreeSet<IpAddr>,
+    /// The VIPs that rules have set in place of masquerading since the last search for stale conntrack entries.
+    recent_primary_vips: BTreeSet<IpAddr>,
     /// The services at the last search for stale conntrack entries.
     former_services: Option<Arc<Services>>,
     /// Whether another program has deleted lvsd's nftables table.
@@ -118,6 +123,8 @@ impl<'a, T: Table> Worker<'a, T> {
             installed: None,
             initial: None,
             former_sources: BTreeSet::new(),
+            former_primary_vips: BTreeSet::new(),
+            recent_primary_vips: BTreeSet::new(),
             former_services: None,
             is_deleted: false,
             check_flows: false,
@@ -213,6 +220,7 @@ impl<'a, T: Table> Worker<'a, T> {
     /// Installs the NAT rules if they differ from those in the kernel, and returns the differences.
     fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, KernelError> {
         self.former_sources.extend(sources(rules));
+        self.recent_primary_vips.extend(rules.iter().filter_map(Rule::primary_vip));
         let installed = match self.installed.take() {
             Some(installed) => installed,
             None => match self.table.read() {
@@ -221,7 +229,13 @@ impl<'a, T: Table> Worker<'a, T> {
                 installed => installed.map_err(KernelError::new)?,
             },
         };
-        self.former_sources.extend(installed.iter().filter_map(installed_source));
+        for rule in &installed {
+            if rule.is_for_primary_vip() {
+                self.recent_primary_vips.extend(installed_source(rule));
+            } else {
+                self.former_sources.extend(installed_source(rule));
+            }
+        }
         let changes = changes(rules, &installed);
         if changes.is_empty() && !self.table.is_outdated() {
             self.installed = Some(installed);
@@ -259,7 +273,13 @@ impl<'a, T: Table> Worker<'a, T> {
         let former_services = self.former_services.replace(Arc::clone(&services)).unwrap_or_default();
         let vips = rules.iter().filter_map(|rule| rule.matches.service_address());
         let local = vips.chain(self.former_sources.iter().copied()).collect();
+        let present_primary_vips: BTreeSet<_> = rules.iter().filter_map(Rule::primary_vip).collect();
+        let demoted_vips = &self.recent_primary_vips - &present_primary_vips;
+        self.former_primary_vips.extend(&demoted_vips);
+        self.recent_primary_vips = present_primary_vips;
         let stale = StaleFlows {
+            former_primary_vips: self.former_primary_vips.clone(),
+            demoted_vips,
             former_sources: self.former_sources.clone(),
             local,
             rules,
@@ -298,7 +318,7 @@ impl<'a, T: Table> Worker<'a, T> {
 
 fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
     rules.iter().filter_map(|rule| match rule.action {
-        Action::Snat(address) => Some(address),
+        Action::Snat(address) if rule.primary_vip().is_none() => Some(address),
         _ => None,
     })
 }

@@ -1,7 +1,8 @@
 //! The addresses of a VIP get another prefix length, interface or order while they receive packets.
 
 use std::fs;
-use std::net::UdpSocket;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use harness::network::Node;
 use harness::three_directors::{CLUSTER, ThreeDirectors, VIP};
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
+
+use crate::forwarding::saved_rules::{listing, load};
 
 const VIP6: &str = "fd00:71::205";
 /// The port of a program on the director.
@@ -247,6 +250,7 @@ fn assert_order_is_repaired(site: &ThreeDirectors) {
     owner.run(["ip", "route", "add", "203.0.113.0/24", "dev", "eth1", "src", VIP]);
     owner.set_sysctl("ipv4/conf/eth0/promote_secondaries", "1");
     owner.run(["ip", "address", "del", "192.168.71.21/24", "dev", "eth0"]);
+    until("a rule names the VIP as the source", || listing(owner).contains(&format!("snat ip to {VIP}")));
     assert_no_loss(site, || {
         owner.add_address("eth0", "192.168.71.21/24");
         until("the VIP is a secondary address", || {
@@ -261,11 +265,47 @@ fn assert_order_is_repaired(site: &ThreeDirectors) {
 #[test]
 fn a_single_director_keeps_an_address_while_it_repairs_the_order() {
     let site = site();
-    // The flow starts while the director lacks its own address, and needs a source that stays valid.
-    let source = format!("vip = 'four'\nsource_addresses = ['{VIP}']");
-    let _director =
-        Director::start(&site.nodes[0], &standalone(NETWORKS, "eth0").replace("vip = 'four'", &source));
+    let _director = Director::start(&site.nodes[0], &standalone(NETWORKS, "eth0"));
     assert_order_is_repaired(&site);
+}
+
+#[test]
+fn a_connection_keeps_its_source_while_a_primary_vip_is_replaced() {
+    let site = site();
+    let node = &site.nodes[0];
+    let file = |net| standalone([net, NETWORKS[1]], "eth0").replace("'udp'", "['tcp', 'udp']");
+    node.run(["ip", "address", "del", "192.168.71.21/24", "dev", "eth0"]);
+    let director = Director::start(node, &file("192.168.71.205/23"));
+    // A reload returns after the rules are installed.
+    reload(&director, &file("192.168.71.205/23"));
+
+    let listener = site.realservers[0].enter(|| TcpListener::bind(("0.0.0.0", SERVICE_PORT))).unwrap();
+    // The director's default route has left with its own address.
+    let neighbour = site.add_host("neighbour", 41);
+    let connect = || {
+        let client = neighbour.enter(|| TcpStream::connect((VIP, SERVICE_PORT))).unwrap();
+        let (server, source) = listener.accept().unwrap();
+        (client, server, source.ip().to_string())
+    };
+    let (client, server, source) = connect();
+    assert_eq!(source, VIP);
+    // The realserver sends first, since a packet of the client could restore a deleted conntrack entry.
+    let assert_open = || {
+        for (mut sender, mut receiver) in [(&server, &client), (&client, &server)] {
+            sender.write_all(b"?").unwrap();
+            receiver.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            receiver.read_exact(&mut [0]).expect("the connection survives");
+        }
+    };
+
+    reload(&director, &file(NETWORKS[0]));
+    assert_open();
+    until("the rules have the new network", || listing(node).contains("nexthop 192.168.71.0/24"));
+    load(&site.nodes[1], &listing(node));
+
+    node.add_address("eth0", "192.168.71.21/24");
+    until("new connections have the director's own address", || connect().2 == "192.168.71.21");
+    assert_open();
 }
 
 #[test]

@@ -34,8 +34,10 @@ impl StaleFlows {
 
         let client = flow.original.source.ip();
         let source = flow.reply.destination.ip();
-        let is_from_rule = source != client && self.former_sources.contains(&source);
-        if is_from_rule && !own_addresses.contains(&source) && !self.services.vips.contains(&source) {
+        let is_from = |sources: &BTreeSet<IpAddr>| source != client && sources.contains(&source);
+        let is_from_rule = is_from(&self.former_sources) || is_from(&self.demoted_vips);
+        let is_source_gone = !own_addresses.contains(&source) && !self.services.vips.contains(&source);
+        if is_source_gone && (is_from_rule || is_from(&self.former_primary_vips)) {
             return true;
         }
 
@@ -112,9 +114,22 @@ mod tests {
         RuleSet::new(&Config::parse("lvsd.toml".as_ref(), file.as_bytes()).unwrap()).tracked
     }
 
+    fn at(host: u8) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, host], 53))
+    }
+
+    /// Whether a client's flow is stale without an answer, and with an answer.
+    fn verdicts(stale: &StaleFlows, protocol: u8, server: u8, source: u8) -> [bool; 2] {
+        let flow = Flow {
+            protocol,
+            original: Tuple { source: at(CLIENT), destination: at(VIP) },
+            reply: Tuple { source: at(server), destination: at(source) },
+        };
+        [false, true].map(|is_answered| stale.blocks_client(&Entry { flow, is_answered }, &BTreeSet::new()))
+    }
+
     #[test]
     fn only_entries_that_prevent_answers_are_stale() {
-        let at = |host: u8| SocketAddr::from(([10, 0, 0, host], 53));
         // The last column has the results without and with an answer.
         let cases = [
             ("UDP from before the service", SNAT, UDP, VIP, CLIENT, [true, true]),
@@ -135,13 +150,22 @@ mod tests {
                 former_sources: [VIP, SECOND_VIP, REMOVED_VIP].map(|host| at(host).ip()).into(),
                 ..StaleFlows::default()
             };
-            let flow = Flow {
-                protocol,
-                original: Tuple { source: at(CLIENT), destination: at(VIP) },
-                reply: Tuple { source: at(server), destination: at(source) },
-            };
-            let is_stale = |is_answered| stale.blocks_client(&Entry { flow, is_answered }, &BTreeSet::new());
-            assert_eq!([false, true].map(is_stale), expected, "{name}");
+            assert_eq!(verdicts(&stale, protocol, server, source), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_former_primary_vip_stays_the_source_of_answered_flows_until_the_vip_is_removed() {
+        let stale = StaleFlows {
+            services: services(&format!("{NAT}\nsource_nat = true")),
+            former_primary_vips: [VIP, SECOND_VIP, REMOVED_VIP].map(|host| at(host).ip()).into(),
+            demoted_vips: [at(SECOND_VIP).ip()].into(),
+            ..StaleFlows::default()
+        };
+        for (source, expected) in
+            [(VIP, [false, false]), (SECOND_VIP, [true, false]), (REMOVED_VIP, [true, true])]
+        {
+            assert_eq!(verdicts(&stale, UDP, SERVER, source), expected, "{source}");
         }
     }
 }

@@ -14,11 +14,14 @@ use serde_with::{DisplayFromStr, serde_as};
 
 use super::{Action, Match, Rule, ip_keyword, nfproto, set_text};
 use crate::config::{Config, DirectServers, Marks, Name, PortGroup, Ports, VirtualService, port_text};
+use crate::kernel::InterfaceAddress;
 use crate::kernel::nat::chain::Chain;
 use crate::support::format::listed;
 
 /// The priority of the first packet of a client on a standby. The number is arbitrary.
 pub(super) const STANDBY_CLIENT: &str = "4c56:5343";
+/// Only the rules for primary VIPs have this expression, which identifies them in the table of an earlier daemon.
+pub(super) const NEXT_HOP: &str = "rt ip nexthop";
 
 /// Which clients of a service a rule matches. By default, all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +36,8 @@ pub struct Clients {
     share: Option<Share>,
     /// Unless empty, only the clients of these servers.
     servers: Vec<IpAddr>,
+    /// Only clients to which masquerading would give this address.
+    pub(super) primary_vip: Option<InterfaceAddress>,
 }
 
 /// One of `count` equal parts.
@@ -81,6 +86,9 @@ impl Clients {
         if !self.servers.is_empty() {
             matches.push(destinations_text(family, &self.servers));
         }
+        if let Some(vip) = &self.primary_vip {
+            matches.push(format!("oifname \"{}\" {NEXT_HOP} {}", vip.interface, vip.net.trunc()));
+        }
         // With a fixed seed, all directors give a client the same source.
         if let Some(Share { index, count }) = self.share {
             matches.push(format!("jhash {ip} saddr mod {count} seed 0x1 == {index}"));
@@ -102,6 +110,9 @@ impl fmt::Display for Clients {
         }
         if !self.servers.is_empty() {
             write!(f, " at {}", listed(&self.servers, 5))?;
+        }
+        if let Some(vip) = &self.primary_vip {
+            write!(f, " to {} by {}", vip.net.trunc(), vip.interface)?;
         }
         if let Some(Share { index, count }) = self.share {
             write!(f, " (part {} of {count})", index + 1)?;
@@ -237,7 +248,7 @@ impl ServiceSource {
     }
 
     pub(super) fn rules(&self, config: &Config, marks: &Marks) -> Vec<Rule> {
-        let rule = |matches, action| Rule { owner: format!("service {}", self.name), matches, action };
+        let rule = |matches, action| Rule { owner: owner(&self.name), matches, action };
         let mut rules = Vec::new();
         if let Some(group) = marks.get(&self.id) {
             // The packets have lost lvsd's mark by now.
@@ -290,6 +301,11 @@ impl ServiceSource {
             Source::Unchanged => vec![(all_clients, Action::Accept)],
         }
     }
+}
+
+/// The [`Rule::owner`] of a service's rules.
+pub(super) fn owner(service: &str) -> String {
+    format!("service {service}")
 }
 
 /// A group for each protocol.

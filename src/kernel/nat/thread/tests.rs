@@ -49,6 +49,22 @@ async fn rules_of_the_last_run_stay_until_the_first_configuration() {
 }
 
 #[tokio::test]
+async fn a_rule_for_a_primary_vip_ends_no_flows_of_the_host() {
+    let fake = Fake::default();
+    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9".into();
+    fake.kernel().rules = vec![InstalledRule { tag: "service gone 00000000".into(), text, branch: None }];
+    let thread = RulesThread::start(fake.clone()).unwrap();
+    let revision = thread.rules.configure(RuleSet::default());
+    thread.rules.installed(revision).await.unwrap();
+    drop(thread);
+
+    let stale = fake.kernel().stale[0].clone();
+    assert_eq!(stale.former_sources, BTreeSet::new());
+    assert_eq!(stale.demoted_vips, BTreeSet::from([[192, 0, 2, 9].into()]));
+    assert_eq!(stale.former_primary_vips, stale.demoted_vips);
+}
+
+#[tokio::test]
 async fn rules_of_the_last_run_are_restored_after_a_failed_start() {
     let fake = Fake::default();
     let left = vec![InstalledRule {
