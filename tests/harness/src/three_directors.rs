@@ -370,7 +370,12 @@ prefer = { litsha21 = 200 }
 
 /// Returns a configuration file.
 pub fn config(cluster: &str, vips: &str) -> String {
-    let realservers: Vec<String> = (0..6).map(|number| format!("\"192.168.71.{}\"", 220 + number)).collect();
+    config_with_realservers(cluster, vips, 6)
+}
+
+pub fn config_with_realservers(cluster: &str, vips: &str, count: usize) -> String {
+    let realservers: Vec<String> =
+        (0..count).map(|number| format!("\"192.168.71.{}\"", 220 + number)).collect();
     let realservers = realservers.join(", ");
     format!(
         "{cluster}{vips}\n[[service]]\nname = \"http\"\nvip = \"web\"\nport = 80\nscheduler = \"rr\"\nforward = \"nat\"\n\

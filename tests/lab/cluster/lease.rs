@@ -13,7 +13,7 @@ use harness::arp_watcher::{ArpWatcher, INTERVAL};
 use harness::client::Load;
 use harness::director::Director;
 use harness::repetitions;
-use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config_with_realservers};
 use harness::wait::{throughout, until};
 use netlink_packet_route::link::InfoKind;
 use nix::sys::ptrace;
@@ -29,10 +29,13 @@ interface = "eth0"
 prefer = { litsha21 = 200 }
 "#;
 
+/// Each host receives every request of the ARP watchers, 200 per second. An emulated guest has little processor time to spare.
+const REALSERVERS: usize = 1;
+
 /// Three directors with heartbeats every 100 ms.
 fn file(deadtime: &str) -> String {
     let cluster = CLUSTER.replace("\"200ms\"", "\"100ms\"").replace("\"1s\"", &format!("\"{deadtime}\""));
-    config(&cluster, &format!("{VIPS}{VIP6}"))
+    config_with_realservers(&cluster, &format!("{VIPS}{VIP6}"), REALSERVERS)
 }
 
 /// Causes a fault and returns how to end it.
@@ -149,7 +152,7 @@ fn a_killed_or_frozen_owner_stops_answering() {
 }
 
 fn withstand(faults: &[(&str, Fault)]) {
-    let mut cluster = ThreeDirectors::new();
+    let mut cluster = ThreeDirectors::with_realservers(REALSERVERS);
     cluster.start_with(&file("500ms"));
     cluster.station.add_address("eth0", "fd00:71::99/64");
     let mut table = Vec::new();
@@ -181,7 +184,7 @@ fn withstand(faults: &[(&str, Fault)]) {
 
 #[test]
 fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
-    let mut cluster = ThreeDirectors::new();
+    let mut cluster = ThreeDirectors::with_realservers(REALSERVERS);
     cluster.start_with(&file("5s"));
     cluster.until_settled();
     let watcher = cluster.watch_arp();
@@ -206,7 +209,7 @@ fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
 
 #[test]
 fn without_the_filter_addresses_expire_before_the_lease() {
-    let mut cluster = ThreeDirectors::new();
+    let mut cluster = ThreeDirectors::with_realservers(REALSERVERS);
     cluster.prepare(3, &file("10s"));
     let without_bpf = ["setpriv", "--bounding-set=-bpf,-sys_admin", "--inh-caps=-all"];
     cluster.directors.iter_mut().for_each(|director| director.start_through(&without_bpf));

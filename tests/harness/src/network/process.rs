@@ -49,12 +49,14 @@ impl Process {
         status.expect("it has ended")
     }
 
-    /// Prints the kernel stack of each thread, for a test that waited in vain.
+    /// Prints the processor time and the kernel stack of each thread, for a test that waited in vain.
     fn print_threads(&self) {
         let tasks = fs::read_dir(format!("/proc/{}/task", self.id())).into_iter().flatten().flatten();
         for task in tasks.map(|task| task.path()) {
             let read = |file| fs::read_to_string(task.join(file)).unwrap_or_default();
-            eprintln!("-- thread {} of process {}\n{}", read("comm").trim_end(), self.id(), read("stack"));
+            eprintln!("-- thread {} of process {}", read("comm").trim_end(), self.id());
+            eprintln!("ns running, ns runnable, time slices: {}", read("schedstat").trim_end());
+            eprintln!("{}", read("stack"));
         }
     }
 
