@@ -165,8 +165,7 @@ fn stop_lvsd() -> anyhow::Result<()> {
 /// Stops lvsd so that the kernel keeps its services and addresses, and starts the previous load-balancer daemon.
 fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<()> {
     let mut addresses = Vec::new();
-    if is_running(LVSD) {
-        let status: Status = client::converse(socket, async |daemon| daemon.get("/v1/status", &()).await)?;
+    if let Some(status) = daemon_status(socket)? {
         for vip in status.vips.into_iter().filter(|vip| vip.mine) {
             addresses.extend(vip.addresses);
             // Unmanage the VIP, or another director would take it over when lvsd stops.
@@ -194,6 +193,18 @@ fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<()> {
     add_for(&mut kernel, &copies, TAKEOVER_SECONDS);
     println!("{unit} has replaced lvsd");
     Ok(())
+}
+
+/// `None` if lvsd's unit is stopped, or has no daemon that answers because systemd keeps restarting the unit.
+fn daemon_status(socket: &Path) -> anyhow::Result<Option<Status>> {
+    if !is_running(LVSD) {
+        return Ok(None);
+    }
+    match client::converse(socket, async |daemon| daemon.get("/v1/status", &()).await) {
+        Ok(status) => Ok(Some(status)),
+        Err(error) if is_ready(LVSD) => Err(error),
+        Err(_) => Ok(None),
+    }
 }
 
 /// The addresses that this machine serves without a daemon: the VIPs of a single director, or the VIPs with endless leases.
@@ -244,6 +255,12 @@ fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
 /// Whether a systemd unit has processes. A unit generated from an init script can be active without processes.
 fn is_running(unit: &str) -> bool {
     !matches!(property(unit, "SubState").as_str(), "" | "dead" | "exited" | "failed")
+}
+
+/// Whether the daemon of a systemd unit has finished its start, and is not stopping.
+fn is_ready(unit: &str) -> bool {
+    let state = property(unit, "SubState");
+    state == "running" || state.starts_with("reload")
 }
 
 /// A property of a systemd unit. Empty without systemd.

@@ -168,6 +168,15 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
 
 #[test]
 fn keepalived_replaces_a_dead_lvsd_without_an_outage() {
+    go_back_without_a_daemon("failed");
+}
+
+#[test]
+fn keepalived_replaces_an_lvsd_that_systemd_keeps_restarting() {
+    go_back_without_a_daemon("auto-restart");
+}
+
+fn go_back_without_a_daemon(substate: &str) {
     let mut site = ThreeDirectors::new();
     let node = site.nodes[0].clone();
     let file = format!(
@@ -182,7 +191,12 @@ fn keepalived_replaces_a_dead_lvsd_without_an_outage() {
     site.stop(0, Signal::SIGKILL);
     site.directors[0].write("a broken file");
 
-    Machine::without_keepalived(&node).expect_exit(0, "lvsd migrate --back keepalived");
+    let machine = Machine::without_keepalived(&node);
+    // The daemon of a running unit can have another socket, and its cluster must first leave the VIPs unmanaged.
+    machine.set_substate("running");
+    assert!(machine.expect_exit(1, "lvsd migrate --back keepalived").contains("--socket"));
+    machine.set_substate(substate);
+    machine.expect_exit(0, "lvsd migrate --back keepalived");
     let probe = site.probe();
     fs::write(node.directory().join("keepalived.conf"), keepalived_conf(0)).unwrap();
     let _keepalived = start_keepalived(&node, "keepalived.conf", &[]);

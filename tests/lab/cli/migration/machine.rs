@@ -8,10 +8,11 @@ use harness::director::LVSD;
 use harness::network::{Node, Process};
 
 /// Sends signals to the real keepalived, and leaves all starts to the test. If the file `fails` exists, lvsd's next start and
-/// stop fail, as without its unit.
+/// stop fail, as without its unit. The file `substate` has the state of lvsd's unit.
 const SYSTEMCTL: &str = r#"#!/bin/sh -e
 case "$*" in
 'show '*' keepalived') if [ -e group ]; then echo running; fi ;;
+'show --property=SubState --value lvsd') if [ -e substate ]; then cat substate; fi ;;
 'kill --signal SIGSTOP keepalived') kill -s STOP -- "-$(cat group)" ;;
 'kill --signal SIGKILL keepalived') kill -s KILL -- "-$(cat group)"; rm group ;;
 'enable --now lvsd') [ ! -e fails ] ;;
@@ -46,6 +47,10 @@ impl Machine {
 
     pub(super) fn fail_next_start(&self) {
         fs::write(self.0.directory().join("fails"), "").unwrap();
+    }
+
+    pub(super) fn set_substate(&self, substate: &str) {
+        fs::write(self.0.directory().join("substate"), substate).unwrap();
     }
 
     /// Runs a command line of lvsd, which must end with this exit status. Returns standard output, then standard error.
