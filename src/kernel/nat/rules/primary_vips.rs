@@ -53,10 +53,9 @@ impl PrimaryVips {
 
         let mut addresses = Vec::new();
         for (interface, nets) in primaries {
-            for &net in nets.iter().filter(|net| vips.contains(&net.addr())) {
-                // Among overlapping networks, the kernel's choice depends on their order.
-                let competes = |other: &IpNet| *other != net && (other.contains(&net) || net.contains(other));
-                if !nets.iter().any(competes) {
+            // Among overlapping networks, the kernel's choice depends on their order.
+            for net in without_overlaps(nets) {
+                if vips.contains(&net.addr()) {
                     addresses.push(InterfaceAddress { interface: interface.clone(), net });
                 }
             }
@@ -85,6 +84,23 @@ impl PrimaryVips {
         }
         rules
     }
+}
+
+/// The networks that overlap no other network of the list.
+fn without_overlaps(mut nets: Vec<IpNet>) -> Vec<IpNet> {
+    // If two networks overlap, one contains the other. In this order, each network is followed by the networks that it contains.
+    nets.sort_by_key(|net| (net.network(), net.prefix_len()));
+    let mut disjoint = Vec::new();
+    let mut outermost: Option<IpNet> = None;
+    for net in nets {
+        if let Some(outer) = outermost.filter(|outer| outer.contains(&net)) {
+            disjoint.pop_if(|last| *last == outer);
+        } else {
+            outermost = Some(net);
+            disjoint.push(net);
+        }
+    }
+    disjoint
 }
 
 fn is_ipv4(matches: &Match) -> bool {
@@ -148,6 +164,7 @@ mod tests {
         assert_eq!(sources(&["10.0.0.2/24"], &["10.0.0.1/24"]), [Action::Masquerade]);
         assert_eq!(sources(&["10.0.0.1/24", "10.0.0.2/16"], &[]), [Action::Masquerade]);
         assert_eq!(sources(&["10.0.0.1/24", "10.0.0.2/28"], &[]), [Action::Masquerade]);
+        assert_eq!(sources(&["10.0.0.1/24", "10.1.0.1/16", "10.1.1.1/24", "10.1.2.1/24"], &[]), named);
         assert_eq!(sources(&[], &[]), [Action::Masquerade]);
     }
 }
