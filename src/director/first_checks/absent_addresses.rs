@@ -1,5 +1,6 @@
 //! Which addresses of VIPs no director of a cluster has, as far as this director knows.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ pub(super) fn absent_addresses(
     if !view.quorate {
         return absent;
     }
-    let predictions = best_case(state).predict(state.committed());
+    // Usually each VIP has an owner.
+    let predictions = LazyCell::new(|| best_case(state).predict(state.committed()));
     for vip in &config.vips {
         let placement = view.vip(VipId::of(vip.name.as_str()));
         let owner = placement.and_then(|placement| placement.owner);

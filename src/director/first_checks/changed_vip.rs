@@ -149,7 +149,7 @@ impl ChangedVip {
         now.absent.get(&self.new.addresses.first()?.addr())
     }
 
-    /// Whether the change replaces or moves the addresses of a family, and the interface has none of them.
+    /// Whether the change replaces or moves the addresses of a family, and the interface has none of them with any prefix length.
     fn lacks_new_addresses(&self, family: Family, absent: &AbsentAddresses) -> bool {
         let Self { old, new, .. } = self;
         let of_family = |vip: &Vip| -> Vec<IpNet> {
