@@ -13,7 +13,7 @@ use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
 use super::scope::{is_of_checks, is_of_outage, is_of_total_outage};
 use super::send::MAX_AGE;
-use crate::config::Occasion;
+use crate::config::{Alert, Occasion};
 
 /// How long a director must have been online before it sends notifications for the cluster. When it has just started, it takes old events
 /// for new ones.
@@ -154,6 +154,7 @@ impl SharedMessages {
                 due.push(delivery);
             }
         }
+        self.withdraw_outdated_ends(&relevant);
         let admitted = self.admit(relevant.into_iter());
         self.waiting.extend(admitted);
         if !self.has_settled && self.seniors.iter().any(|senior| !candidates.cut_off.contains(&senior.id)) {
@@ -332,6 +333,44 @@ impl SharedMessages {
             _ => true,
         });
         self.waiting.reverse();
+    }
+
+    /// Keeps the waiting end of an outage from arriving last, if the next outage of that service is among the `new` messages.
+    ///
+    /// For example, a director reports `down`, loses its network, and queues `up` and `down`. Once the director counts as cut off, it would
+    /// send the `up` after the second `down` of another director, and drop its own second `down`.
+    fn withdraw_outdated_ends(&mut self, new: &[Delivery]) {
+        let mut starts: BTreeMap<Incident, Vec<&Alert>> = BTreeMap::new();
+        for Delivery { alert, message } in new {
+            if is_of_outage(message.occasion) && !is_end(message) {
+                starts.entry(Incident::of(message)).or_default().push(alert);
+            }
+        }
+        if starts.is_empty() {
+            return;
+        }
+
+        for mut waiting in mem::take(&mut self.waiting) {
+            let Delivery { alert, message } = &waiting.delivery;
+            let incident = Incident::of(message);
+            let has_incidents = alert.action.has_incidents();
+            // The receiver of an alert that a reload has removed gets no new start, and still needs its resolution.
+            let has_begun_again = starts
+                .get(&incident)
+                .is_some_and(|alerts| !has_incidents || alerts.contains(&alert.as_ref()));
+            if !is_end(message) || !has_begun_again {
+                self.waiting.push(waiting);
+                continue;
+            }
+            // The end of the next outage will follow this director's report instead.
+            if mem::take(&mut waiting.follows_own_report) {
+                self.reported.insert(incident);
+            }
+            // An incident just stays open, since its new start can overtake waiting messages.
+            if !has_incidents {
+                self.waiting.push(waiting);
+            }
+        }
     }
 
     fn admit(&mut self, new: impl Iterator<Item = Delivery>) -> Vec<Waiting> {

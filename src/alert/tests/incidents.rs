@@ -302,13 +302,33 @@ fn a_director_that_is_cut_off_follows_its_late_resolution_with_the_next_outage()
 }
 
 #[test]
+fn a_director_that_is_cut_off_does_not_end_an_outage_that_has_begun_again() {
+    for configured in [super::alert(), alertmanager("limit = 1")] {
+        let mut cluster = Cluster::with(&configured);
+        let mut last_message = String::new();
+        for second in 0..120 {
+            // The end of the first outage waits until the first director counts as cut off, at second 33.
+            cluster.has_interfaces[0] = !(20..60).contains(&second);
+            let is_down = (15..22).contains(&second) || (25..100).contains(&second);
+            let sample = if is_down { down("owned") } else { sample("owned", &[], 0) };
+            last_message = cluster.observe_all(second, &[sample]).pop().unwrap_or(last_message);
+            if second >= 25 {
+                let expected = if is_down { ": down owned" } else { ": up owned" };
+                assert!(last_message.ends_with(expected), "second {second}: {last_message}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_director_that_returns_reopens_what_it_has_resolved_if_its_checks_still_fail() {
     let file =
         "[[alert]]\non = ['down']\nwebhook = 'https://example.com/'\nformat = 'pagerduty'\nrouting_key = 'k'";
     let table = [
         ("the second outage lasts", [10..30, 40..90], vec![10, 30, 69, 90]),
         ("the checks pass after the return", [10..30, 40..65], vec![10, 30]),
-        ("the resolution has waited for a sender", [10..15, 20..90], vec![10, 24, 69, 90]),
+        ("the resolution has waited for a sender", [10..15, 30..90], vec![10, 24, 69, 90]),
+        ("the second outage has begun before the resolution is sent", [10..15, 20..90], vec![10, 90]),
         ("nothing was resolved", [0..0, 40..200], Vec::new()),
     ];
     for (case, outages, expected) in table {
