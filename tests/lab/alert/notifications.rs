@@ -26,6 +26,10 @@ echo "$2: $summary" >>"${0%/*}/results/events"
 /// How long a director must have been online before it reports for others, with a reserve.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
+/// How long a director needs to count itself as cut off, with a reserve. The other directors decide 3 s earlier, and a return in between
+/// causes the duplicates that `docs/guides/alerts.md` describes.
+const CUT_OFF_TIME: Duration = Duration::from_secs(16);
+
 #[test]
 fn each_event_is_reported_once_by_mail_webhook_and_program() {
     let mut cluster = ThreeDirectors::new();
@@ -203,11 +207,13 @@ fn each_alert_arrives_once_whichever_director_cannot_deliver_it() {
 fn a_disconnected_first_director_neither_hides_nor_invents_an_outage() {
     let (cluster, mails, webhook) = start_with_alerts("['down', 'up', 'vip_moved']");
     cluster.nodes[0].eth(0).cut();
+    let cut_at = Instant::now();
     until_received(&mails, &webhook, 1);
     drop_packets(&cluster.realservers[0], "input", "tcp dport 80");
     until_received(&mails, &webhook, 2);
     accept_all(&cluster.realservers[0]);
     until_received(&mails, &webhook, 3);
+    thread::sleep(CUT_OFF_TIME.saturating_sub(cut_at.elapsed()));
     cluster.nodes[0].eth(0).restore();
     until_received(&mails, &webhook, 4);
     thread::sleep(SETTLE_TIME);
