@@ -235,7 +235,11 @@ impl SharedMessages {
         let is_excluded = |id: NodeId| is_of_checks && cut_off.contains(&id);
         let is_behind = |id: NodeId| is_of_checks && history.is_behind(id);
         if is_excluded(directors.me) {
-            return if waiting.follows_own_report { Step::Send } else { Step::Postpone };
+            // A director with better connectivity repeats the incident while the problem lasts. A repetition from here could reopen an
+            // incident that has ended.
+            let is_left_to_peer =
+                message.is_repetition && directors.online().any(|director| !is_excluded(director.id));
+            return if waiting.follows_own_report && !is_left_to_peer { Step::Send } else { Step::Postpone };
         }
 
         // A chosen sender that has gone offline or lost connectivity may not have sent the notification.

@@ -21,7 +21,7 @@ pub(super) struct Cluster {
     /// See [`Connectivity::realservers`].
     pub(super) realservers: [u8; 3],
     pub(super) has_interfaces: [bool; 3],
-    is_isolated: bool,
+    pub(super) is_isolated: bool,
 }
 
 impl Cluster {

@@ -321,6 +321,46 @@ fn a_director_that_is_cut_off_does_not_end_an_outage_that_has_begun_again() {
 }
 
 #[test]
+fn a_director_that_is_cut_off_does_not_repeat_an_outage_that_has_ended() {
+    // The outage ends at second 22. The checks of the first director fail until its network returns.
+    let table =
+        [("its checks fail throughout", [15..200, 0..0]), ("its checks pass briefly", [15..22, 25..200])];
+    for (case, failures) in table {
+        let mut cluster = Cluster::with(&alertmanager("limit = 1"));
+        let mut messages = Vec::new();
+        for second in 0..200 {
+            cluster.has_interfaces[0] = second < 20;
+            for index in 0..3 {
+                let is_down = match index {
+                    0 => failures.iter().any(|range| range.contains(&second)),
+                    _ => (15..22).contains(&second),
+                };
+                let sample = if is_down { down("http") } else { sample("http", &[], 0) };
+                let sent = cluster.observe(index, second, &[sample]);
+                messages.extend(sent.iter().map(|message| format!("{index}: {message}")));
+            }
+        }
+        assert_eq!(messages, ["0: down http", "1: up http"], "{case}");
+    }
+}
+
+#[test]
+fn an_outage_is_repeated_after_its_first_sender_is_cut_off_or_left_alone() {
+    for (others, sender) in [(NodeState::Online, 1), (NodeState::Dead, 0)] {
+        let mut cluster = Cluster::with(&alertmanager("limit = 1"));
+        cluster.observe_all(0, &[]);
+        assert_eq!(cluster.observe_all(10, &[down("http")]), ["0: down http"]);
+        assert!(cluster.observe_all(20, &[down("http")]).is_empty());
+        cluster.has_interfaces[0] = false;
+        cluster.states[1..].fill(others);
+        cluster.is_isolated = others == NodeState::Dead;
+        let messages: Vec<_> =
+            (21..100).flat_map(|second| cluster.observe_all(second, &[down("http")])).collect();
+        assert_eq!(messages, [format!("{sender}: down http")]);
+    }
+}
+
+#[test]
 fn a_director_that_returns_reopens_what_it_has_resolved_if_its_checks_still_fail() {
     let file =
         "[[alert]]\non = ['down']\nwebhook = 'https://example.com/'\nformat = 'pagerduty'\nrouting_key = 'k'";
