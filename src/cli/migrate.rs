@@ -200,11 +200,10 @@ fn daemon_status(socket: &Path) -> anyhow::Result<Option<Status>> {
     if !is_running(LVSD) {
         return Ok(None);
     }
-    match client::converse(socket, async |daemon| daemon.get("/v1/status", &()).await) {
-        Ok(status) => Ok(Some(status)),
-        Err(error) if is_ready(LVSD) => Err(error),
-        Err(_) => Ok(None),
-    }
+    client::converse(socket, async |daemon| match daemon.get("/v1/status", &()).await {
+        Err(error) if client::is_interrupted(&error) && !is_ready(LVSD) => Ok(None),
+        answer => answer.map(Some),
+    })
 }
 
 /// The addresses that this machine serves without a daemon: the VIPs of a single director, or the VIPs with endless leases.

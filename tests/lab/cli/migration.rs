@@ -8,9 +8,11 @@ mod servers;
 use std::{
     collections::BTreeSet,
     fs,
-    os::unix::process::CommandExt,
+    io::{BufRead, BufReader, Write},
+    os::unix::{net::UnixListener, process::CommandExt},
     path::{Path, PathBuf},
     process::Command,
+    thread,
     time::Duration,
 };
 
@@ -174,6 +176,24 @@ fn keepalived_replaces_a_dead_lvsd_without_an_outage() {
 #[test]
 fn keepalived_replaces_an_lvsd_that_systemd_keeps_restarting() {
     go_back_without_a_daemon("auto-restart");
+}
+
+/// Without the status, `migrate` cannot tell the cluster to leave the VIPs on this machine.
+#[test]
+fn a_starting_daemon_with_an_unreadable_status_is_not_stopped() {
+    let lab = Lab::new();
+    let node = lab.node("director");
+    let machine = Machine::without_keepalived(&node);
+    machine.set_substate("start");
+    let listener = UnixListener::bind(node.directory().join("starting.sock")).unwrap();
+    thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n[]").unwrap();
+    });
+
+    let output = machine.expect_exit(1, "lvsd migrate --back keepalived --socket starting.sock");
+    assert!(output.contains("cannot read the answer of the daemon"), "{output}");
 }
 
 fn go_back_without_a_daemon(substate: &str) {
