@@ -14,7 +14,7 @@ const PROBING: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct FirstPlacements {
-    /// When the DC gave an owner to a VIP whose addresses no director had: a new VIP, or a VIP with an address conflict.
+    /// When the DC gave an owner to a VIP whose addresses no director had: a VIP without an owner, or with an address conflict.
     placed_at: BTreeMap<VipId, BootTime>,
     reloaded_at: Option<BootTime>,
 }
