@@ -322,7 +322,7 @@ fn a_director_that_is_cut_off_does_not_end_an_outage_that_has_begun_again() {
 
 #[test]
 fn a_director_that_is_cut_off_does_not_repeat_an_outage_that_has_ended() {
-    // The outage ends at second 22. The checks of the first director fail until its network returns.
+    // The first director loses its network at second 20, for good. The others see the outage end at second 22.
     let table =
         [("its checks fail throughout", [15..200, 0..0]), ("its checks pass briefly", [15..22, 25..200])];
     for (case, failures) in table {
