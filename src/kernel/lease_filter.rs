@@ -96,8 +96,8 @@ impl Lease {
         self.end.store(end, Ordering::Relaxed);
     }
 
-    /// Drops locally generated TCP resets from the leased addresses until `until`; forwarded resets pass. Clients then retransmit the
-    /// packets of connections that IPVS does not know yet.
+    /// Drops locally generated TCP resets from the leased addresses until `until`. Clients then retransmit the packets of
+    /// connections that IPVS does not know yet. Forwarded resets pass, and so do the resets of checks through a VIP.
     pub fn drop_resets(&self, until: BootTime) {
         let until = u64::try_from(until.since_origin().as_nanos()).unwrap_or(u64::MAX);
         self.resets.store(until, Ordering::Relaxed);

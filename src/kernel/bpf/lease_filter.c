@@ -39,6 +39,9 @@ char licence[] SEC("license") = "Dual MIT/GPL";
 #define RING_LENGTH 128
 // `ProbeMark::HOP_LIMIT`, with which directors send health checks.
 #define CHECK_HOP_LIMIT 255
+// `ProbeMark::MARKS`, the firewall marks of checks through a VIP.
+#define FIRST_CHECK_MARK 0x6c760000
+#define LAST_CHECK_MARK 0x6c761f7f
 
 // The distance in `leases` from the end of a lease to the time until which its TCP resets are dropped.
 #define RESETS (SLOTS / 2)
@@ -183,6 +186,11 @@ static __always_inline bool is_forwarded(struct __sk_buff *skb) {
     return skb->ingress_ifindex != 0;
 }
 
+static __always_inline bool is_own_check(struct __sk_buff *skb) {
+    __u32 mark = skb->mark;
+    return mark >= FIRST_CHECK_MARK && mark <= LAST_CHECK_MARK;
+}
+
 // The kernel's own resets, and almost all SYNs, have neither IP options nor extension headers.
 static __always_inline bool has_tcp_flag(struct __sk_buff *skb, __u8 flag) {
     if (has_protocol(skb, ETH_P_IP))
@@ -255,8 +263,11 @@ static __noinline int egress_verdict(struct __sk_buff *skb) {
     __u64 slot = *entry;
     if (!is_running(slot))
         return (kind == IP && bpf_map_lookup_elem(&forwarders, &address)) || is_of_sibling(skb, EGRESS) ? PASS : DROP;
+    // With source NAT, a check has the VIP as its source. Without its reset, the realserver would refuse the next check from that port.
+    if (kind != IP || is_forwarded(skb) || is_own_check(skb))
+        return PASS;
     // A new owner must not reset the connections that IPVS does not know yet.
-    return kind == IP && !is_forwarded(skb) && has_tcp_flag(skb, TCP_RST) && is_running(slot + RESETS) ? DROP : PASS;
+    return has_tcp_flag(skb, TCP_RST) && is_running(slot + RESETS) ? DROP : PASS;
 }
 
 // What the fast path knows about a packet.

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use harness::director::LVSD;
 use harness::realserver::{Forward, endpoint};
+use harness::repetitions;
 use harness::responder::Responder;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
 use harness::wait::{throughout, until};
 use ipvs::ServiceId;
+use lvsd::cluster::DROP_RESETS;
 use lvsd::status::{Health, RealserverState};
 use socket2::{Domain, Socket, Type};
 
@@ -146,4 +148,22 @@ fn a_check_that_has_reached_the_owner_is_no_lost_connection() {
     throughout(Duration::from_secs(3), "the flow would survive", || has_forecast(&cluster, 1, 1));
     let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);
     assert!(String::from_utf8_lossy(&output.stdout).contains("; 1 of 1 connection"), "{output:?}");
+}
+
+/// The checks have the VIP as their source, and end with a reset. A new owner drops its other resets from the VIP.
+#[test]
+fn checks_through_a_vip_with_source_nat_pass_while_the_vip_moves() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let service = "[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'nat'\nsource_nat = true\n\
+         realservers = ['192.168.71.220', '192.168.71.221']\n\
+         monitor = { type = 'tcp', via = 'vip', interval = '100ms', timeout = '900ms', fall = 1 }\n";
+    cluster.start_with(&format!("{CLUSTER}{VIPS}{service}"));
+    cluster.until_settled();
+    for owner in [1, 0].into_iter().cycle().take(repetitions(2, 10)) {
+        cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
+        cluster.until_owner(owner);
+        throughout(DROP_RESETS, "no check fails", || {
+            (0..2).all(|index| !cluster.has_event(index, "realserver_down", ""))
+        });
+    }
 }
