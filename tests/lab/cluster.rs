@@ -15,7 +15,6 @@ mod daemon_crash;
 mod database;
 mod deployment;
 mod disks;
-mod drains;
 mod drill;
 mod failures;
 mod handshakes;

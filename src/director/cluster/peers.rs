@@ -1,29 +1,23 @@
 //! What this director and its peers tell each other about realservers.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use failover::core::{NodeView, View};
 use failover::{NodeId, NotReady, Role, Score, VipId};
-use ipnet::IpNet;
 
 use super::ClusterMember;
 use crate::cluster::ClusterReport;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
-use crate::config::{Config, PortGroup, RoutedVip, Vip};
+use crate::config::{Config, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Heartbeats, PeerDirector, PeerHealth};
-use crate::reconcile::{Reconciler, SharedDrain};
+use crate::reconcile::Reconciler;
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
 const FORMAT_LEVEL: u8 = 4;
-/// The lowest format level at which the owner of a VIP reports its drains.
-const DRAINS_LEVEL: u8 = 5;
-/// A drain takes up to 220 bytes, and a peer closes the stream if a report exceeds 8 MiB.
-const MAX_DRAINS: usize = 20_000;
 
 impl ClusterMember {
     /// The directors with which this director compares its checks. `None` if a node has an earlier release.
@@ -92,9 +86,6 @@ impl ClusterMember {
         let broken_paths =
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
         let sync = &self.handle.sync;
-        let format_level = self.handle.report.borrow().view.format_level;
-        let shares_drains = format_level >= DRAINS_LEVEL && config.syncs_connections();
-        let drains = if shares_drains { self.drains_of_owned_vips(config, reconciler) } else { Vec::new() };
 
         sync.summaries.publish_report(PeerReport {
             broken_paths,
@@ -102,9 +93,9 @@ impl ClusterMember {
             own_servers: reconciler.own_servers().clone(),
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
-            drains: Arc::new(drains),
         });
 
+        let format_level = self.handle.report.borrow().view.format_level;
         sync.inputs.send_replace(Inputs {
             kernel: Arc::clone(reconciler.observed()),
             removed: Arc::new(reconciler.removed().collect()),
@@ -116,24 +107,6 @@ impl ClusterMember {
             sources: Arc::clone(&reconciler.state().sources),
             tracked_services: tracked_services(config, reconciler),
         });
-    }
-
-    /// The drains whose connections this director forwards, and of which the other directors have copies.
-    fn drains_of_owned_vips(&self, config: &Config, reconciler: &Reconciler) -> Vec<SharedDrain> {
-        let mut drains: Vec<_> = reconciler.drains_with_connections().collect();
-        if drains.is_empty() {
-            return drains;
-        }
-        let owned =
-            config.vips.iter().filter(|vip| self.routes.owned.contains(&VipId::of(vip.name.as_str())));
-        let addresses: BTreeSet<IpAddr> = owned.flat_map(|vip| &vip.addresses).map(IpNet::addr).collect();
-        drains.retain(|drain| match PortGroup::of(drain.service, &reconciler.state().marks) {
-            Some(group) => addresses.contains(&group.address),
-            // The firewall mark of another program can belong to any VIP.
-            None => !addresses.is_empty(),
-        });
-        drains.truncate(MAX_DRAINS);
-        drains
     }
 }
 

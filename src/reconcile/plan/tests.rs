@@ -13,13 +13,13 @@ use crate::kernel::fake::make_change;
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::reconcile::desired::ServiceInfo;
 
-pub(in crate::reconcile) const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(in crate::reconcile) fn id(text: &str) -> ServiceId {
+fn id(text: &str) -> ServiceId {
     text.parse().unwrap()
 }
 
-pub(in crate::reconcile) fn endpoint(text: &str) -> Endpoint {
+fn endpoint(text: &str) -> Endpoint {
     text.parse().unwrap()
 }
 
@@ -38,7 +38,7 @@ fn table(services: &[(&str, &[(&str, u32)])]) -> Table {
         .collect()
 }
 
-pub(in crate::reconcile) fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
+fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
     let table = table(services);
     let about = |bound: &ServiceEntry| ServiceInfo {
         name: Name::new("web").unwrap(),
@@ -50,12 +50,12 @@ pub(in crate::reconcile) fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desir
     Desired { table, services, ..Desired::default() }
 }
 
-pub(in crate::reconcile) fn kernel_state(services: &[(&str, &[(&str, u32)])]) -> KernelState {
+fn kernel_state(services: &[(&str, &[(&str, u32)])]) -> KernelState {
     KernelState { table: table(services), ..KernelState::default() }
 }
 
 /// Applies the steps as the kernel would.
-pub(in crate::reconcile) fn apply_changes(actual: &KernelState, steps: &[KernelChange]) -> KernelState {
+fn apply_changes(actual: &KernelState, steps: &[KernelChange]) -> KernelState {
     let mut actual = actual.clone();
     for step in steps {
         make_change(&mut actual, step);
@@ -63,16 +63,16 @@ pub(in crate::reconcile) fn apply_changes(actual: &KernelState, steps: &[KernelC
     actual
 }
 
-pub(in crate::reconcile) fn state_for(desired: &Desired, now: BootTime) -> State {
+fn state_for(desired: &Desired, now: BootTime) -> State {
     let mut state = State::default();
     retarget(&mut state, desired, &KernelState::default(), now, false);
     state
 }
 
-pub(in crate::reconcile) const WEB: &str = "tcp 192.0.2.10:80";
-pub(in crate::reconcile) const MAIL: &str = "tcp 192.0.2.10:25";
-pub(in crate::reconcile) const ONE: &str = "10.0.0.1:80";
-pub(in crate::reconcile) const TWO: &str = "10.0.0.2:80";
+const WEB: &str = "tcp 192.0.2.10:80";
+const MAIL: &str = "tcp 192.0.2.10:25";
+const ONE: &str = "10.0.0.1:80";
+const TWO: &str = "10.0.0.2:80";
 
 #[test]
 fn a_correct_table_needs_no_changes() {
