@@ -27,6 +27,7 @@ use std::{fs, io};
 
 use aya::maps::{Array, HashMap, MapData};
 use failover::BootTime;
+use healthcheck::ProbeMark;
 
 use super::address::Addresses;
 use super::bpf::{self, GLOBALS, Object, Program};
@@ -41,6 +42,11 @@ use tc::{Hook, Tc};
 pub use answering::Answering;
 pub use local_node::{FOR_LOCAL_NODE, Served};
 pub use syn_log::{Syn, SynLog};
+
+const _: () = assert!(
+    *ProbeMark::MARKS.start() == 0x6c76_0000 && *ProbeMark::MARKS.end() == 0x6c76_1f7f,
+    "change FIRST_CHECK_MARK and LAST_CHECK_MARK in lease_filter.c, too"
+);
 
 /// The length of the BPF array of leases. Its first half has their expiry times, its second half the times until which TCP resets are
 /// dropped.

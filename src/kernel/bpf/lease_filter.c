@@ -186,6 +186,7 @@ static __always_inline bool is_forwarded(struct __sk_buff *skb) {
     return skb->ingress_ifindex != 0;
 }
 
+// The kernel's reset for a stray ACK has the mark of the check's socket, but not its hop limit (`tcp_v4_send_reset`).
 static __always_inline bool is_own_check(struct __sk_buff *skb) {
     __u32 mark = skb->mark;
     return mark >= FIRST_CHECK_MARK && mark <= LAST_CHECK_MARK;
@@ -263,7 +264,7 @@ static __noinline int egress_verdict(struct __sk_buff *skb) {
     __u64 slot = *entry;
     if (!is_running(slot))
         return (kind == IP && bpf_map_lookup_elem(&forwarders, &address)) || is_of_sibling(skb, EGRESS) ? PASS : DROP;
-    // With source NAT, a check has the VIP as its source. Without its reset, the realserver would refuse the next check from that port.
+    // With source NAT, a check has the VIP as its source. Without its reset, the next check from that port would time out.
     if (kind != IP || is_forwarded(skb) || is_own_check(skb))
         return PASS;
     // A new owner must not reset the connections that IPVS does not know yet.

@@ -16,10 +16,6 @@ use super::{Error, LeaseFilter, SLOTS};
 use crate::kernel::bpf::io_error;
 
 const _: () = assert!(ProbeMark::HOP_LIMIT == 255, "change CHECK_HOP_LIMIT in lease_filter.c, too");
-const _: () = assert!(
-    *ProbeMark::MARKS.start() == 0x6c76_0000 && *ProbeMark::MARKS.end() == 0x6c76_1f7f,
-    "change FIRST_CHECK_MARK and LAST_CHECK_MARK in lease_filter.c, too"
-);
 
 /// The `skb` priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
 pub const FOR_LOCAL_NODE: i32 = i32::from_be_bytes(*b"lvsd");
