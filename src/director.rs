@@ -259,6 +259,7 @@ impl Director {
         if let Some(member) = &self.cluster {
             let reports = member.peer_reports.borrow().clone();
             self.realservers.follow_peers(&self.config, &mut self.reconciler, &reports);
+            self.reconciler.follow_shared_drains(reports.values().flat_map(|report| report.drains.iter()));
         }
         // While `lvsd doctor` runs, the reconciler also lists the doctor's probes, which must not become regular checks.
         if self.examination.is_none() && self.reconciler.has_new_paths() {

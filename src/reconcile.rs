@@ -19,6 +19,7 @@
 //! - `neighbours` announces and defends the addresses of a standalone director.
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
 //! - `routed_vips` decides which routed VIPs this director advertises.
+//! - `shared_drains` drains the realservers that the owner of a VIP drains.
 //! - `sources` keeps the source NAT and the marks of draining services.
 //! - `vip_routes` keeps the routes and policy rules of the VIPs that are on this director.
 //! - `release` removes everything that lvsd owns.
@@ -36,6 +37,7 @@ pub mod paths;
 mod plan;
 mod release;
 pub mod routed_vips;
+mod shared_drains;
 mod sources;
 pub mod state;
 mod vip_routes;
@@ -77,6 +79,7 @@ pub use apply::ApplyError;
 pub use describe::summary;
 pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
+pub use shared_drains::SharedDrain;
 pub use sources::plan_rules;
 pub use vip_routes::RouteProblem;
 

@@ -48,7 +48,8 @@
 //! From level 4 on, documents can also have `with` and `monitors` in a VIP, and a session begins with a [`BootId`](crate::BootId).
 //! From level 5 on, the answer to the trial of a file names the VIPs whose interface the node lacks, and directors can recall the
 //! copies of their connections. Heartbeats have the fault `NoInterface`, the `reachability` of VIPs and `lacks_committed_address`.
-//! A node of that level also asks again if a peer answers that its copy after a rotation of the key is still running.
+//! A node of that level also asks again if a peer answers that its copy after a rotation of the key is still running, and the owner of a
+//! VIP reports its drains.
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors

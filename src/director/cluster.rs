@@ -71,6 +71,8 @@ pub(super) struct ClusterMember {
     awaits_document: Option<Instant>,
     /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
+    /// The VIPs whose drains this director reports to its peers, each with the last time at which this director owned the VIP.
+    recently_owned: BTreeMap<VipId, Instant>,
     /// Has an unseen value if the cluster has changed since a status was last scheduled.
     pub(super) status_changes: watch::Receiver<Arc<ClusterReport>>,
     pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
@@ -155,6 +157,7 @@ impl ClusterMember {
             overrides: SharedOverrides::default(),
             awaits_document: None,
             routes: ClusterRoutes::default(),
+            recently_owned: BTreeMap::new(),
             events,
         }
     }

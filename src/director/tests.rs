@@ -6,6 +6,7 @@ mod health;
 mod limits;
 mod overrides;
 mod routed_vips;
+mod shared_drains;
 mod summaries;
 
 use std::collections::BTreeSet;

@@ -53,6 +53,11 @@ impl Reconciler {
         self.report_drains(Kind::DrainStarted, next, &self.state, "no new connections for", cause);
     }
 
+    /// Records the drains that have started since the state was `before`.
+    pub(super) fn report_drains_since(&self, before: &State, cause: Cause) {
+        self.report_drains(Kind::DrainStarted, &self.state, before, "no new connections for", cause);
+    }
+
     pub(super) fn report_ended_drains(&self, next: &State) {
         self.report_drains(Kind::DrainEnded, &self.state, next, "removed:", Cause::Drain);
     }

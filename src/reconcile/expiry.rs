@@ -131,6 +131,11 @@ impl Expiry {
         self.earliest.get_or_insert(now);
     }
 
+    /// Whether the connections of a deleted destination have been or will be expired.
+    pub(super) fn is_gone(&self, destination: (ServiceId, Endpoint)) -> bool {
+        self.gone.contains_key(&destination)
+    }
+
     /// The number of connections that the next flush ends, as far as it is known.
     fn pending_entries(&self, observed: &KernelState) -> u32 {
         let counts = self.pending.iter().filter_map(|destination| {

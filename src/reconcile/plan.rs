@@ -523,7 +523,24 @@ fn target_table<'a>(
             service.destinations.entry(*realserver).or_insert(Destination { weight, ..*destination });
         }
     }
+    add_shared_drains(&mut target, state, observed, now);
     target
+}
+
+/// Adds the draining realservers that have connections on the owner of their VIP, also if the kernel lacks them or their connections.
+fn add_shared_drains(target: &mut Cow<'_, Table>, state: &State, observed: &KernelState, now: BootTime) {
+    for ((id, realserver), forward) in state.shared_drains.iter() {
+        let end = state.services.get(id).and_then(|owned| owned.draining.get(realserver));
+        if end.is_none_or(|end| *end <= now) {
+            continue;
+        }
+        let present = observed.table.get(id).and_then(|service| service.destinations.get(realserver));
+        let destination = present.copied().unwrap_or_else(|| Destination::new(*forward));
+        let quiesced = Destination { weight: Weight::QUIESCED, ..destination };
+        if let Some(service) = target.to_mut().get_mut(id) {
+            service.destinations.entry(*realserver).or_insert(quiesced);
+        }
+    }
 }
 
 /// Whether a removed realserver is still draining. It is quiesced first, and its drain ends with its last connection or the timeout.
@@ -598,4 +615,4 @@ pub fn conflicts<'a>(
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

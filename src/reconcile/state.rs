@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::BootTime;
-use ipvs::{Endpoint, ServiceId};
+use ipvs::{Endpoint, Forward, ServiceId};
 use serde::{Deserialize, Serialize};
 use serde_with::{DisplayFromStr, MapSkipError, VecSkipError, serde_as};
 
@@ -57,6 +57,10 @@ pub struct PathSlot {
 pub struct State {
     #[serde_as(as = "MapSkipError<DisplayFromStr, _>")]
     pub services: BTreeMap<ServiceId, OwnedService>,
+    /// The deleted realservers that have connections on the owner of their VIP. Their drains here have begun, and go on without
+    /// connections. Not saved, since the owner reports them again.
+    #[serde(skip)]
+    pub shared_drains: Arc<BTreeMap<(ServiceId, Endpoint), Forward>>,
     /// The addresses that lvsd has added.
     #[serde_as(as = "BTreeSet<DisplayFromStr>")]
     pub addresses: BTreeSet<InterfaceAddress>,

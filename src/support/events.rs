@@ -42,6 +42,8 @@ pub enum Cause {
     /// The realservers discovered through DNS or a file have changed.
     Discovery,
     Operator,
+    /// Another director has reported something.
+    Cluster,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -15,6 +15,7 @@ mod daemon_crash;
 mod database;
 mod deployment;
 mod disks;
+mod drains;
 mod drill;
 mod failures;
 mod handshakes;

@@ -5,9 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use serde_with::serde_as;
+use serde_with::{VecSkipError, serde_as};
 
 use crate::realservers::peers::HealthReport;
+use crate::reconcile::SharedDrain;
 
 /// What a director tells its peers for their decisions about traffic, sent as JSON whenever it changes. Earlier releases have
 /// `broken_paths` and `own_servers` in the summaries of their status.
@@ -31,4 +32,8 @@ pub struct PeerReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde_as(as = "Option<Arc<_>>")]
     pub health: Option<Arc<HealthReport>>,
+    /// The deleted realservers that have connections at the reporting director's VIPs, also shortly after a move, from format level 5 on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde_as(as = "Arc<VecSkipError<_>>")]
+    pub drains: Arc<Vec<SharedDrain>>,
 }

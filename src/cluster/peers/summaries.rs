@@ -68,7 +68,8 @@ impl Summaries {
         if self.own_summary.receiver_count() == 0 {
             return;
         }
-        let report = PeerReport { health: None, ..self.own_report.borrow().report.clone() };
+        let report =
+            PeerReport { health: None, drains: Arc::default(), ..self.own_report.borrow().report.clone() };
         let summary = encode(report);
         if summary.len() > MAX_TEXT && self.own_summary.borrow().len() <= MAX_TEXT {
             tracing::warn!(

@@ -1,23 +1,33 @@
 //! What this director and its peers tell each other about realservers.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use failover::core::{NodeView, View};
 use failover::{NodeId, NotReady, Role, Score, VipId};
+use ipnet::IpNet;
+use tokio::time::Instant;
 
 use super::ClusterMember;
 use crate::cluster::ClusterReport;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
-use crate::config::{Config, RoutedVip, Vip};
+use crate::config::{Config, PortGroup, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Heartbeats, PeerDirector, PeerHealth};
-use crate::reconcile::Reconciler;
+use crate::reconcile::{Reconciler, SharedDrain};
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
 const FORMAT_LEVEL: u8 = 4;
+/// The lowest format level at which the owner of a VIP reports its drains.
+const DRAINS_LEVEL: u8 = 5;
+/// How long a former owner goes on reporting the drains of a VIP. The next owner can get their copies as late as with the inventory.
+const HANDOVER_TIME: Duration = Duration::from_secs(30);
+/// A drain takes up to 220 bytes, and a peer closes the stream if a report exceeds 8 MiB.
+const MAX_DRAINS: usize = 20_000;
 
 impl ClusterMember {
     /// The directors with which this director compares its checks. `None` if a node has an earlier release.
@@ -67,13 +77,14 @@ impl ClusterMember {
 
     /// Tells the peers what only this director can observe, and updates the inputs of the synchronisation.
     pub(in crate::director) fn report_to_peers(
-        &self,
+        &mut self,
         config: &Config,
         health: &HealthTracker,
         peers: &PeerHealth,
         reconciler: &Reconciler,
         sends_alerts: bool,
     ) {
+        self.update_recently_owned(Instant::now());
         // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
         let is_authoritative = |address: IpAddr| {
             let failover_vip =
@@ -86,6 +97,9 @@ impl ClusterMember {
         let broken_paths =
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
         let sync = &self.handle.sync;
+        let format_level = self.handle.report.borrow().view.format_level;
+        let shares_drains = format_level >= DRAINS_LEVEL && config.syncs_connections();
+        let drains = if shares_drains { self.drains_of_owned_vips(config, reconciler) } else { Vec::new() };
 
         sync.summaries.publish_report(PeerReport {
             broken_paths,
@@ -93,9 +107,9 @@ impl ClusterMember {
             own_servers: reconciler.own_servers().clone(),
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
+            drains: Arc::new(drains),
         });
 
-        let format_level = self.handle.report.borrow().view.format_level;
         sync.inputs.send_replace(Inputs {
             kernel: Arc::clone(reconciler.observed()),
             removed: Arc::new(reconciler.removed().collect()),
@@ -107,6 +121,30 @@ impl ClusterMember {
             sources: Arc::clone(&reconciler.state().sources),
             tracked_services: tracked_services(config, reconciler),
         });
+    }
+
+    /// Records the VIPs that this director owns, and forgets those that have left more than [`HANDOVER_TIME`] ago.
+    fn update_recently_owned(&mut self, now: Instant) {
+        self.recently_owned.extend(self.routes.owned.iter().map(|vip| (*vip, now)));
+        self.recently_owned.retain(|_, last_owned| now.duration_since(*last_owned) < HANDOVER_TIME);
+    }
+
+    /// The drains whose connections this director forwards or has just handed over.
+    fn drains_of_owned_vips(&self, config: &Config, reconciler: &Reconciler) -> Vec<SharedDrain> {
+        let mut drains: Vec<_> = reconciler.drains_with_connections().collect();
+        if drains.is_empty() {
+            return drains;
+        }
+        let owned =
+            config.vips.iter().filter(|vip| self.recently_owned.contains_key(&VipId::of(vip.name.as_str())));
+        let addresses: BTreeSet<IpAddr> = owned.flat_map(|vip| &vip.addresses).map(IpNet::addr).collect();
+        drains.retain(|drain| match PortGroup::of(drain.service, &reconciler.state().marks) {
+            Some(group) => addresses.contains(&group.address),
+            // The firewall mark of another program can belong to any VIP.
+            None => !addresses.is_empty(),
+        });
+        drains.truncate(MAX_DRAINS);
+        drains
     }
 }
 

@@ -73,6 +73,10 @@ impl Expiry {
         self.resets.iter().filter_map(|resets| resets.are_all_told.finished_at()).chain(step).min()
     }
 
+    pub(in crate::reconcile) const fn is_flushing(&self) -> bool {
+        self.flush.is_some()
+    }
+
     fn is_running(&self) -> bool {
         self.search.is_some() || self.flush.is_some() || !self.resets.is_empty()
     }

@@ -13,13 +13,13 @@ use crate::kernel::fake::make_change;
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::reconcile::desired::ServiceInfo;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(in crate::reconcile) const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn id(text: &str) -> ServiceId {
+pub(in crate::reconcile) fn id(text: &str) -> ServiceId {
     text.parse().unwrap()
 }
 
-fn endpoint(text: &str) -> Endpoint {
+pub(in crate::reconcile) fn endpoint(text: &str) -> Endpoint {
     text.parse().unwrap()
 }
 
@@ -38,7 +38,7 @@ fn table(services: &[(&str, &[(&str, u32)])]) -> Table {
         .collect()
 }
 
-fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
+pub(in crate::reconcile) fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
     let table = table(services);
     let about = |bound: &ServiceEntry| ServiceInfo {
         name: Name::new("web").unwrap(),
@@ -50,12 +50,12 @@ fn wanted(services: &[(&str, &[(&str, u32)])]) -> Desired {
     Desired { table, services, ..Desired::default() }
 }
 
-fn kernel_state(services: &[(&str, &[(&str, u32)])]) -> KernelState {
+pub(in crate::reconcile) fn kernel_state(services: &[(&str, &[(&str, u32)])]) -> KernelState {
     KernelState { table: table(services), ..KernelState::default() }
 }
 
 /// Applies the steps as the kernel would.
-fn apply_changes(actual: &KernelState, steps: &[KernelChange]) -> KernelState {
+pub(in crate::reconcile) fn apply_changes(actual: &KernelState, steps: &[KernelChange]) -> KernelState {
     let mut actual = actual.clone();
     for step in steps {
         make_change(&mut actual, step);
@@ -63,16 +63,16 @@ fn apply_changes(actual: &KernelState, steps: &[KernelChange]) -> KernelState {
     actual
 }
 
-fn state_for(desired: &Desired, now: BootTime) -> State {
+pub(in crate::reconcile) fn state_for(desired: &Desired, now: BootTime) -> State {
     let mut state = State::default();
     retarget(&mut state, desired, &KernelState::default(), now, false);
     state
 }
 
-const WEB: &str = "tcp 192.0.2.10:80";
-const MAIL: &str = "tcp 192.0.2.10:25";
-const ONE: &str = "10.0.0.1:80";
-const TWO: &str = "10.0.0.2:80";
+pub(in crate::reconcile) const WEB: &str = "tcp 192.0.2.10:80";
+pub(in crate::reconcile) const MAIL: &str = "tcp 192.0.2.10:25";
+pub(in crate::reconcile) const ONE: &str = "10.0.0.1:80";
+pub(in crate::reconcile) const TWO: &str = "10.0.0.2:80";
 
 #[test]
 fn a_correct_table_needs_no_changes() {

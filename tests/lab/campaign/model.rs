@@ -18,7 +18,7 @@ pub(super) struct Model {
     pub(super) overrides: BTreeMap<usize, Override>,
     /// Directors, each with a deleted realserver that it does not drain, because the realserver had failed there.
     pub(super) missing_drains: BTreeSet<(usize, usize)>,
-    /// Directors, each with a realserver that was deleted before the director's last boot.
+    /// Directors, each with a realserver of a service that was deleted before the director's last boot.
     pub(super) forgotten_drains: BTreeSet<(usize, usize)>,
     /// The services that actions have concerned since the last outage of a node began.
     pub(super) changed_in_outage: BTreeSet<usize>,
@@ -126,17 +126,27 @@ impl Model {
 
     fn forget_drains(&mut self, node: usize) {
         for realserver in 0..self.scenario.realservers.len() {
-            if !self.is_in_file(realserver) {
+            if self.is_lost_by_boot(realserver) {
                 self.forgotten_drains.insert((node, realserver));
             }
         }
     }
 
+    /// A director that boots learns the drains of the services in its file. With a release, it learns none.
+    fn is_lost_by_boot(&self, realserver: usize) -> bool {
+        if super::runs_release() {
+            return !self.is_in_file(realserver);
+        }
+        !self.scenario.service_of(realserver).is_in_file
+    }
+
     fn note_deletions(&mut self, before: &Self) {
         for realserver in 0..self.scenario.realservers.len() {
+            if !self.is_lost_by_boot(realserver) {
+                self.forgotten_drains.retain(|(_, it)| *it != realserver);
+            }
             if self.is_in_file(realserver) {
                 self.missing_drains.retain(|(_, it)| *it != realserver);
-                self.forgotten_drains.retain(|(_, it)| *it != realserver);
             } else if before.is_in_file(realserver) {
                 let directors =
                     (0..self.scenario.directors).filter(|it| before.has_failing_checks(*it, realserver));

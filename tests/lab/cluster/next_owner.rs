@@ -26,11 +26,11 @@ pub(super) fn network() -> ThreeDirectors {
     cluster
 }
 
-/// Starts the first director, whose node has just been replaced.
-fn boot_first(cluster: &mut ThreeDirectors, file: &str) {
-    cluster.directors[0] = Director::new(&cluster.nodes[0], file);
-    cluster.directors[0].use_new_boot_id();
-    cluster.start_again(0);
+/// Starts a director whose node has just been replaced.
+pub(super) fn boot(cluster: &mut ThreeDirectors, index: usize, file: &str) {
+    cluster.directors[index] = Director::new(&cluster.nodes[index], file);
+    cluster.directors[index].use_new_boot_id();
+    cluster.start_again(index);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn connections_survive_a_quick_reboot_of_their_owner_during_a_drain() {
     cluster.stop(0, Signal::SIGKILL);
     cluster.cut_off(0);
     cluster.replace_node(0);
-    boot_first(&mut cluster, &file);
+    boot(&mut cluster, 0, &file);
     cluster.until_owner(0);
     connections.assert_alive("the return of the VIP");
 }
@@ -140,7 +140,7 @@ fn persistent_clients_keep_a_realserver_that_was_enabled_during_a_reboot() {
     cluster.replace_node(0);
     // The copies arrive before the heartbeats, which bring the end of the override.
     drop_packets(&cluster.nodes[0], "input", "udp dport 694");
-    boot_first(&mut cluster, &file);
+    boot(&mut cluster, 0, &file);
     until("the copies have arrived", || cluster.nodes[0].run(["ipvsadm", "-Lnc"]).contains("192.168.71.220"));
     accept_all(&cluster.nodes[0]);
     cluster.until_owner(0);

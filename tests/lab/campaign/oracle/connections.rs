@@ -193,9 +193,7 @@ impl Tracked {
             |it: &usize| !model.has_path(*it, realserver) && (is_persistent || !has_handed_over(it));
         let has_other_server = |it: &usize| !model.serving(*it, entry.service).is_empty();
         let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver));
-        // The copy of a connection works without its realserver in the table. A template does not, and a deleted service has no rules.
-        let needs_drain = is_persistent || !service.is_in_file;
-        let forgot_drain = |it: &usize| needs_drain && model.forgotten_drains.contains(&(*it, realserver));
+        let forgot_drain = |it: &usize| model.forgotten_drains.contains(&(*it, realserver));
         let cases = [
             (Exemption::DeadRealserver, model.is_dead(realserver)),
             (Exemption::DisabledRealserver, model.overrides.get(&realserver) == Some(&Override::Disable)),
