@@ -122,6 +122,8 @@ impl Reconciler {
             let refreshed = self.kernel.lock().refresh(&Vec::from_iter(services));
             let observed = match refreshed {
                 Ok(observed) => observed,
+                // Each round of the event loop counts again, and must not postpone the repair.
+                Err(_) if self.next_retry.is_some() => return,
                 Err(error) => return self.on_read_error(&error, Cause::Drain),
             };
             Arc::make_mut(&mut self.state.shared_drains).retain(|key, _| drains.contains_key(key));
