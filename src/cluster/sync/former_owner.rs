@@ -78,7 +78,16 @@ impl FormerOwner {
             let known = context.count(&vips).all;
             let total = context.total(&vips).all;
             // A surplus can be handshakes that were not found, or streams in which only the realserver sends.
-            let is_verified = known == total && (is_small || context.surplus(&vips).all == 0);
+            let surplus = context.surplus(&vips).all;
+            let is_verified = known == total && (is_small || surplus == 0);
+            tracing::debug!(
+                ?vip,
+                known,
+                total,
+                surplus,
+                entries,
+                "counted the connections of a VIP that has moved"
+            );
             let untranslated = context.untranslated(&vips).all;
             expected.insert(vip, Expected { known, total, untranslated, is_verified, rescheduled_flows });
         }

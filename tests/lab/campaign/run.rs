@@ -11,7 +11,7 @@ use harness::shared_host::Way;
 use harness::three_directors::NAMES;
 use serde_json::Value;
 
-use super::action::{Action, Fault, Step};
+use super::action::{Action, Command, Fault, Step};
 use super::clients::{self, Clients, Kind, Slot};
 use super::config::{PAGERDUTY_PORT, WEBHOOK_PORT};
 use super::filler;
@@ -105,6 +105,17 @@ impl Run {
         self.testbed.cluster.nodes.iter().map(filler::connections).collect()
     }
 
+    /// Lists the large table only before a planned move, since a listing is slow.
+    fn has_half_open_beside_filler(&self, step: &Step) -> bool {
+        let is_planned_move =
+            matches!(step.0[..], [Action::Command(_, Command::Move { .. } | Command::Standby(_))]);
+        if !self.model.scenario.has_filler || !is_planned_move {
+            return false;
+        }
+        let owners = &self.forwarders.current()[0].last;
+        owners.iter().any(|owner| filler::has_half_open(&self.testbed.cluster.nodes[*owner]))
+    }
+
     pub(super) fn allows(&self, step: &Step) -> bool {
         schedule::after(&self.model, step).is_some()
     }
@@ -122,9 +133,10 @@ impl Run {
 
     pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
         self.let_sessions_age(step);
+        let has_half_open = self.has_half_open_beside_filler(step);
         let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
         let mut violations = Vec::new();
-        let mut counts = Counts::begin(self.filler_connections());
+        let mut counts = Counts::begin(self.filler_connections(), has_half_open);
         let mut history = self.apply(number, step, &mut violations);
         sleep(history.shortest_wait());
         let mut observed = Instant::now();

@@ -21,11 +21,19 @@ pub(crate) struct Counts {
     losses: BTreeMap<usize, String>,
     /// The filler's connections before the step, by director. Empty without a filler.
     filler: Vec<u32>,
+    /// Whether a client has abandoned a handshake at the first VIP before a planned move. Known only with a filler.
+    has_half_open: bool,
 }
 
 impl Counts {
-    pub(crate) fn begin(filler: Vec<u32>) -> Self {
-        Self { began: Timestamp::now(), reports: BTreeMap::new(), losses: BTreeMap::new(), filler }
+    pub(crate) fn begin(filler: Vec<u32>, has_half_open: bool) -> Self {
+        Self {
+            began: Timestamp::now(),
+            reports: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            filler,
+            has_half_open,
+        }
     }
 
     pub(crate) fn note_status(&mut self, director: usize, status: &Value) {
@@ -93,13 +101,15 @@ impl Counts {
         if !is_planned || !is_only_move || scenario.vips[0].is_routed || !phase.model.faults.is_empty() {
             return None;
         }
-        // In a large table, UDP flows that only the kernel still counts leave a report unverified.
+        // In a large table, UDP flows and old handshakes that only the kernel still counts leave a report unverified.
         let has_flows = scenario
             .services
             .iter()
             .any(|service| service.vip == 0 && (service.is_udp || service.form == Form::Protocols));
         let report = self.reports.get(&(0, from)).unwrap_or(&Value::Null);
-        if report["connections"].as_u64() >= Some(count.into()) && (has_flows || report["verified"] != false)
+        let may_be_unverified = has_flows || self.has_half_open;
+        if report["connections"].as_u64() >= Some(count.into())
+            && (may_be_unverified || report["verified"] != false)
         {
             return None;
         }
