@@ -156,6 +156,7 @@ impl Driver {
             storage_error: None,
             left: false,
             staying: Vec::new(),
+            unreachable_fallbacks: BTreeSet::new(),
         };
         let voters = voters(&report.view.document);
         let (report, reports) = watch::channel(Arc::new(report));
@@ -670,6 +671,7 @@ impl Driver {
             storage_error: self.storage.error(),
             left: self.core.has_left(),
             staying: self.staying().collect(),
+            unreachable_fallbacks: self.takeover_status.unreachable_fallbacks.clone(),
         };
 
         self.follow_placement(&report.view);

@@ -1,5 +1,6 @@
 //! What the director and the cluster thread send each other.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use failover::cib::{Document, Version};
@@ -110,6 +111,8 @@ pub struct ClusterReport {
     pub left: bool,
     /// The VIPs that keep their addresses and leases when the daemon ends.
     pub staying: Vec<VipId>,
+    /// The fallbacks of routed VIPs behind an interface that has no carrier, or on which no host answers any more.
+    pub unreachable_fallbacks: BTreeSet<IpAddr>,
 }
 
 impl ClusterReport {

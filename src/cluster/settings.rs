@@ -33,6 +33,8 @@ pub struct ClusterSettings {
     /// The hosts that every node pings to measure its connectivity.
     pub ping_hosts: Vec<IpAddr>,
     pub(super) realservers: BTreeSet<IpAddr>,
+    /// See [`TakeoverConfig::fallbacks`].
+    fallbacks: BTreeSet<IpAddr>,
     /// See [`TakeoverConfig::gateways`].
     gateways: BTreeSet<(Interface, IpAddr)>,
     /// See [`TakeoverConfig::unprobed`].
@@ -100,6 +102,8 @@ pub(super) struct TakeoverConfig {
     /// other host.
     pub(super) peers: BTreeSet<Ipv4Addr>,
     pub(super) realservers: BTreeSet<IpAddr>,
+    /// The fallbacks of routed VIPs, whose networks are tested like those of failover VIPs.
+    pub(super) fallbacks: BTreeSet<IpAddr>,
     pub(super) ping_hosts: Vec<IpAddr>,
     /// Like `peers`, with the addresses of both families.
     pub(super) nodes: BTreeSet<IpAddr>,
@@ -155,6 +159,7 @@ impl ClusterSettings {
             vips,
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
+            fallbacks: routed_fallbacks(config),
             gateways: routes.filter_map(|route| Some((route.interface.clone(), route.via?))).collect(),
             unprobed: config.unprobed_addresses(),
             tcx: config.host.tcx,
@@ -193,6 +198,7 @@ impl ClusterSettings {
             gateways: self.gateways.clone(),
             unprobed: self.unprobed.clone(),
             realservers: self.realservers.clone(),
+            fallbacks: self.fallbacks.clone(),
             ping_hosts: self.ping_hosts.clone(),
             tcx: self.tcx,
             deadtime: self.core.deadtime,
@@ -235,6 +241,18 @@ impl ClusterSettings {
         }
         if changed.is_empty() { Ok(()) } else { Err(SettingsError::Fixed(changed)) }
     }
+}
+
+fn routed_fallbacks(config: &Config) -> BTreeSet<IpAddr> {
+    let mut fallbacks = BTreeSet::new();
+    for service in &config.services {
+        if let Some(fallback) = service.fallback
+            && config.routed_vips.iter().any(|vip| vip.has_service(service))
+        {
+            fallbacks.insert(fallback.endpoint.address());
+        }
+    }
+    fallbacks
 }
 
 fn core_settings(config: &Config, cluster: &Cluster, member: &Node) -> Settings {

@@ -171,7 +171,7 @@ impl<I: Interfaces> Takeover<I> {
     fn set_config(&mut self, config: &TakeoverConfig) {
         self.probe_timeout = (config.deadtime / 15).clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         self.hosts.configure(config);
-        self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
+        self.update_segments();
         self.unprobed.clone_from(&config.unprobed);
         self.peers.clone_from(&config.peers);
         self.set_directors();
@@ -194,7 +194,25 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn listen(&mut self) {
-        self.neighbours.listen(self.addresses.links(), &self.addresses.interfaces());
+        let mut interfaces = self.addresses.interfaces();
+        interfaces.extend(self.hosts.fallback_interfaces().cloned());
+        self.neighbours.listen(self.addresses.links(), &interfaces);
+    }
+
+    /// Chooses the interfaces to test, and the hosts to ask on each.
+    fn update_segments(&mut self) {
+        let own_addresses = self.addresses.own_addresses();
+        let have_fallbacks_moved = self.hosts.locate_fallbacks(own_addresses);
+        self.neighbours.set_segments(self.hosts.segments(own_addresses));
+        if have_fallbacks_moved {
+            self.listen();
+        }
+    }
+
+    /// Whether an interface has no carrier, or has lost the network of `host`.
+    fn is_disconnected(&self, interface: &Interface, host: IpAddr) -> bool {
+        let lacks_carrier = self.addresses.links().get(interface).is_some_and(|link| !link.carrier);
+        lacks_carrier || self.neighbours.has_fallen_silent(interface, host)
     }
 
     /// Acquires a VIP while this node has the lease, after an ARP probe unless its previous owner has `released` it.
@@ -302,7 +320,7 @@ impl<I: Interfaces> Takeover<I> {
         if has_read_addresses || self.next_gateway_lookup <= now {
             self.next_gateway_lookup = now + GATEWAY_INTERVAL;
             self.hosts.default_gateways = self.addresses.default_gateways();
-            self.neighbours.set_segments(self.hosts.segments(self.addresses.own_addresses()));
+            self.update_segments();
         }
 
         self.probe_additions(now);
@@ -486,6 +504,9 @@ impl<I: Interfaces> Takeover<I> {
             enforced: self.addresses.acquired().filter(|vip| self.addresses.is_enforced(*vip)).collect(),
             enforcement_error: self.addresses.enforcement_error().cloned(),
             networks: interfaces.map(|(vip, interface)| (vip, self.neighbours.network(interface))).collect(),
+            unreachable_fallbacks: self
+                .hosts
+                .unreachable_fallbacks(|interface, host| self.is_disconnected(interface, host)),
             has_untested_link: self.neighbours.has_untested_link(),
         }
     }

@@ -1,5 +1,6 @@
 //! A cluster of two directors and a witness, for tests.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         left: false,
         yielded: Vec::new(),
         staying: Vec::new(),
+        unreachable_fallbacks: BTreeSet::new(),
         duplicates: failover::NodeSet::default(),
     };
     ClusterState { report: Arc::new(report), checks: ConnectivityChecks::pinging(1), without: None }

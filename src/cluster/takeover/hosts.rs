@@ -10,6 +10,8 @@ use crate::kernel::InterfaceAddress;
 
 /// So many realservers of an interface are asked. Each costs a broadcast in each round without an answer.
 const MAX_REALSERVERS: usize = 4;
+/// The same for fallbacks. A further fallback is unreachable only without a carrier.
+const MAX_FALLBACKS: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
@@ -22,6 +24,9 @@ pub(super) struct Hosts {
     /// The first realservers in the networks of each interface's VIPs. Each interface with a VIP has an entry.
     realservers: BTreeMap<Interface, Vec<IpAddr>>,
     vips: BTreeSet<IpAddr>,
+    fallbacks: BTreeSet<IpAddr>,
+    /// The fallbacks of routed VIPs that are other hosts in a network of this machine, each with the interfaces of that network.
+    neighbouring_fallbacks: BTreeMap<IpAddr, BTreeSet<Interface>>,
 }
 
 impl Hosts {
@@ -30,6 +35,7 @@ impl Hosts {
         self.nodes.clone_from(&config.nodes);
         self.pinged.clone_from(&config.ping_hosts);
         self.configured_gateways.clone_from(&config.gateways);
+        self.fallbacks.clone_from(&config.fallbacks);
         self.vips = addresses().map(|address| address.net.addr()).collect();
 
         self.realservers.clear();
@@ -44,25 +50,72 @@ impl Hosts {
         }
     }
 
-    /// Whom to ask on each interface with a VIP. `own_addresses` has the addresses of this machine.
+    /// Finds the interfaces that lead to the fallbacks. Returns whether these interfaces have changed.
+    pub(super) fn locate_fallbacks(&mut self, own_addresses: &BTreeSet<InterfaceAddress>) -> bool {
+        let mut located = BTreeMap::<IpAddr, BTreeSet<Interface>>::new();
+        for InterfaceAddress { interface, net } in own_addresses {
+            if self.vips.contains(&net.addr()) {
+                continue;
+            }
+            for fallback in self.fallbacks.range(net.network()..=net.broadcast()) {
+                located.entry(*fallback).or_default().insert(interface.clone());
+            }
+        }
+        for address in own_addresses {
+            located.remove(&address.net.addr());
+        }
+        located.retain(|fallback, _| !fallback.is_loopback());
+
+        let has_changed = located != self.neighbouring_fallbacks;
+        self.neighbouring_fallbacks = located;
+        has_changed
+    }
+
+    pub(super) fn fallback_interfaces(&self) -> impl Iterator<Item = &Interface> {
+        self.neighbouring_fallbacks.values().flatten()
+    }
+
+    /// The fallbacks from which all their interfaces are disconnected.
+    pub(super) fn unreachable_fallbacks(
+        &self,
+        is_disconnected: impl Fn(&Interface, IpAddr) -> bool,
+    ) -> BTreeSet<IpAddr> {
+        let mut unreachable = BTreeSet::new();
+        for (fallback, interfaces) in &self.neighbouring_fallbacks {
+            if interfaces.iter().all(|interface| is_disconnected(interface, *fallback)) {
+                unreachable.insert(*fallback);
+            }
+        }
+        unreachable
+    }
+
+    /// Whom to ask on each interface with a VIP or a fallback. `own_addresses` has the addresses of this machine.
     pub(super) fn segments(
         &self,
         own_addresses: &BTreeSet<InterfaceAddress>,
     ) -> BTreeMap<Interface, Segment> {
         let local_ips: BTreeSet<IpAddr> = own_addresses.iter().map(|address| address.net.addr()).collect();
         let is_remote = |host: &IpAddr| !local_ips.contains(host) && !self.vips.contains(host);
+        let interfaces: BTreeSet<_> = self.realservers.keys().chain(self.fallback_interfaces()).collect();
 
         let mut segments = BTreeMap::new();
-        for (interface, realservers) in &self.realservers {
+        for interface in interfaces {
             let on_interface = own_addresses.iter().filter(|address| address.interface == *interface);
             let mut sources: Vec<_> = on_interface.map(|address| address.net).collect();
             sources.retain(|net| !self.vips.contains(&net.addr()));
             // Without an own address in their network, a probe could disturb realservers that are starting.
-            let realservers = realservers.iter().filter(|host| sources.iter().any(|net| net.contains(*host)));
-            let others = self.nodes.iter().chain(realservers).copied().filter(is_remote).collect();
+            let realservers = self.realservers.get(interface).into_iter().flatten();
+            let realservers = realservers.filter(|host| sources.iter().any(|net| net.contains(*host)));
+            let fallbacks = self.neighbouring_fallbacks.iter();
+            let fallbacks =
+                fallbacks.filter(|(_, through)| through.contains(interface)).map(|(host, _)| host);
+            let fallbacks = fallbacks.take(MAX_FALLBACKS);
+            let others =
+                self.nodes.iter().chain(realservers).chain(fallbacks).copied().filter(is_remote).collect();
             let routers = self.gateways(interface).chain(self.pinged.iter().copied());
             let routers = routers.filter(is_remote).collect();
-            segments.insert(interface.clone(), Segment { routers, others, sources });
+            let has_vip = self.realservers.contains_key(interface);
+            segments.insert(interface.clone(), Segment { routers, others, sources, has_vip });
         }
         segments
     }

@@ -68,7 +68,7 @@ pub(in crate::cluster) struct Neighbours {
     confirmations: BTreeMap<VipId, Confirmation>,
 }
 
-/// An Ethernet interface to which VIPs are assigned.
+/// An Ethernet interface to which VIPs are assigned, or which leads to the fallback of a routed VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Port {
     index: u32,
@@ -137,6 +137,11 @@ impl Neighbours {
         self.link_probes.network(interface)
     }
 
+    /// Whether hosts have answered on an interface, and neither `host` nor another answers any more.
+    pub(in crate::cluster) fn has_fallen_silent(&self, interface: &Interface, host: IpAddr) -> bool {
+        self.link_probes.has_fallen_silent(interface, host)
+    }
+
     pub(in crate::cluster) fn set_realservers(&mut self, addresses: BTreeSet<Ipv4Addr>) {
         self.realservers.configure(addresses);
     }
@@ -144,7 +149,7 @@ impl Neighbours {
     /// Requests the MAC addresses of the realservers, so that the next probe recognises them. In direct routing
     /// they have the addresses of VIPs as well, and misconfigured ones answer ARP for them.
     pub(in crate::cluster) fn resolve_realservers(&mut self, now: BootTime) {
-        for request in self.realservers.poll(now, self.interfaces.keys()) {
+        for request in self.realservers.poll(now, vip_interfaces(&self.interfaces, &self.link_probes)) {
             // Send each ARP request twice, since the first request can be lost.
             self.requests.start(now, request, vec![BURST_INTERVAL]);
         }
@@ -346,7 +351,7 @@ impl Neighbours {
     /// Returns the ARP frames to send now, each with the index of its interface.
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
         let mut new_requests = self.link_probes.poll(now);
-        new_requests.extend(self.directors.poll(now, self.interfaces.keys()));
+        new_requests.extend(self.directors.poll(now, vip_interfaces(&self.interfaces, &self.link_probes)));
         for request in new_requests {
             self.requests.start(now, request, Vec::new());
         }
@@ -369,7 +374,8 @@ impl Neighbours {
 
     /// The next ARP timer deadline, by which [`receive`](Self::receive) and [`poll`](Self::poll) must be called.
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
-        let directors = if self.interfaces.is_empty() { None } else { self.directors.poll_timeout() };
+        let has_vips = vip_interfaces(&self.interfaces, &self.link_probes).next().is_some();
+        let directors = if has_vips { self.directors.poll_timeout() } else { None };
         let probes = self.probes.values().filter_map(Probe::end);
         let timeouts = [self.requests.poll_timeout(), directors, self.link_probes.poll_timeout()];
         probes.chain(timeouts.into_iter().flatten()).min()
@@ -379,4 +385,12 @@ impl Neighbours {
     pub(in crate::cluster) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         self.listeners.sockets().map(|listener| listener as &dyn AsFd)
     }
+}
+
+/// The interfaces on which takeovers need the MAC addresses of directors and realservers.
+fn vip_interfaces<'a>(
+    interfaces: &'a BTreeMap<Interface, Port>,
+    link_probes: &'a LinkProbes,
+) -> impl Iterator<Item = &'a Interface> {
+    interfaces.keys().filter(|interface| !link_probes.lacks_vip(interface))
 }

@@ -32,6 +32,7 @@ fn config(vips: &[(VipId, Vec<InterfaceAddress>)]) -> TakeoverConfig {
         yielded: BTreeSet::new(),
         peers: BTreeSet::new(),
         realservers: BTreeSet::new(),
+        fallbacks: BTreeSet::new(),
         ping_hosts: Vec::new(),
         nodes: BTreeSet::new(),
         gateways: BTreeSet::new(),

@@ -75,6 +75,8 @@ pub(in crate::cluster) struct Status {
     pub(in crate::cluster) enforcement_error: Option<String>,
     /// Whether hosts answer on the interface of each VIP.
     pub(in crate::cluster) networks: Vec<(VipId, Network)>,
+    /// The fallbacks of routed VIPs whose network this node has lost.
+    pub(in crate::cluster) unreachable_fallbacks: BTreeSet<IpAddr>,
     /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(in crate::cluster) has_untested_link: bool,
 }

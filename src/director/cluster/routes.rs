@@ -1,6 +1,7 @@
 //! The part of the cluster's report that decisions about routed VIPs and VIP programs depend on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use failover::cib::Digest;
 use failover::core::LeaseState;
@@ -24,6 +25,8 @@ pub(in crate::director) struct ClusterRoutes {
     pub(in crate::director) isolated: bool,
     /// Whether no other node is heard on one of the heartbeat links.
     pub(in crate::director) has_silent_link: bool,
+    /// See [`ClusterReport::unreachable_fallbacks`].
+    pub(in crate::director) unreachable_fallbacks: BTreeSet<IpAddr>,
     /// For each routed VIP, the other directors that advertise it, and how many of its services each can serve.
     pub(in crate::director) elsewhere: BTreeMap<VipId, BTreeMap<NodeId, u8>>,
     /// The digest of the committed CIB, which has the overrides of realservers.
@@ -59,6 +62,7 @@ impl ClusterRoutes {
             cleaned,
             isolated: !report.view.quorate,
             has_silent_link: has_silent_link(report, me),
+            unreachable_fallbacks: report.unreachable_fallbacks.clone(),
             document: document.digest(),
             is_latest: hears_majority && has_highest_version,
             ..Self::default()

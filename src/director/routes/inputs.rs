@@ -82,16 +82,11 @@ impl Routing<'_> {
             }
         }
         let mut fallbacks = self.services_of(vip).filter_map(|service| service.fallback);
-        has_checks && fallbacks.all(|fallback| self.is_unplugged(fallback.endpoint.address()))
+        has_checks && fallbacks.all(|fallback| self.is_unreachable(fallback.endpoint.address()))
     }
 
-    /// Whether another host is in a network of this director whose interfaces have no carrier.
-    fn is_unplugged(&self, host: IpAddr) -> bool {
-        let kernel = self.reconciler.observed();
-        let local_networks = kernel.addresses.iter().filter(|address| address.net.contains(&host));
-        let mut links = local_networks.filter_map(|address| kernel.links.get(&address.interface)).peekable();
-        let is_on_link = links.peek().is_some();
-        is_on_link && links.all(|link| !link.carrier) && !kernel.is_local(host)
+    fn is_unreachable(&self, fallback: IpAddr) -> bool {
+        self.cluster.is_some_and(|member| member.routes.unreachable_fallbacks.contains(&fallback))
     }
 
     fn services_of(&self, vip: &RoutedVip) -> impl Iterator<Item = &VirtualService> {

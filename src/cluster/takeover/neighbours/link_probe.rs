@@ -42,10 +42,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(in crate::cluster) struct Segment {
     /// The gateways and ping hosts, which are expected to run.
     pub(in crate::cluster) routers: BTreeSet<IpAddr>,
-    /// The other nodes, and some realservers.
+    /// The other nodes, some realservers, and the fallbacks of routed VIPs.
     pub(in crate::cluster) others: BTreeSet<IpAddr>,
     /// The interface's addresses, without those of VIPs.
     pub(in crate::cluster) sources: Vec<IpNet>,
+    /// Whether a failover VIP uses the interface. Otherwise the interface only leads to a fallback.
+    pub(in crate::cluster) has_vip: bool,
 }
 
 impl Segment {
@@ -74,6 +76,8 @@ pub(super) struct LinkProbes {
     segments: BTreeMap<Interface, Segment>,
     /// The interfaces with a carrier.
     running: BTreeMap<Interface, LinkProbe>,
+    /// The interfaces on which a host has ever answered, also before a loss of the carrier.
+    answered: BTreeSet<Interface>,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +100,7 @@ struct LinkProbe {
 
 impl LinkProbes {
     pub(super) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
+        self.answered.retain(|interface| segments.contains_key(interface));
         self.segments = segments;
     }
 
@@ -104,7 +109,7 @@ impl LinkProbes {
         self.running.insert(interface, LinkProbe::default());
     }
 
-    /// Ends the test of an interface that has lost its carrier, or has no VIP any more.
+    /// Ends the test of an interface that has lost its carrier, or has neither a VIP nor a fallback any more.
     pub(super) fn end(&mut self, interface: &Interface) {
         self.running.remove(interface);
     }
@@ -113,6 +118,9 @@ impl LinkProbes {
     pub(super) fn on_answer(&mut self, interface: &Interface, host: IpAddr, mac: MacAddr) {
         let Some(probe) = self.running.get_mut(interface) else { return };
         probe.is_tested = true;
+        if !self.answered.contains(interface) {
+            self.answered.insert(interface.clone());
+        }
         if let Some(start) = probe.waiting_since.take() {
             probe.next_round = start + INTERVAL;
             probe.misses = 0;
@@ -126,10 +134,23 @@ impl LinkProbes {
         }
     }
 
-    /// Whether any interface that has gained a carrier is still waiting for its first answer. A node with IPv6 answers only on the
+    /// Whether a VIP's interface that has gained a carrier is still waiting for its first answer. A node with IPv6 answers only on the
     /// interface that has the address, so nobody waits for such hosts alone.
     pub(super) fn is_any_untested(&self) -> bool {
-        self.active().any(|(segment, probe)| !probe.is_tested && segment.hosts().any(|host| host.is_ipv4()))
+        let mut of_vips = self.active().filter(|(segment, _)| segment.has_vip);
+        of_vips.any(|(segment, probe)| !probe.is_tested && segment.hosts().any(|host| host.is_ipv4()))
+    }
+
+    /// Whether hosts have answered on an interface, and neither `host` nor another answers any more. Some networks have no ARP at all.
+    pub(super) fn has_fallen_silent(&self, interface: &Interface, host: IpAddr) -> bool {
+        let is_silent = matches!(self.network(interface), Network::Lost | Network::Silent);
+        let is_asked = |segment: &Segment| segment.hosts().any(|asked| asked == host);
+        is_silent && self.answered.contains(interface) && self.segments.get(interface).is_some_and(is_asked)
+    }
+
+    /// Whether an interface is tested only because it leads to a fallback.
+    pub(super) fn lacks_vip(&self, interface: &Interface) -> bool {
+        self.segments.get(interface).is_some_and(|segment| !segment.has_vip)
     }
 
     pub(super) fn network(&self, interface: &Interface) -> Network {

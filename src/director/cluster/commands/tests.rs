@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use failover::cib::Document;
@@ -107,6 +108,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
         left: false,
         yielded: Vec::new(),
         staying: Vec::new(),
+        unreachable_fallbacks: BTreeSet::new(),
         duplicates: failover::NodeSet::default(),
     };
     let (sender, report) = watch::channel(Arc::new(report));

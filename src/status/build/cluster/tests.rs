@@ -1,5 +1,6 @@
 //! The status of a cluster, as derived from the report of its core.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -143,6 +144,7 @@ fn report() -> ClusterReport {
         left: false,
         yielded: Vec::new(),
         staying: Vec::new(),
+        unreachable_fallbacks: BTreeSet::new(),
         duplicates: NodeSet::default(),
     }
 }

@@ -1,7 +1,9 @@
 //! A director returns to its network with the failures that it has seen without a cable.
 
+use std::time::Duration;
+
 use harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors};
-use harness::wait::until;
+use harness::wait::{throughout, until};
 
 const ROUTED: &str = "[[vip]]\nname = 'web'\naddresses = ['203.0.113.1']\nrouted = true\n\
     [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.99'\n\
@@ -24,4 +26,28 @@ fn the_route_returns_after_the_realservers_even_with_a_fallback() {
     until("the VIP is advertised again", || count("vip_advertised") == 2);
     let earlier = kinds().into_iter().skip(before).take_while(|it| it != "vip_advertised");
     assert_eq!(earlier.filter(|it| it == "realserver_up").count(), 2, "{:?}", kinds());
+}
+
+#[test]
+fn a_fallback_keeps_the_route_of_an_isolated_director_only_while_its_network_answers() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
+    let is_advertised = || cluster.nodes[1].has_address("lvsd-vips", "203.0.113.1");
+    until("the VIP is advertised", is_advertised);
+
+    // Only the fallback is left of the whole network.
+    for node in cluster.realservers.iter().chain([&cluster.router]) {
+        node.run(["ip", "address", "flush", "scope", "global"]);
+    }
+    cluster.cut_off(0);
+    cluster.cut_off(2);
+    until("the fallback serves", || cluster.has_event(1, "service_changed", "the fallback"));
+    throughout(Duration::from_secs(5), "the last director advertises the VIP", is_advertised);
+
+    // The port of the switch loses its VLAN, and keeps its carrier.
+    cluster.nodes[1].eth(0).loss(100);
+    until("the VIP is withdrawn", || !is_advertised());
+    assert!(cluster.has_event(1, "vip_withdrawn", "reaches no realserver"));
+    cluster.nodes[1].eth(0).restore();
+    until("the VIP is advertised again", is_advertised);
 }

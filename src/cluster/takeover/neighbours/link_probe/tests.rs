@@ -17,7 +17,7 @@ impl Director {
     fn new(start: u64) -> Self {
         let eth0 = Interface::new("eth0").unwrap();
         let sources = vec!["192.0.2.21/24".parse().unwrap()];
-        let segment = Segment { routers: [ROUTER].into(), others: [PEER].into(), sources };
+        let segment = Segment { routers: [ROUTER].into(), others: [PEER].into(), sources, has_vip: true };
         let mut probes = LinkProbes::default();
         probes.set_segments([(eth0.clone(), segment)].into());
         probes.start(eth0.clone());
@@ -83,4 +83,23 @@ fn in_a_shared_failure_no_director_is_reached_while_another_is_isolated() {
             assert!(directors.iter().all(|director| director.network() == Network::Reached));
         }
     }
+}
+
+#[test]
+fn silence_counts_against_a_host_only_if_the_host_is_asked_and_the_network_has_answered_before() {
+    let mut director = Director::new(0);
+    let is_silent = |director: &Director, host| director.probes.has_fallen_silent(&director.eth0, host);
+    director.run(0..5000, &[]);
+    assert!(!is_silent(&director, PEER), "the network may have no ARP");
+    director.run(5000..10_000, &[ROUTER]);
+    assert!(!is_silent(&director, PEER), "another host answers");
+    director.run(10_000..15_000, &[]);
+    assert!(is_silent(&director, PEER));
+    assert!(!is_silent(&director, "192.0.2.99".parse().unwrap()));
+
+    // The carrier returns before the port of the switch forwards.
+    director.probes.end(&director.eth0);
+    director.probes.start(director.eth0.clone());
+    director.run(15_000..20_000, &[]);
+    assert!(is_silent(&director, PEER));
 }
