@@ -718,8 +718,9 @@ impl Reconciler {
         desired.sysctls.keys().chain(self.state.sysctls.keys()).cloned().collect()
     }
 
+    /// Schedules a repair. A pending repair keeps its time, since frequent failures would otherwise postpone it for ever.
     fn retry_later(&mut self) {
-        self.next_retry = Some(Instant::now() + RETRY);
+        self.next_retry.get_or_insert_with(|| Instant::now() + RETRY);
     }
 
     fn draining_services(&self) -> impl Iterator<Item = ServiceId> {

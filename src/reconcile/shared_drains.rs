@@ -122,8 +122,6 @@ impl Reconciler {
             let refreshed = self.kernel.lock().refresh(&Vec::from_iter(services));
             let observed = match refreshed {
                 Ok(observed) => observed,
-                // Each round of the event loop counts again, and must not postpone the repair.
-                Err(_) if self.next_retry.is_some() => return,
                 Err(error) => return self.on_read_error(&error, Cause::Drain),
             };
             Arc::make_mut(&mut self.state.shared_drains).retain(|key, _| drains.contains_key(key));
@@ -148,7 +146,7 @@ impl Reconciler {
         &self,
         reported: impl Iterator<Item = &'a SharedDrain>,
     ) -> BTreeMap<(ServiceId, Endpoint), &'a SharedDrain> {
-        // Otherwise the kernel may not take the destination, and a drain starts only once.
+        // After an error or during a flush, the kernel may not get the destination. `adopt` would not start that drain again.
         let can_start = self.error.is_none() && !self.expiry.is_flushing();
         let own_addresses = LazyCell::new(|| self.observed.own_addresses());
         let mut drains = BTreeMap::new();
