@@ -78,6 +78,7 @@ use crate::support::events::Events;
 use crate::support::threads;
 
 pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, remove};
+pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 pub use sender::COMPARE_LEVEL;
 

@@ -20,7 +20,7 @@ use super::{Context, conntrack, delivery};
 use crate::cluster::peers::PeerError;
 
 /// How long resets wait for a comparison at most. Clients of closed ports and of dead realservers need them.
-const MAX_DELAY: Duration = Duration::from_secs(30);
+pub const MAX_DELAY: Duration = Duration::from_secs(30);
 /// How often the time without resets is extended, each time to three intervals.
 const RENEWAL: Duration = Duration::from_secs(1);
 

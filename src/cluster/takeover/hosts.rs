@@ -10,7 +10,7 @@ use crate::kernel::InterfaceAddress;
 
 /// So many realservers of an interface are asked. Each costs a broadcast in each round without an answer.
 const MAX_REALSERVERS: usize = 4;
-/// The same for fallbacks. A further fallback is unreachable only without a carrier.
+/// So many fallbacks of an interface are asked. A further fallback counts as unreachable only if its interface has no carrier.
 const MAX_FALLBACKS: usize = 16;
 
 #[derive(Debug, Default)]
@@ -75,7 +75,7 @@ impl Hosts {
         self.neighbouring_fallbacks.values().flatten()
     }
 
-    /// The fallbacks from which all their interfaces are disconnected.
+    /// The fallbacks whose network this machine has lost on each interface of that network.
     pub(super) fn unreachable_fallbacks(
         &self,
         is_disconnected: impl Fn(&Interface, IpAddr) -> bool,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::ClusterMember;
 use crate::cluster::ClusterReport;
 use crate::cluster::peers::PeerReport;
-use crate::cluster::sync::Inputs;
+use crate::cluster::sync::{Inputs, MAX_INVENTORY_DELAY};
 use crate::config::{Config, PortGroup, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
@@ -25,7 +25,7 @@ const FORMAT_LEVEL: u8 = 4;
 /// The lowest format level at which the owner of a VIP reports its drains.
 const DRAINS_LEVEL: u8 = 5;
 /// How long a former owner goes on reporting the drains of a VIP. The next owner can get their copies as late as with the inventory.
-const HANDOVER_TIME: Duration = Duration::from_secs(30);
+const HANDOVER_TIME: Duration = MAX_INVENTORY_DELAY;
 /// A drain takes up to 220 bytes, and a peer closes the stream if a report exceeds 8 MiB.
 const MAX_DRAINS: usize = 20_000;
 
