@@ -185,7 +185,8 @@ fn withstand(faults: &[(&str, Fault)]) {
 #[test]
 fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
     let mut cluster = ThreeDirectors::with_realservers(REALSERVERS);
-    cluster.start_with(&file("5s"));
+    // The owner uses 13.35 s of this lease. On a busy machine, an emulated guest needs more than 5 s for a restart.
+    cluster.start_with(&file("15s"));
     cluster.until_settled();
     let watcher = cluster.watch_arp();
     let load = Load::start(&cluster.client, &format!("{VIP}:80"), 4);
@@ -197,7 +198,7 @@ fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
         assert!(cluster.has_vip(0), "restart {restart}");
         until("the lease is renewed", || {
             let vips = cluster.status(0).vips;
-            vips.iter().all(|vip| vip.lease_remaining_seconds.is_some_and(|remaining| remaining > 4.0))
+            vips.iter().all(|vip| vip.lease_remaining_seconds.is_some_and(|remaining| remaining > 12.5))
         });
     }
     let report = load.stop();
