@@ -9,6 +9,7 @@ use harness::arp_watcher::ArpWatcher;
 use harness::client::Load;
 use harness::shared_host::Way;
 use harness::three_directors::NAMES;
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::action::{Action, Command, Fault, Step};
@@ -106,14 +107,14 @@ impl Run {
     }
 
     /// Lists the large table only before a planned move, since a listing is slow.
-    fn has_half_open_beside_filler(&self, step: &Step) -> bool {
+    fn oldest_handshake_beside_filler(&self, step: &Step) -> Option<Timestamp> {
         let is_planned_move =
             matches!(step.0[..], [Action::Command(_, Command::Move { .. } | Command::Standby(_))]);
         if !self.model.scenario.has_filler || !is_planned_move {
-            return false;
+            return None;
         }
         let owners = &self.forwarders.current()[0].last;
-        owners.iter().any(|owner| filler::has_half_open(&self.testbed.cluster.nodes[*owner]))
+        owners.iter().filter_map(|owner| filler::oldest_handshake(&self.testbed.cluster.nodes[*owner])).min()
     }
 
     pub(super) fn allows(&self, step: &Step) -> bool {
@@ -133,10 +134,10 @@ impl Run {
 
     pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
         self.let_sessions_age(step);
-        let has_half_open = self.has_half_open_beside_filler(step);
+        let oldest_handshake = self.oldest_handshake_beside_filler(step);
         let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
         let mut violations = Vec::new();
-        let mut counts = Counts::begin(self.filler_connections(), has_half_open);
+        let mut counts = Counts::begin(self.filler_connections(), oldest_handshake);
         let mut history = self.apply(number, step, &mut violations);
         sleep(history.shortest_wait());
         let mut observed = Instant::now();
@@ -201,7 +202,7 @@ impl Run {
             if let Some(previous) = history.phases.last_mut() {
                 previous.forwarders = self.forwarders.take();
             }
-            println!("{:.3} {action}", jiff::Timestamp::now());
+            println!("{:.3} {action}", Timestamp::now());
             let began = Instant::now();
             self.model.apply(action);
             let is_settled = history.phases.is_empty() && self.model.faults.is_empty();

@@ -5,7 +5,6 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use harness::client::{Connection, Load};
-use harness::director::Director;
 use harness::flood::{Flood, TrafficGenerator, Visit};
 use harness::responder::Responder;
 use harness::three_directors::{
@@ -17,7 +16,7 @@ use harness::{firewall, is_long_run};
 use lvsd::status::cluster::{SyncDirection, SyncState};
 use nix::sys::signal::Signal;
 
-use super::next_owner::{network, service};
+use super::next_owner::{boot, network, service};
 use super::sync::{SyncedCluster, VIP6, established};
 use crate::realservers::dead_realservers::connection_to;
 
@@ -62,9 +61,7 @@ pub(super) fn reboot_standby(cluster: &mut ThreeDirectors, file: &str) {
     cluster.stop(1, Signal::SIGTERM);
     cluster.cut_off(1);
     cluster.replace_node(1);
-    cluster.directors[1] = Director::new(&cluster.nodes[1], file);
-    cluster.directors[1].use_new_boot_id();
-    cluster.start_again(1);
+    boot(cluster, 1, file);
 }
 
 fn move_vip(cluster: &ThreeDirectors) -> String {

@@ -160,9 +160,7 @@ fn connections_survive_the_failure_of_their_owner() {
 
 /// The lines of a director's connection table with established connections.
 pub(super) fn established(cluster: &ThreeDirectors, index: usize) -> Vec<String> {
-    let table =
-        cluster.nodes[index].enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs_conn")).unwrap();
-    table.lines().filter(|line| line.contains("ESTABLISHED")).map(str::to_owned).collect()
+    cluster.nodes[index].ipvs_connections("ESTABLISHED")
 }
 
 /// Makes three of a standby's `count` copies expire, by a message to its backup daemon.

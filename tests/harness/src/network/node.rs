@@ -85,6 +85,13 @@ impl Node {
         self.ipvs_services().into_iter().flat_map(|service| service.destinations).collect()
     }
 
+    /// The lines of the IPVS connection table whose connections have a state such as `ESTABLISHED`.
+    pub fn ipvs_connections(&self, state: &str) -> Vec<String> {
+        let table = self.enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs_conn"));
+        let table = table.expect("the connection table");
+        table.lines().filter(|line| line.contains(state)).map(str::to_owned).collect()
+    }
+
     /// Adds a default route.
     pub fn gateway(self, gateway: &str) -> Self {
         let gateway: IpAddr = gateway.parse().expect("a gateway's address");

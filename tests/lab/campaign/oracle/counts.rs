@@ -1,6 +1,7 @@
 //! Rule 6 for planned moves: the number of surviving connections in `last_move` agrees with the clients.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use harness::three_directors::NAMES;
 use jiff::Timestamp;
@@ -12,6 +13,9 @@ use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
 use crate::campaign::scenario::Form;
 
+/// A former owner finds only the handshakes whose last SYN is younger.
+const MAX_HANDSHAKE_AGE: Duration = Duration::from_secs(10);
+
 /// What lvsd and the clients say about the moves of one step.
 pub(crate) struct Counts {
     began: Timestamp,
@@ -21,18 +25,18 @@ pub(crate) struct Counts {
     losses: BTreeMap<usize, String>,
     /// The filler's connections before the step, by director. Empty without a filler.
     filler: Vec<u32>,
-    /// Whether a client has abandoned a handshake at the first VIP before a planned move. Known only with a filler.
-    has_half_open: bool,
+    /// The last packet of the oldest half-open connection to the first VIP before a planned move. Known only with a filler.
+    oldest_handshake: Option<Timestamp>,
 }
 
 impl Counts {
-    pub(crate) fn begin(filler: Vec<u32>, has_half_open: bool) -> Self {
+    pub(crate) fn begin(filler: Vec<u32>, oldest_handshake: Option<Timestamp>) -> Self {
         Self {
             began: Timestamp::now(),
             reports: BTreeMap::new(),
             losses: BTreeMap::new(),
             filler,
-            has_half_open,
+            oldest_handshake,
         }
     }
 
@@ -107,7 +111,7 @@ impl Counts {
             .iter()
             .any(|service| service.vip == 0 && (service.is_udp || service.form == Form::Protocols));
         let report = self.reports.get(&(0, from)).unwrap_or(&Value::Null);
-        let may_be_unverified = has_flows || self.has_half_open;
+        let may_be_unverified = has_flows || self.has_old_handshake(report);
         if report["connections"].as_u64() >= Some(count.into())
             && (may_be_unverified || report["verified"] != false)
         {
@@ -117,6 +121,14 @@ impl Counts {
             "{count} connections of the filler survived, but {} reports {report}",
             NAMES[from]
         )))
+    }
+
+    /// Whether a handshake was too old for a handover at the time of a `last_move`.
+    fn has_old_handshake(&self, report: &Value) -> bool {
+        let (Some(handshake), Some(at)) = (self.oldest_handshake, report["at"].as_str()) else {
+            return false;
+        };
+        handshake + MAX_HANDSHAKE_AGE <= at.parse::<Timestamp>().unwrap()
     }
 }
 
