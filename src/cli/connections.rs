@@ -19,6 +19,7 @@ use serde::Serialize;
 use super::client::{TIMEOUT, converse, within};
 use super::names;
 use super::output::print_json;
+use crate::cluster::sync::is_dummy;
 use crate::director::{ConnectionNames, NamedDestination};
 use crate::kernel::connection_table::{self, CONNECTIONS};
 use crate::realservers::names::is_named;
@@ -176,7 +177,10 @@ impl Options {
         let complete = connection_table::read(|entry| {
             let client = SocketAddr::from(entry.source);
             let is_check = NAT_SOURCES.contains(&client.ip()) || names.check_sources.contains(&client);
-            if is_check || self.client.is_some_and(|network| !network.contains(&client.ip())) {
+            if is_check
+                || is_dummy(entry)
+                || self.client.is_some_and(|network| !network.contains(&client.ip()))
+            {
                 return false;
             }
             let destination = index.find(entry).filter(|destination| self.selects(destination));

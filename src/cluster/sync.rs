@@ -13,7 +13,8 @@
 //! `counters` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
 //!
 //! Each director requests the connections of its peers. It gets a copy of the mirror, and the messages of the master daemon. If any are
-//! lost, the mirror is copied again (see `shortfall`). Connections with source NAT also need their `translations`.
+//! lost, the mirror is copied again (see `shortfall`). Connections with source NAT also need their `translations`. A quiet director pushes
+//! out the records that the master daemon has `delayed`.
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
 //! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `former_owner`), and until then the new
@@ -31,6 +32,7 @@ mod connections;
 mod conntrack;
 mod counters;
 mod daemons;
+mod delayed;
 mod delivery;
 mod ended;
 mod expiry;
@@ -77,6 +79,7 @@ use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
 
+pub(crate) use daemons::is_dummy;
 pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, remove};
 pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
@@ -491,6 +494,7 @@ impl Worker {
         let mut tasks = JoinSet::new();
         tasks.spawn(feed::relay(Arc::clone(&context)));
         tasks.spawn(feed::sweep(Arc::clone(&context)));
+        tasks.spawn(delayed::run(Arc::clone(&context)));
         tasks.spawn(audit::run(Arc::clone(&context)));
         tasks.spawn(unbound::run(Arc::clone(&context)));
         tasks.spawn(ended::run(Arc::clone(&context)));

@@ -38,7 +38,7 @@ impl OwnConnections {
     /// The kernel's counters. They include half-open connections, and closed connections of a fwmark service that can have UDP.
     pub(super) fn tally(&self, listing: &Listing) -> Tally {
         let mut tally = Tally::default();
-        for service in listing.services.iter().filter(|service| self.contains_service(service.id)) {
+        for service in self.services(listing) {
             // IPVS counts established and half-open connections as active. UDP has neither state, so its flows count as inactive.
             let counts_inactive = self.can_have_udp(service.id);
             for destination in &service.destinations {
@@ -51,6 +51,11 @@ impl OwnConnections {
             }
         }
         tally
+    }
+
+    /// The services of a listing that can have such connections.
+    pub(super) fn services<'a>(&self, listing: &'a Listing) -> impl Iterator<Item = &'a ServiceListing> {
+        listing.services.iter().filter(|service| self.contains_service(service.id))
     }
 
     fn contains_service(&self, id: ServiceId) -> bool {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use failover::BootTime;
 use ipvs::{Connection, Listing, Protocol};
 
 use super::connections::OwnConnections;
@@ -23,6 +24,8 @@ const INTERVAL_DIVISOR: u32 = 100;
 pub(super) struct Counters {
     /// The kernel's services with their counters.
     pub(super) listing: Listing,
+    /// When the reading has begun.
+    pub(super) read_at: BootTime,
     /// The entries in the kernel's connection table, except those of checks and of removed realservers.
     pub(super) entries: u64,
     /// How many of the mirror's open connections or templates the kernel does not count.
@@ -37,7 +40,7 @@ struct Unclaimed {
 }
 
 impl Counters {
-    fn new(listing: Listing, mut mirrored: BTreeMap<Target, u32>) -> Self {
+    fn new(listing: Listing, read_at: BootTime, mut mirrored: BTreeMap<Target, u32>) -> Self {
         let mut unclaimed = HashMap::new();
         let mut entries = 0;
         for service in listing.services.iter().filter(|service| !is_path_check(service.id)) {
@@ -74,7 +77,7 @@ impl Counters {
             }
             *count > 0
         });
-        Self { listing, entries, lacking: mirrored }
+        Self { listing, read_at, entries, lacking: mirrored }
     }
 
     pub(super) fn lacks(&self, vip_filter: &OwnConnections) -> Tally {
@@ -98,6 +101,7 @@ impl CounterReader {
     }
 
     pub(super) async fn read(&self) -> anyhow::Result<Arc<Counters>> {
+        let read_at = BootTime::now();
         let before = self.feed.own_checks.other_targets(&self.feed.mirror());
         let connection = Arc::clone(&self.connection);
         let listing = tokio::task::spawn_blocking(move || threads::lock(&connection).list()).await??;
@@ -106,7 +110,7 @@ impl CounterReader {
         for (target, count) in &mut mirrored {
             *count = before.get(target).copied().unwrap_or_default().min(*count);
         }
-        let counters = Arc::new(Counters::new(listing, mirrored));
+        let counters = Arc::new(Counters::new(listing, read_at, mirrored));
         *threads::lock(&self.latest) = Arc::clone(&counters);
         Ok(counters)
     }
@@ -144,8 +148,8 @@ mod tests {
             ("UDP C6336401 03E8 C0000201 0035 C000020A 0035 UDP 300", 4),
             ("TCP C6336401 03E8 C0000202 0050 C000020A 0050 ESTABLISHED 900", 5),
         ];
-        let counters =
-            Counters::new(listing(), mirrored.map(|(line, count)| (Target::of(&listed(line)), count)).into());
+        let mirrored = mirrored.map(|(line, count)| (Target::of(&listed(line)), count));
+        let counters = Counters::new(listing(), BootTime::default(), mirrored.into());
         assert_eq!(counters.lacks(&own(&["192.0.2.1"])), Tally { all: 3, active: 2, templates: 0 });
         assert_eq!(counters.lacks(&own(&["192.0.2.2"])), Tally::default());
     }

@@ -3,6 +3,7 @@
 //! Both daemons use a dummy interface, so their unauthenticated messages neither leave this machine nor arrive from others. A packet
 //! socket reads what the master daemon sends: an ordinary socket does not receive it, because the kernel does not loop it back.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
@@ -36,9 +37,10 @@ const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 81);
 /// The UDP port of the sync daemons. All sockets with this port are bound to the dummy interface.
 pub const PORT: u16 = 8848;
 const SYNC_ID: u8 = 1;
-/// The master daemon sends a message when it is full, or after two seconds. Messages of this length have four IPv4 connections, so
-/// fewer than four are lost if it cannot send the last one.
-const MASTER_LENGTH: u16 = 8 + 4 * 36;
+/// The IPv4 connections in a message of the master daemon. The daemon sends a message when it is full, or after two seconds. A short message
+/// is full sooner, and a crash loses fewer connections.
+const MESSAGE_RECORDS: u16 = 4;
+const MASTER_LENGTH: u16 = 8 + MESSAGE_RECORDS * 36;
 /// Without a flush, the master daemon sends its last records within this time.
 pub(super) const MASTER_DELAY: Duration = Duration::from_secs(3);
 
@@ -46,7 +48,9 @@ pub(super) const MASTER_DELAY: Duration = Duration::from_secs(3);
 const RECEIVE_BUFFER: usize = 32 << 20;
 /// The number of dummy connections that flush the master sync daemon's buffer. The daemon sends at once when eight messages are
 /// queued, and otherwise after 20 ms. The kernel queues a full message only when the next record arrives.
-const FLUSH_RECORDS: u16 = 8 * 4 + 1;
+const FLUSH_RECORDS: u16 = 8 * MESSAGE_RECORDS + 1;
+/// The dummy connections of a push fill a message. One more is needed if a port is in use, or if the backup daemon is late with a record.
+const PUSH_RECORDS: u16 = MESSAGE_RECORDS + 1;
 /// The ports of the dummy connections that flush the master sync daemon. Servers seldom use these ports, and they lie above the default
 /// ephemeral port range.
 const FLUSH_PORTS: Range<u16> = 61_000..65_000;
@@ -264,6 +268,12 @@ impl BackupSocket {
         Ok(Self { socket, observer, queued: 0, flush_port: FLUSH_PORTS.start })
     }
 
+    /// Forgets the messages that have not arrived. Otherwise each later drain would wait for a message that a firewall has dropped.
+    pub(super) fn reopen(&mut self) -> io::Result<()> {
+        *self = Self { flush_port: self.flush_port, ..Self::open()? };
+        Ok(())
+    }
+
     pub(super) async fn deliver(&mut self, messages: Messages) -> io::Result<()> {
         for message in messages.finish(SYNC_ID) {
             if self.queued >= MAX_QUEUED {
@@ -277,40 +287,73 @@ impl BackupSocket {
 
     /// Makes the master daemon send all buffered connections. Returns `true` when `last` has the port of a later, dummy connection, or
     /// `false` on timeout.
-    ///
-    /// The master daemon sends a message only when the next message begins. So this function creates dummy connections: it tells the backup
-    /// daemon of UDP connections from this machine to itself, and sends a datagram on each.
     pub(super) async fn flush(
         &mut self,
         services: &Listing,
         last: &mut watch::Receiver<u16>,
     ) -> io::Result<bool> {
-        let address = flush_address(services);
-        let Ok(socket) = UdpSocket::bind((address, 0)).await else { return Ok(false) };
-        let ports = self.flush_port..self.flush_port + FLUSH_RECORDS;
-        self.flush_port =
-            if ports.end + FLUSH_RECORDS <= FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
-
-        let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
-        let source = endpoint(socket.local_addr()?.port())?;
-        let mut connections = Vec::new();
-        for port in ports.clone() {
-            let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
-            connection.append_record(Forward::Local, 0, &mut connections);
-        }
-        let dummy_messages = || records(&connections).map_while(Result::ok).collect();
-        self.deliver(dummy_messages()).await?;
-        self.drain().await?;
-        for port in ports.clone() {
-            // The datagram only has to pass through IPVS. Usually nothing listens on the port.
-            let _ = socket.send_to(&[], (address, port)).await;
-        }
-
+        let ports = self.next_ports(FLUSH_RECORDS);
+        let Some(dummies) = self.open_dummies(flush_address(services), ports.clone()).await? else {
+            return Ok(false);
+        };
         let arrived = last.wait_for(|port| ports.contains(port));
         let is_flushed = timeout(FLUSH_TIMEOUT, arrived).await.is_ok();
-        // The datagrams have extended the timeouts of the dummy connections, so deliver the records again to shorten them.
-        self.deliver(dummy_messages()).await?;
+        self.close_dummies(&dummies).await?;
         Ok(is_flushed)
+    }
+
+    /// Makes the master daemon send all buffered connections within 20 ms. Unlike a flush, a push does not wait for them.
+    pub(super) async fn push(&mut self, services: &Listing) -> io::Result<()> {
+        let address = flush_address(services);
+        // Pushes are frequent. With these sockets, the datagrams reach no other program, and do not count in `UdpNoPorts`.
+        let mut receivers = BTreeMap::new();
+        for port in self.next_ports(PUSH_RECORDS) {
+            if let Ok(socket) = std::net::UdpSocket::bind((address, port)) {
+                receivers.insert(port, socket);
+            }
+        }
+        let Some(dummies) = self.open_dummies(address, receivers.keys().copied()).await? else {
+            return Ok(());
+        };
+        self.close_dummies(&dummies).await
+    }
+
+    fn next_ports(&mut self, count: u16) -> Range<u16> {
+        let ports = self.flush_port..self.flush_port + count;
+        self.flush_port =
+            if ports.end + FLUSH_RECORDS <= FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
+        ports
+    }
+
+    /// Gives the master daemon further records, since the daemon sends a message only when the next message begins.
+    ///
+    /// This function tells the backup daemon of UDP connections from this machine to itself, and sends a datagram on each. It returns `None`
+    /// if the machine lacks the address for these connections.
+    async fn open_dummies(
+        &mut self,
+        address: IpAddr,
+        ports: impl Iterator<Item = u16> + Clone,
+    ) -> io::Result<Option<Dummies>> {
+        let Ok(socket) = UdpSocket::bind((address, 0)).await else { return Ok(None) };
+        let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
+        let source = endpoint(socket.local_addr()?.port())?;
+        let mut dummies = Dummies { records: Vec::new() };
+        for port in ports.clone() {
+            let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
+            connection.append_record(Forward::Local, 0, &mut dummies.records);
+        }
+        self.deliver(dummies.messages()).await?;
+        self.drain().await?;
+        for port in ports {
+            // The datagram only has to pass through IPVS.
+            let _ = socket.send_to(&[], (address, port)).await;
+        }
+        Ok(Some(dummies))
+    }
+
+    /// The datagrams have extended the timeouts of the dummy connections. Their records shorten the timeouts again.
+    async fn close_dummies(&mut self, dummies: &Dummies) -> io::Result<()> {
+        self.deliver(dummies.messages()).await
     }
 
     /// Waits until the backup sync daemon has received all messages.
@@ -340,6 +383,26 @@ impl BackupSocket {
         }
         Ok(())
     }
+}
+
+/// The dummy connections of a flush or a push.
+struct Dummies {
+    records: Vec<u8>,
+}
+
+impl Dummies {
+    fn messages(&self) -> Messages {
+        records(&self.records).map_while(Result::ok).collect()
+    }
+}
+
+/// Whether an entry of the connection table is a dummy connection of a flush or a push.
+pub(crate) fn is_dummy(entry: &ConnectionEntry<'_>) -> bool {
+    let address = entry.virtual_.address();
+    FLUSH_ADDRESSES.contains(&address)
+        && entry.source.address() == address
+        && entry.destination == entry.virtual_
+        && FLUSH_PORTS.contains(&entry.virtual_.port())
 }
 
 /// Chooses the address for the dummy connections that flush the master sync daemon. The kernel passes packets to IPVS only if a service has

@@ -30,6 +30,7 @@ pub(super) struct Feed {
     /// The index of the sync daemons' interface.
     pub(super) interface: u32,
     master: AsyncMutex<MasterSocket>,
+    last_message: Mutex<BootTime>,
     mirror: Mutex<Mirror>,
     pub(super) own_checks: OwnChecks,
     /// The addresses of which the mirror is known to have all connections.
@@ -44,6 +45,7 @@ impl Feed {
         Ok(Self {
             interface,
             master,
+            last_message: Mutex::default(),
             mirror: Mutex::default(),
             own_checks: OwnChecks::default(),
             confirmed: watch::Sender::default(),
@@ -54,6 +56,11 @@ impl Feed {
 
     pub(super) fn mirror(&self) -> MutexGuard<'_, Mirror> {
         threads::lock(&self.mirror)
+    }
+
+    /// When the last message of the master daemon has arrived.
+    pub(super) fn last_message(&self) -> BootTime {
+        *threads::lock(&self.last_message)
     }
 
     /// Lets other tasks run, and visits the cursor's next step. Returns `false` instead if the cursor is at its end.
@@ -89,14 +96,13 @@ impl Feed {
 /// Passes the records of the master daemon to the mirror, and those of owned VIPs to the sender tasks of all peers.
 pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
     let mut master = context.feed.master.lock().await;
-    let mut previous = BootTime::default();
     loop {
         let mut messages = Vec::new();
         master.receive(|message| messages.push(message.to_vec())).await?;
         let now = BootTime::now();
-        process(&context, &messages, previous, now);
+        process(&context, &messages, context.feed.last_message(), now);
         if !messages.is_empty() {
-            previous = now;
+            *threads::lock(&context.feed.last_message) = now;
         }
         let lost = master.lost()?;
         if lost > 0 {

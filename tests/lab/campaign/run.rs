@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use harness::arp_watcher::ArpWatcher;
 use harness::client::Load;
-use harness::shared_host::Way;
 use harness::three_directors::NAMES;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -38,7 +37,6 @@ const BURST: usize = 6;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Younger connections can break when their director fails (docs/concepts/failover.md, "Connections after a move").
 const SYNC_DELAY: Duration = Duration::from_secs(2);
-const SYNC_DELAY_WITH_SOURCE_NAT: Duration = Duration::from_secs(3);
 /// The time that an observation leaves sessions for their answers.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
@@ -182,10 +180,7 @@ impl Run {
         if step.0.iter().any(is_failure)
             && let Some(youngest) = self.sessions.iter().map(|tracked| tracked.session.opened).max()
         {
-            let has_source_nat =
-                self.model.scenario.services.iter().any(|service| service.way == Way::SourceNat);
-            let delay = if has_source_nat { SYNC_DELAY_WITH_SOURCE_NAT } else { SYNC_DELAY };
-            sleep(delay.saturating_sub(youngest.elapsed()));
+            sleep(SYNC_DELAY.saturating_sub(youngest.elapsed()));
         }
     }
 

@@ -27,7 +27,7 @@ use crate::forwarding::ftp;
 /// All clients have this port, so source NAT changes it for all but one client of each realserver.
 const CLIENT_PORT: u16 = 20_000;
 /// Connections of this age survive the failure of their director.
-const SYNC_DELAY: Duration = Duration::from_secs(3);
+const SYNC_DELAY: Duration = Duration::from_secs(2);
 
 fn file() -> String {
     with_witness() + VIPS + &service("http", "port = 80\nsource_nat = true")

@@ -108,9 +108,9 @@ fn connections_to_a_second_network_survive_a_move_and_a_crash() {
     cluster.until_owner(1);
     first.assert_alive("the move");
 
-    // A crash may lose the connections of the last three seconds.
+    // A crash may lose the connections of the last two seconds.
     let second = Load::connections(&cluster.client, &endpoint(VIP, 80), 8);
-    throughout(Duration::from_secs(3), "the VIP stays", || cluster.has_vip(1));
+    throughout(Duration::from_secs(2), "the VIP stays", || cluster.has_vip(1));
     cluster.cut_off(1);
     cluster.stop(1, Signal::SIGKILL);
     cluster.until_owner(0);
