@@ -79,8 +79,7 @@ use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
 
-pub(crate) use daemons::is_dummy;
-pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, remove};
+pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, is_dummy, remove};
 pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 pub use sender::COMPARE_LEVEL;

@@ -397,7 +397,8 @@ impl Dummies {
 }
 
 /// Whether an entry of the connection table is a dummy connection of a flush or a push.
-pub(crate) fn is_dummy(entry: &ConnectionEntry<'_>) -> bool {
+#[must_use]
+pub fn is_dummy(entry: &ConnectionEntry<'_>) -> bool {
     let address = entry.virtual_.address();
     FLUSH_ADDRESSES.contains(&address)
         && entry.source.address() == address
