@@ -13,8 +13,8 @@
 //! `counters` compares the mirror with the kernel's counters, and `audit` completes it with a `listing` where needed.
 //!
 //! Each director requests the connections of its peers. It gets a copy of the mirror, and the messages of the master daemon. If any are
-//! lost, the mirror is copied again (see `shortfall`). Connections with source NAT also need their `translations`. A quiet director pushes
-//! out the records that the master daemon has `delayed`.
+//! lost, the mirror is copied again (see `shortfall`). Connections with source NAT also need their `translations`. A quiet director flushes
+//! the records that the master daemon has `delayed`.
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
 //! records, it serves the VIP. The master daemon omits `handshakes`. These follow a little later (see `former_owner`), and until then the new

@@ -49,14 +49,15 @@ const RECEIVE_BUFFER: usize = 32 << 20;
 /// The number of dummy connections that flush the master sync daemon's buffer. The daemon sends at once when eight messages are
 /// queued, and otherwise after 20 ms. The kernel queues a full message only when the next record arrives.
 const FLUSH_RECORDS: u16 = 8 * MESSAGE_RECORDS + 1;
-/// The dummy connections of a push fill a message. One more is needed if a port is in use, or if the backup daemon is late with a record.
-const PUSH_RECORDS: u16 = MESSAGE_RECORDS + 1;
+/// The dummy connections of a short flush fill one message. One more is needed if a port is in use, or if the backup daemon is late with a
+/// record.
+const SHORT_FLUSH_RECORDS: u16 = MESSAGE_RECORDS + 1;
 /// The ports of the dummy connections that flush the master sync daemon. Servers seldom use these ports, and they lie above the default
 /// ephemeral port range.
 const FLUSH_PORTS: Range<u16> = 61_000..65_000;
 /// The addresses of the dummy connections that flush the master sync daemon.
 pub(super) const FLUSH_ADDRESSES: [IpAddr; 2] = [IpAddr::V4(ADDRESS), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-/// How long to wait for the master sync daemon to send one of the dummy connections that flush its buffer.
+/// How long a flush waits for its dummy connections.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 /// The timeout of the dummy connections that flush the master sync daemon, in seconds.
 const FLUSH_EXPIRY: u32 = 1;
@@ -269,7 +270,7 @@ impl BackupSocket {
     }
 
     /// Forgets the messages that have not arrived. Otherwise each later drain would wait for a message that a firewall has dropped.
-    pub(super) fn reopen(&mut self) -> io::Result<()> {
+    fn reopen(&mut self) -> io::Result<()> {
         *self = Self { flush_port: self.flush_port, ..Self::open()? };
         Ok(())
     }
@@ -302,12 +303,26 @@ impl BackupSocket {
         Ok(is_flushed)
     }
 
-    /// Makes the master daemon send all buffered connections within 20 ms. Unlike a flush, a push does not wait for them.
-    pub(super) async fn push(&mut self, services: &Listing) -> io::Result<()> {
-        let address = flush_address(services);
-        // Pushes are frequent. With these sockets, the datagrams reach no other program, and do not count in `UdpNoPorts`.
+    /// Makes the master daemon send all buffered connections within 20 ms. Unlike `flush`, this function does not wait for them.
+    ///
+    /// Returns `false` if the dummy connections did not arrive in time. The loss of an earlier message is an error, because that message had
+    /// copies of connections.
+    pub(super) async fn short_flush(&mut self, services: &Listing) -> io::Result<bool> {
+        self.drain().await?;
+        // A handover can be waiting for this socket.
+        let result = timeout(FLUSH_TIMEOUT, self.fill_message(flush_address(services))).await;
+        let has_arrived = matches!(result, Ok(Ok(())));
+        if !has_arrived {
+            self.reopen()?;
+        }
+        Ok(has_arrived)
+    }
+
+    /// Fills a message of the master daemon with dummy connections, and waits until the backup daemon has all records of them.
+    async fn fill_message(&mut self, address: IpAddr) -> io::Result<()> {
+        // Short flushes are frequent. With these sockets, the datagrams reach no other program, and do not count in `UdpNoPorts`.
         let mut receivers = BTreeMap::new();
-        for port in self.next_ports(PUSH_RECORDS) {
+        for port in self.next_ports(SHORT_FLUSH_RECORDS) {
             if let Ok(socket) = std::net::UdpSocket::bind((address, port)) {
                 receivers.insert(port, socket);
             }
@@ -315,7 +330,8 @@ impl BackupSocket {
         let Some(dummies) = self.open_dummies(address, receivers.keys().copied()).await? else {
             return Ok(());
         };
-        self.close_dummies(&dummies).await
+        self.close_dummies(&dummies).await?;
+        self.drain().await
     }
 
     fn next_ports(&mut self, count: u16) -> Range<u16> {
@@ -327,22 +343,22 @@ impl BackupSocket {
 
     /// Gives the master daemon further records, since the daemon sends a message only when the next message begins.
     ///
-    /// This function tells the backup daemon of UDP connections from this machine to itself, and sends a datagram on each. It returns `None`
-    /// if the machine lacks the address for these connections.
+    /// This function tells the backup daemon of UDP connections from this machine to itself, and sends a datagram on each. It returns the
+    /// records of these connections, or `None` if the machine lacks their address.
     async fn open_dummies(
         &mut self,
         address: IpAddr,
         ports: impl Iterator<Item = u16> + Clone,
-    ) -> io::Result<Option<Dummies>> {
+    ) -> io::Result<Option<Vec<u8>>> {
         let Ok(socket) = UdpSocket::bind((address, 0)).await else { return Ok(None) };
         let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
         let source = endpoint(socket.local_addr()?.port())?;
-        let mut dummies = Dummies { records: Vec::new() };
+        let mut dummies = Vec::new();
         for port in ports.clone() {
             let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
-            connection.append_record(Forward::Local, 0, &mut dummies.records);
+            connection.append_record(Forward::Local, 0, &mut dummies);
         }
-        self.deliver(dummies.messages()).await?;
+        self.deliver(messages_of(&dummies)).await?;
         self.drain().await?;
         for port in ports {
             // The datagram only has to pass through IPVS.
@@ -352,8 +368,8 @@ impl BackupSocket {
     }
 
     /// The datagrams have extended the timeouts of the dummy connections. Their records shorten the timeouts again.
-    async fn close_dummies(&mut self, dummies: &Dummies) -> io::Result<()> {
-        self.deliver(dummies.messages()).await
+    async fn close_dummies(&mut self, dummies: &[u8]) -> io::Result<()> {
+        self.deliver(messages_of(dummies)).await
     }
 
     /// Waits until the backup sync daemon has received all messages.
@@ -385,18 +401,11 @@ impl BackupSocket {
     }
 }
 
-/// The dummy connections of a flush or a push.
-struct Dummies {
-    records: Vec<u8>,
+fn messages_of(dummies: &[u8]) -> Messages {
+    records(dummies).map_while(Result::ok).collect()
 }
 
-impl Dummies {
-    fn messages(&self) -> Messages {
-        records(&self.records).map_while(Result::ok).collect()
-    }
-}
-
-/// Whether an entry of the connection table is a dummy connection of a flush or a push.
+/// Whether an entry of the connection table is a dummy connection of a flush.
 #[must_use]
 pub fn is_dummy(entry: &ConnectionEntry<'_>) -> bool {
     let address = entry.virtual_.address();

@@ -198,7 +198,7 @@ fn an_owner_that_restarts_within_its_lease_keeps_the_vip() {
         assert!(cluster.has_vip(0), "restart {restart}");
         until("the lease is renewed", || {
             let vips = cluster.status(0).vips;
-            vips.iter().all(|vip| vip.lease_remaining_seconds.is_some_and(|remaining| remaining > 12.5))
+            vips.iter().all(|vip| vip.lease_remaining_seconds.is_some_and(|remaining| remaining > 12.9))
         });
     }
     let report = load.stop();

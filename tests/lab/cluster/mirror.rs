@@ -2,7 +2,6 @@
 
 use std::io::{ErrorKind, Read as _};
 use std::net::{Shutdown, TcpStream};
-use std::thread::sleep;
 use std::time::Duration;
 
 use harness::client::{Connection, Load};
@@ -29,10 +28,8 @@ const WITHOUT_LISTING: &str = r#"
     ln -sf /dev/null $net/ip_vs_conn; exec "$@""#;
 /// The client's address, as the kernel lists it.
 const LISTED_CLIENT: &str = "C0A80464";
-/// The master daemon sends its last records within this time.
-const MASTER_DELAY: Duration = Duration::from_secs(3);
 
-fn start(cluster: &mut ThreeDirectors, file: &str) {
+pub(super) fn start(cluster: &mut ThreeDirectors, file: &str) {
     cluster.prepare(3, file);
     cluster.directors[0].start_through(&["unshare", "--mount", "sh", "-ec", WITHOUT_LISTING, "sh"]);
     cluster.launch();
@@ -67,59 +64,8 @@ pub(super) fn reboot_standby(cluster: &mut ThreeDirectors, file: &str) {
     boot(cluster, 1, file);
 }
 
-fn move_vip(cluster: &ThreeDirectors) -> String {
+pub(super) fn move_vip(cluster: &ThreeDirectors) -> String {
     cluster.directors[0].expect_exit(0, &format!("vip move web {}", NAMES[1]))
-}
-
-#[test]
-fn the_only_new_connection_of_a_quiet_owner_survives_a_cut_two_seconds_later() {
-    /// By itself, the master daemon sends a single record after two seconds at the earliest.
-    const AGE: Duration = Duration::from_millis(1900);
-    let mut cluster = ThreeDirectors::with_realservers(2);
-    start(&mut cluster, &(with_witness() + VIPS + &service("http", "port = 80")));
-    // The records of the flush at the start would take the connection with them.
-    sleep(MASTER_DELAY);
-    let refused = || cluster.nodes[0].run(["nstat", "-asz", "UdpNoPorts"]);
-    let refused_before = refused();
-    let connection = Load::connections(&cluster.client, &format!("{VIP}:80"), 1);
-    sleep(AGE);
-    cluster.cut_off(0);
-    until("the standby has the VIP", || cluster.has_vip(1));
-    connection.assert_alive("the cut");
-    assert_eq!(refused(), refused_before, "a push sends only to open ports");
-}
-
-#[test]
-fn pushes_are_unlisted_and_end_with_the_changes_and_a_dropped_push_spoils_no_move() {
-    let has_dummies = |cluster: &ThreeDirectors| !cluster.nodes[0].ipvs_connections("UDP").is_empty();
-    let mut cluster = ThreeDirectors::with_realservers(2);
-    cluster.start_with(&(with_witness() + VIPS + &service("http", "port = 80")));
-    cluster.until_settled();
-    let open = || Load::connections(&cluster.client, &format!("{VIP}:80"), 1);
-    let mut loads = Vec::new();
-    until("the owner has dummy connections before and after a listing", || {
-        loads.push(open());
-        let is_pushing = has_dummies(&cluster);
-        let listed = cluster.directors[0].expect_exit(0, "connections");
-        assert!(!listed.contains("169.254.7.1"), "{listed}");
-        sleep(Duration::from_millis(700));
-        is_pushing && has_dummies(&cluster)
-    });
-    sleep(MASTER_DELAY);
-    until("the dummy connections have expired", || !has_dummies(&cluster));
-    throughout(MASTER_DELAY, "idle connections cause no push", || !has_dummies(&cluster));
-
-    drop_packets(&cluster.nodes[0], "input", "iifname lvsd-sync");
-    loads.push(open());
-    sleep(MASTER_DELAY);
-    accept_all(&cluster.nodes[0]);
-    sleep(MASTER_DELAY);
-    loads.push(open());
-    let output = move_vip(&cluster);
-    assert!(!cluster.has_event(0, "sync_failed", "daemon"), "{output}");
-    for load in &loads {
-        load.assert_alive(&output);
-    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, accept_all, 
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
-use super::sync::raise_file_limit;
+use super::sync::{established, raise_file_limit};
 
 const MAIL: &str = "192.168.71.206";
 
@@ -122,9 +122,7 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
 fn a_director_whose_cable_is_out_keeps_its_connections() {
     let (cluster, _servers) = start();
     let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), 100);
-    let entries = |index: usize| {
-        cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
-    };
+    let entries = |index: usize| established(&cluster, index).len();
     until("the next owner has the connections", || entries(1) == 100);
 
     cluster.cut_off(0);

@@ -92,7 +92,7 @@ impl SyncedCluster {
 
 /// Waits until a director has all connections of the others.
 #[track_caller]
-fn until_complete(cluster: &ThreeDirectors, index: usize) {
+pub(super) fn until_complete(cluster: &ThreeDirectors, index: usize) {
     let others = (0..NAMES.len()).filter(|other| *other != index);
     let others: Vec<String> = others.map(|other| format!("node {}", NAMES[other])).collect();
     until("the connections are synchronised", || {
@@ -377,6 +377,18 @@ realservers = ["fd00:71::220"]
 monitor = "none"
 "#;
 
+/// Starts a cluster whose only service is port 1080 of [`VIP6`]. Returns the realserver's program.
+pub(super) fn start_with_only_ipv6(cluster: &mut ThreeDirectors) -> Responder {
+    let realserver = &cluster.realservers[0];
+    realserver.add_address("eth0", "fd00:71::220/64");
+    drop(realserver.clone().gateway(VIP6));
+    let server = Responder::start(realserver, ["[fd00:71::220]:1080".to_owned()]);
+    cluster.start_with(&format!("{CLUSTER}{ONLY_IPV6}"));
+    until("the first director owns the VIP", || cluster.has_address(0, VIP6));
+    until_complete(cluster, 1);
+    server
+}
+
 #[test]
 fn new_connections_survive_moves_with_only_ipv6_services() {
     // Common on directors that are also realservers. IPVS would ignore all packets.
@@ -385,13 +397,7 @@ fn new_connections_survive_moves_with_only_ipv6_services() {
     for node in &cluster.nodes {
         node.set_sysctl(BACKUP_ONLY, "1");
     }
-    let realserver = &cluster.realservers[0];
-    realserver.add_address("eth0", "fd00:71::220/64");
-    drop(realserver.clone().gateway(VIP6));
-    let _server = Responder::start(realserver, ["[fd00:71::220]:1080".to_owned()]);
-    cluster.start_with(&format!("{CLUSTER}{ONLY_IPV6}"));
-    until("the first director owns the VIP", || cluster.has_address(0, VIP6));
-    until_complete(&cluster, 1);
+    let _server = start_with_only_ipv6(&mut cluster);
     // The kernel sends them in pairs, and the last one only after two seconds or if it has to.
     let connections = Load::connections(&cluster.client, &format!("[{VIP6}]:1080"), 3);
     let output = cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);

@@ -16,7 +16,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::next_owner::{network, service};
-use super::sync::{move_source_nat_slowly, raise_file_limit};
+use super::sync::{established, move_source_nat_slowly, raise_file_limit};
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 
@@ -283,10 +283,8 @@ fn upgrade_and_downgrade(release: &Release) {
     let _servers: Vec<_> = servers.map(|node| Responder::start(node, ["0.0.0.0:1080".to_owned()])).collect();
     start_release(&mut cluster, &former);
     let connections = Load::connections(&cluster.client, &format!("{VIP}:1080"), COUNT);
-    let established = |index: usize| {
-        cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
-    };
-    until("the connections are synchronised", || (0..NAMES.len()).all(|index| established(index) >= COUNT));
+    let has_copies = |index: usize| established(&cluster, index).len() >= COUNT;
+    until("the connections are synchronised", || (0..NAMES.len()).all(has_copies));
     for (index, director) in cluster.directors.iter().enumerate() {
         cluster.run(index, ["realserver", "drain", "held", "192.168.71.221"]);
         let output = director.reload(&file().replacen(LEAVING, "", 1));
