@@ -3,8 +3,9 @@
 //! Both daemons use a dummy interface, so their unauthenticated messages neither leave this machine nor arrive from others. A packet
 //! socket reads what the master daemon sends: an ordinary socket does not receive it, because the kernel does not loop it back.
 
+mod receive_queue;
+
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::ops::Range;
@@ -427,37 +428,14 @@ fn flush_address(services: &Listing) -> IpAddr {
 
 /// The number of bytes in the backup daemon's receive queue.
 fn queue_length() -> io::Result<u64> {
-    parse_queue_length(&fs::read_to_string("/proc/net/udp")?).ok_or_else(|| {
+    receive_queue::length(SocketAddrV4::new(GROUP, PORT))?.ok_or_else(|| {
         io::Error::new(io::ErrorKind::NotFound, "the kernel's synchronisation daemon is not running")
     })
 }
 
-/// Finds the receive queue length of the backup sync daemon's socket in `/proc/net/udp`, for example in
-/// `42: 510000E0:2290 00000000:0000 07 00000000:00000900 00:00000000 00000000 0 0 31337 2 0000000000000000 0`.
-fn parse_queue_length(sockets: &str) -> Option<u64> {
-    // The kernel prints the address as a number in the machine's byte order.
-    let address = format!("{:08X}:{PORT:04X}", u32::from_ne_bytes(GROUP.octets()));
-    let mut lines = sockets.lines().map(str::split_ascii_whitespace);
-    let mut fields = lines.find(|fields| fields.clone().nth(1) == Some(&address))?;
-    let (_, received) = fields.nth(4)?.split_once(':')?;
-    u64::from_str_radix(received, 16).ok()
-}
-
 #[cfg(test)]
 mod tests {
-    mod properties;
-
-    use super::{parse_queue_length, payload};
-
-    #[test]
-    #[cfg(target_endian = "little")]
-    fn the_queue_of_the_backup_daemon_is_found() {
-        let title = "   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref\n";
-        let other = "  4: 0100007F:2290 00000000:0000 07 00000000:00000FFF 00:00000000 00000000     0        0 1 2 0 0\n";
-        let daemon = " 42: 510000E0:2290 00000000:0000 07 00000000:00000900 00:00000000 00000000     0        0 1 2 0 7\n";
-        assert_eq!(parse_queue_length(&[title, other, daemon].concat()), Some(0x900));
-        assert_eq!(parse_queue_length(&[title, other].concat()), None);
-    }
+    use super::payload;
 
     #[test]
     fn only_datagrams_to_the_daemons_port_are_read() {
