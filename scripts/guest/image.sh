@@ -103,7 +103,7 @@ unpack_kernel() {
     mkdir -p "$CACHE/root/lib"
     if [ -d "$files/lib/modules" ]; then mv "$files/lib/modules" "$modules"; else mv "$files/usr/lib/modules" "$modules"; fi
     rm -rf "$CACHE/apt" "$modules"/*/kernel/{sound,drivers/net/{ethernet,wireless}}
-    find "$modules"/*/kernel/drivers -mindepth 1 -maxdepth 1 ! -name block ! -name char ! -name net ! -name virtio -exec rm -r {} +
+    find "$modules"/*/kernel/drivers -mindepth 1 -maxdepth 1 ! -name block ! -name char ! -name md ! -name net ! -name virtio -exec rm -r {} +
     # Packet tests need a scheduler that lvsd knows and the kernel lacks. Debian's Linux 6.1 lacks this one.
     rm -f "$modules"/*/kernel/net/netfilter/ipvs/ip_vs_twos.ko*
     # busybox cannot load compressed modules, and an emulated guest is slow at it.
@@ -115,7 +115,7 @@ unpack_kernel() {
 # test_modules: lists the modules of the kernel that packet tests use.
 test_modules() {
     find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|drivers/([^n]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
-    find "$MODULES" -name loop.ko
+    find "$MODULES" -name loop.ko -o -name dm-mod.ko -o -name dm-delay.ko
 }
 
 # extract_kernel FILE: decompresses a kernel, which would take an emulated guest six seconds.

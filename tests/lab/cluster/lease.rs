@@ -5,7 +5,6 @@ mod hosts;
 mod tcx;
 
 use std::fs;
-use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -13,13 +12,11 @@ use harness::arp_watcher::{ArpWatcher, INTERVAL};
 use harness::client::Load;
 use harness::director::Director;
 use harness::repetitions;
+use harness::threads::Stopped;
 use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config_with_realservers};
 use harness::wait::{throughout, until};
 use netlink_packet_route::link::InfoKind;
-use nix::sys::ptrace;
 use nix::sys::signal::Signal;
-use nix::sys::wait::{WaitPidFlag, waitpid};
-use nix::unistd::Pid;
 
 const VIP6: &str = r#"
 [[vip]]
@@ -233,31 +230,6 @@ fn without_the_filter_addresses_expire_before_the_lease() {
     }
 }
 
-/// Stops the threads of a process that have this name, until dropped.
-struct Stopped(Vec<Pid>);
-
-impl Stopped {
-    fn new(process: u32, name: &str) -> Self {
-        let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("a process").flatten();
-        let is_named =
-            |task: &Path| fs::read_to_string(task.join("comm")).is_ok_and(|comm| comm.trim_end() == name);
-        let tasks = tasks.map(|task| task.path()).filter(|task| is_named(task));
-        let id = |task: &Path| task.file_name()?.to_str()?.parse().ok().map(Pid::from_raw);
-        let threads: Vec<Pid> = tasks.filter_map(|task| id(&task)).collect();
-        for thread in &threads {
-            ptrace::attach(*thread).expect("a thread");
-            waitpid(*thread, Some(WaitPidFlag::__WALL)).expect("it stops");
-        }
-        Self(threads)
-    }
-}
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        self.0.iter().for_each(|thread| ptrace::detach(*thread, None).expect("a stopped thread"));
-    }
-}
-
 #[test]
 fn filters_of_others_that_run_first_are_named() {
     let mut cluster = ThreeDirectors::new();
@@ -305,8 +277,7 @@ fn a_hanging_director_loses_the_vip_until_it_recovers() {
     cluster.start();
     cluster.until_settled();
     let (watcher, probe) = (cluster.watch_arp(), cluster.probe());
-    let stopped = Stopped::new(cluster.directors[0].id(), "director");
-    assert_eq!(stopped.0.len(), 1);
+    let stopped = Stopped::new(&cluster.directors[0], "director");
     until("another director has the VIP", || !cluster.has_vip(0) && cluster.owners().len() == 1);
     let reports_reason = |index: usize| {
         let problems = cluster.status(index).problems;

@@ -1,0 +1,102 @@
+//! A file system on a block device whose writes can be slow, or that can hang. The device mapper's target `delay` provides both.
+
+use std::path::PathBuf;
+use std::process::{self, Command};
+use std::time::Duration;
+
+use nix::mount::{MntFlags, umount2};
+
+use crate::director::Director;
+use crate::network::Node;
+
+/// Unmounted when dropped.
+pub struct SlowDisk {
+    pub path: PathBuf,
+    /// The name of the mapped device.
+    name: String,
+    loop_device: String,
+    sectors: u64,
+}
+
+impl SlowDisk {
+    /// A disk for a state directory. It is fast until [`set_sync_time`](Self::set_sync_time).
+    pub fn new(node: &Node) -> Self {
+        Self::with_size(node, 4)
+    }
+
+    pub fn with_size(node: &Node, mebibytes: u64) -> Self {
+        let path = node.directory().join("disk");
+        let image = format!("{}.img", path.display());
+        node.run(["modprobe", "--all", "loop", "dm-delay"]);
+        node.run([
+            "mkfs.ext4",
+            "-q",
+            "-b",
+            "4096",
+            "-O",
+            "^metadata_csum,^has_journal",
+            &image,
+            &format!("{mebibytes}M"),
+        ]);
+        let loop_device = node.run(["losetup", "--find", "--show", &image]).trim().to_owned();
+
+        let name = format!("{}-{}", node.name(), process::id());
+        let disk = Self { path, name, loop_device, sectors: mebibytes * 2048 };
+        disk.dmsetup(&["create", "--table", &disk.table(Duration::ZERO)]);
+        disk.dmsetup(&["mknodes"]);
+        let device = format!("/dev/mapper/{}", disk.name);
+        node.run(["mount", "--mkdir", &device, disk.path.to_str().unwrap()]);
+        disk
+    }
+
+    pub fn give_to(&self, director: &mut Director) {
+        director.set_env("STATE_DIRECTORY", &self.path);
+    }
+
+    /// Makes each `fdatasync` of a changed block take this long. It consists of a write and a flush, which are both delayed.
+    pub fn set_sync_time(&self, time: Duration) {
+        self.dmsetup(&["reload", "--table", &self.table(time / 2)]);
+        self.dmsetup(&["resume", "--nolockfs"]);
+    }
+
+    /// All reads and writes block until the result is dropped.
+    #[must_use]
+    pub fn hang(&self) -> Hanging<'_> {
+        self.dmsetup(&["suspend", "--nolockfs"]);
+        Hanging(self)
+    }
+
+    fn table(&self, write_delay: Duration) -> String {
+        let Self { loop_device, sectors, .. } = self;
+        format!("0 {sectors} delay {loop_device} 0 0 {loop_device} 0 {}", write_delay.as_millis())
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("dmsetup");
+        // The guest has no udev, for which dmsetup would wait.
+        command.env("DM_DISABLE_UDEV", "1").args(arguments).arg(&self.name);
+        command
+    }
+
+    fn dmsetup(&self, arguments: &[&str]) {
+        let output = self.command(arguments).output().expect("dmsetup is installed");
+        assert!(output.status.success(), "dmsetup {arguments:?}: {output:?}");
+    }
+}
+
+impl Drop for SlowDisk {
+    fn drop(&mut self) {
+        // The daemon may still have open files there. The kernel removes both devices after their last use.
+        let _ = umount2(&self.path, MntFlags::MNT_DETACH);
+        drop(self.command(&["remove", "--deferred"]).output());
+        drop(Command::new("losetup").args(["--detach", &self.loop_device]).output());
+    }
+}
+
+pub struct Hanging<'a>(&'a SlowDisk);
+
+impl Drop for Hanging<'_> {
+    fn drop(&mut self) {
+        drop(self.0.command(&["resume"]).output());
+    }
+}
