@@ -11,7 +11,8 @@ AXE_SUM=29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c
 
 # The releases from which tests/lab/cluster/upgrade.rs upgrades directors, the latest first.
 # shellcheck disable=SC2034 # for parts.sh
-RELEASES=(777ffa79f28a8a5457917714f0d65e64540655f3 4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
+RELEASES=(928e853793791bc7c9e4f8ccb01a357de25e9cae 777ffa79f28a8a5457917714f0d65e64540655f3
+    4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
 
 # The guest and the harness expect the program in this directory, whatever the user has configured.
 export CARGO_TARGET_DIR=$PWD/target

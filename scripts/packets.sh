@@ -11,9 +11,11 @@ CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two
 # shellcheck disable=SC2034 # for scripts/test
 CAMPAIGN='test(/^campaign::(extended::|long::|chosen_seed)/)'
 
-# These tests need the program of 0.2.0, which is not the latest release.
+# These tests need the programs of 0.2.0 and 0.3.0, which are not the latest release.
 # shellcheck disable=SC2034 # for scripts/test
-EARLIER_COMMIT=4222e03b99d2de3a2eac528c307bcb9be39cf54a EARLIER_RELEASE='test(/^cluster::upgrade::earlier::/)'
+NEEDS_0_2='test(/^cluster::upgrade::earlier::/)' COMMIT_0_2=4222e03b99d2de3a2eac528c307bcb9be39cf54a
+# shellcheck disable=SC2034 # for scripts/test
+NEEDS_0_3='test(/^cluster::upgrade::version_0_3::/)' COMMIT_0_3=777ffa79f28a8a5457917714f0d65e64540655f3
 
 # Only `scripts/test --long` waits for these tests.
 # shellcheck disable=SC2034 # for scripts/test

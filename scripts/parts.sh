@@ -5,7 +5,7 @@
 PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages)
 
 # Each filter leaves out those above it, and the last has the rest. A new packet test therefore always belongs to one part.
-UPGRADE="(test(/^(cluster::upgrade|compatibility)::/) - $EARLIER_RELEASE)"
+UPGRADE="(test(/^(cluster::upgrade|compatibility)::/) - $NEEDS_0_2 - $NEEDS_0_3)"
 FURTHER="all() - ($CORE) - ($CONCURRENT) - $CAMPAIGN - $LONG - $UPGRADE - $NEEDS_TCX"
 OPERATIONS="($FURTHER) & test(/^(cluster::(apply|cib_|members|deployment|drill|overrides|secrets|upgrade)|cli::|doctor::)/)"
 CLUSTER="($FURTHER) & test(/^cluster::/) - ($OPERATIONS)"
@@ -22,7 +22,7 @@ run_part() {
         ;;
     cluster) stage "cluster" 14 1700 'virtual_time_tests "$CLUSTER"' ;;
     operations)
-        release_programs "$EARLIER_COMMIT"
+        release_programs "$COMMIT_0_2" "$COMMIT_0_3"
         stage "operations" 14 1700 'virtual_time_tests "$OPERATIONS"'
         ;;
     director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
@@ -45,10 +45,10 @@ campaign_third() {
     virtual_time_tests "$(list_tests 'test(/^campaign::extended::/)' | sed -n "$1~3s/.*/test(=&)/p" | paste -sd +)"
 }
 
-# release_programs COMMIT: builds this release, or in a long run all releases.
+# release_programs COMMIT...: builds these releases, or in a long run all releases.
 release_programs() {
     [ -z "${LVSD_LONG_TESTS:-}" ] || set -- "${RELEASES[@]}"
-    stage "programs of releases" 3 250 "build_releases $*"
+    stage "programs of releases" $((3 * $#)) $((250 * $#)) "build_releases $*"
 }
 
 other_programs() { stage "tests with other programs" 2 60 test_with_other_programs; }

@@ -31,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 29] = [
+const BROKEN: [(&str, &str); 35] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -61,7 +61,20 @@ const BROKEN: [(&str, &str); 29] = [
     ("777ffa7: an action without parameters ignores `dry_run`, `node`, `vip` and `version`", OTHER_EFFECT),
     ("777ffa7: `lvsd import` ends with 0 although `notify` or a check changes its meaning", OTHER_EFFECT),
     ("777ffa7: a director is healthy although its status page cannot be served", SILENT_PAGE),
+    ("777ffa7: `lvsd apply` removes an address family or a gateway without `--force`", STOPS_CLIENTS),
+    ("777ffa7: a working database with another `role` degrades the status", HEALTHY_REPLICA),
+    ("777ffa7: the DC's file alone adds a VIP to a cluster with different files", TWO_OWNERS),
+    ("777ffa7: a standby has no qdisc `clsact` before its first takeover", SLOW_TAKEOVER),
+    ("777ffa7: a node of a joined cluster votes at once after it has lost its state", LOST_VOTES),
+    ("777ffa7: `reaches` of `lvsd vip explain` says `few` or `most realservers`", EXACTLY_HALF),
 ];
+const STOPS_CLIENTS: &str = "the change stops clients, and a line that is missing by mistake looks the same";
+const HEALTHY_REPLICA: &str = "each healthy pair of databases was a lasting problem, which hid real failures";
+const TWO_OWNERS: &str = "files that give one address to different VIPs caused two owners";
+const SLOW_TAKEOVER: &str = "adding the qdisc delayed the first takeover";
+const LOST_VOTES: &str =
+    "the node has forgotten its vote and its document, so a committed change could be lost";
+const EXACTLY_HALF: &str = "the level begins at exactly half of the realservers, which is not most of them";
 const OTHER_EFFECT: &str = "the caller got another effect than it had asked for, and a report of success";
 const SILENT_PAGE: &str = "monitoring and actions depend on the page";
 const FORMER_KIND: &str = "a field has one value; `former_kind` has this one";
@@ -163,7 +176,11 @@ fn private_copy(source: &Path) -> TempDir {
 fn every_default_of_a_release_stays() {
     for release in releases() {
         let [implicit, explicit] = ["defaults.toml", "explicit.toml"].map(|file| {
-            let config = Config::load(&release.join(file)).unwrap_or_else(|report| panic!("{report}"));
+            let mut config = Config::load(&release.join(file)).unwrap_or_else(|report| panic!("{report}"));
+            // This list has the keys that the file spells out, whatever their values are.
+            for vip in &mut config.vips {
+                vip.new_keys.clear();
+            }
             Config {
                 text: Vec::new().into(),
                 path: PathBuf::new(),

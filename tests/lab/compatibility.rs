@@ -1,7 +1,6 @@
 //! What was released keeps working: the comparisons with `tests/compatibility` that need running daemons. `src/compatibility.rs` has the
 //! others.
 
-mod rules;
 mod state;
 mod statuses;
 

@@ -145,7 +145,7 @@ fn a_file_of_a_later_release_is_read() {
 
 #[test]
 fn the_files_of_releases_keep_all_their_values() {
-    for release in ["c600372", "4222e03", "777ffa7"] {
+    for release in ["c600372", "4222e03", "777ffa7", "928e853"] {
         let path = format!("{}/tests/compatibility/{release}/state/history", env!("CARGO_MANIFEST_DIR"));
         let file = std::fs::read(path).unwrap();
         let values = |file: &[u8]| {

@@ -1,6 +1,7 @@
 //! Three directors are upgraded from a release and back, one after the other, while clients are connected.
 
 mod earlier;
+mod version_0_3;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,13 +17,14 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::next_owner::{network, service};
-use super::sync::{established, move_source_nat_slowly, raise_file_limit};
+use super::sync::{established, raise_file_limit};
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 
 /// The latest release is first. `RELEASES` in scripts/build.sh has the same commits.
-const RELEASES: [Release; 3] = [
-    Release { commit: "777ffa7", drain_answer: "on all directors" },
+const RELEASES: [Release; 4] = [
+    Release { commit: "928e853", drain_answer: "on all directors" },
+    version_0_3::RELEASE,
     earlier::RELEASE,
     // Its nodes cannot read overrides in the document.
     Release { commit: "c600372", drain_answer: "earlier release" },
@@ -162,18 +164,6 @@ fn deliver_alerts(release: &Release) {
     }
 }
 
-#[test]
-fn a_member_of_0_3_0_prevents_a_change_of_links() {
-    let mut cluster = ThreeDirectors::new();
-    cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
-    cluster.directors[1].install(&RELEASES[0].program());
-    cluster.launch();
-    until_no_problems(&cluster);
-    cluster.allow_apply();
-    let refusal = cluster.directors[0].expect_exit(1, "cluster remove-link 2");
-    assert!(refusal.contains("reads its links only at its start"), "{refusal}");
-}
-
 /// Sets the limit that the unit has. Linux 5.10 counts maps as locked memory, and 0.2.0 does not raise the limit if it finds pinned maps.
 fn raise_memlock_limit() {
     setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY).unwrap();
@@ -221,11 +211,16 @@ fn change_release_within_lease(release: &Release) {
 
 #[test]
 fn source_nat_with_changed_ports_survives_moves_between_releases() {
+    move_source_nat(&RELEASES[0]);
+}
+
+/// Returns the cluster, whose second director has the release.
+fn move_source_nat(release: &Release) -> ThreeDirectors {
     let mut cluster = network();
     cluster.route_distinct_clients();
     let file = format!("{CLUSTER}{VIPS}{}", service("http", "port = 80\nsource_nat = true"));
     cluster.prepare(NAMES.len(), &file);
-    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.directors[1].install(&release.program());
     cluster.launch();
     cluster.until_settled();
     let mut loads = Vec::new();
@@ -241,32 +236,7 @@ fn source_nat_with_changed_ports_survives_moves_between_releases() {
             load.assert_alive(what);
         }
     }
-    assert_new_keys_are_refused(&cluster, &file);
-}
-
-/// The first director has the current program, and another member the latest release.
-fn assert_new_keys_are_refused(cluster: &ThreeDirectors, file: &str) {
-    cluster.allow_apply();
-    let with_vip_key = |line: &str| file.replace(VIPS, &format!("{VIPS}{line}\n"));
-    for (key, changed) in [
-        ("routes", with_vip_key("routes = [{ to = '10.99.0.0/16', via = '192.168.71.1' }]")),
-        ("arp_probe", with_vip_key("arp_probe = false")),
-        ("redundancy_timeout", with_vip_key("redundancy_timeout = '1h'")),
-        ("interface", file.replace("interface = \"eth0\"", "interface = \"auto\"")),
-        ("tcx", format!("{file}\n[host]\ntcx = true\n")),
-        ("link", with_vip_key("monitor = { type = 'link', interface = 'lo' }")),
-    ] {
-        cluster.directors[0].fail_to_apply(&changed, &["a node has an earlier release", key]);
-    }
-    for director in &cluster.directors {
-        assert_eq!(director.file(), file);
-    }
-}
-
-#[test]
-fn a_dump_that_outlasts_its_handover_harms_no_open_connection() {
-    let cluster = move_source_nat_slowly(&RELEASES[0].program());
-    assert!(cluster.has_event(0, "sync_failed", "not confirmed in time"));
+    cluster
 }
 
 #[test]

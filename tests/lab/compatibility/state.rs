@@ -19,6 +19,8 @@
 //! lvsd realserver weight http rs1 7
 //! lvsd realserver disable found 192.168.71.220:80 --local
 //! ```
+//!
+//! From 0.4.0 on, the VIP has a route and a rule, and the standby is an open incident of an alert for `PagerDuty`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -54,6 +56,7 @@ fn a_joined_cluster_of_a_release_continues() {
         for director in directors {
             assert_overrides(director, director.name == founder.name);
             assert_history(director, &nodes);
+            assert_events(director, &nodes);
         }
         assert!(founder.lvsd.expect_exit(0, "cib query").contains("id = \"pinged\""));
         assert_eq!(network.client.requests(&format!("{VIP}:80"), 8), ["rs1"; 8]);
@@ -155,5 +158,18 @@ fn assert_history(director: &Machine, nodes: &Path) {
         for (field, value) in version.as_object().unwrap() {
             assert_eq!(&today["versions"][index][field], value, "{}: {field} of {version}", director.name);
         }
+    }
+}
+
+/// Releases before 0.4.0 store no events.
+fn assert_events(director: &Machine, nodes: &Path) {
+    let Ok(text) = fs::read_to_string(nodes.join(&director.name).join("state/events.jsonl")) else { return };
+    let (_, answer) = director.lvsd.request("GET", "/v1/events?all=true").unwrap();
+    let today: Vec<Value> = serde_json::from_str(&answer).unwrap();
+    for line in text.lines() {
+        let stored: Value = serde_json::from_str(line).unwrap();
+        let is_same =
+            |event: &Value| ["kind", "object", "what"].iter().all(|field| event[field] == stored[field]);
+        assert!(today.iter().any(is_same), "{} lacks {line}", director.name);
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes with 0.2.0, which knows neither versions of the file nor monitors of VIPs. `scripts/test --long` adds the other earlier releases.
+//! Nodes with 0.2.0, which knows neither versions of the file nor monitors of VIPs. `scripts/test --long` adds the releases before it.
 
 use harness::director::LVSD;
 use harness::is_long_run;
@@ -14,7 +14,7 @@ pub(super) const RELEASE: Release = Release { commit: "4222e03", drain_answer: "
 #[test]
 fn an_upgrade_and_a_downgrade_lose_nothing() {
     if is_long_run() {
-        RELEASES[1..].iter().for_each(upgrade_and_downgrade);
+        RELEASES[2..].iter().for_each(upgrade_and_downgrade);
     } else {
         upgrade_and_downgrade(&RELEASE);
     }
