@@ -2,6 +2,9 @@
 //!
 //! While the conntrack table is full, timeouts of checks are ignored. Checks cannot bypass conntrack instead, since stateful firewalls drop
 //! untracked answers.
+//!
+//! Conntrack has a second limit. Since Linux 5.15, it refuses a new flow whose bucket has more than 50 to 79 nodes, and each flow has two
+//! nodes. A higher `nf_conntrack_max` adds no buckets, so a table can be full far below that limit.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,12 +21,17 @@ use super::rtnetlink::attribute;
 
 /// The counters of conntrack. A kernel without `CONFIG_NF_CONNTRACK_PROCFS` lacks the file.
 const CONNTRACK_STATISTICS: &str = "/proc/thread-self/net/stat/nf_conntrack";
+/// The most entries for each bucket that any kernel allows by default (`nf_conntrack_init_start`). Drops begin at about 20.
+const MAX_ENTRIES_PER_BUCKET: u64 = 8;
 
 /// A kernel table of limited size. All network namespaces share the neighbour tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 pub enum Table {
     #[strum(serialize = "conntrack")]
     Conntrack,
+    /// The hash table of conntrack. Its limit is the number of buckets.
+    #[strum(serialize = "conntrack")]
+    ConntrackBuckets,
     #[strum(serialize = "ipv4 neighbour")]
     Arp,
     #[strum(serialize = "ipv6 neighbour")]
@@ -35,7 +43,7 @@ impl Table {
     #[must_use]
     pub const fn affects(self, to: IpAddr) -> bool {
         match self {
-            Self::Conntrack => true,
+            Self::Conntrack | Self::ConntrackBuckets => true,
             Self::Arp => to.is_ipv4(),
             Self::NeighbourDiscovery => to.is_ipv6(),
         }
@@ -56,7 +64,8 @@ pub struct Usage {
 impl Usage {
     #[must_use]
     pub fn is_nearly_full(&self) -> bool {
-        self.reaches(90)
+        // A bucket holds many entries.
+        self.table != Table::ConntrackBuckets && self.reaches(90)
     }
 
     fn reaches(&self, percent: u64) -> bool {
@@ -73,6 +82,29 @@ impl Usage {
             }
             (_, drops) => drops != before.drops,
         }
+    }
+}
+
+/// The two limits of conntrack.
+#[derive(Clone, Copy, Debug)]
+pub struct ConntrackSize {
+    /// The limit of entries, or the present entries if there are more.
+    pub entries: u32,
+    pub buckets: u32,
+}
+
+impl ConntrackSize {
+    #[must_use]
+    pub fn of(tables: &[Usage]) -> Option<Self> {
+        let find = |table| tables.iter().find(|usage| usage.table == table);
+        let conntrack = find(Table::Conntrack)?;
+        let buckets = find(Table::ConntrackBuckets)?;
+        Some(Self { entries: conntrack.limit.max(conntrack.entries), buckets: buckets.limit })
+    }
+
+    #[must_use]
+    pub fn lacks_buckets(self) -> bool {
+        u64::from(self.entries) > MAX_ENTRIES_PER_BUCKET * u64::from(self.buckets)
     }
 }
 
@@ -115,44 +147,64 @@ pub fn read() -> Vec<Usage> {
     // Only the first network namespace has the counters of the neighbour tables in `/proc`.
     let neighbours = NetlinkClient::open(NETLINK_ROUTE)
         .and_then(|mut requests| requests.request(libc::RTM_GETNEIGHTBL, NLM_F_DUMP, &[0; 4]));
-    conntrack()
-        .into_iter()
-        .chain(neighbours.iter().flatten().filter_map(|body| neighbour_table(body)))
-        .collect()
+    let mut tables = conntrack_tables();
+    tables.extend(neighbours.iter().flatten().filter_map(|body| neighbour_table(body)));
+    tables
 }
 
 /// Reads the usage of the conntrack table without the RTNL lock. `None` if conntrack is not loaded.
 #[must_use]
 pub fn conntrack() -> Option<Usage> {
-    let sysctl = |name| {
-        fs::read_to_string(format!("/proc/sys/net/netfilter/nf_conntrack_{name}")).ok()?.trim().parse().ok()
+    conntrack_tables().into_iter().find(|usage| usage.table == Table::Conntrack)
+}
+
+/// Reads the usage of the conntrack table and of its buckets without the RTNL lock. Empty if conntrack is not loaded.
+#[must_use]
+pub fn conntrack_tables() -> Vec<Usage> {
+    let Some(entries) = conntrack_sysctl("count") else { return Vec::new() };
+    // A kernel that has the file lacks a column only if it lacks the counter.
+    let (drops, long_chains) = match fs::read_to_string(CONNTRACK_STATISTICS) {
+        Ok(text) => (sum_of_column(&text, "drop"), sum_of_column(&text, "chainlength")),
+        Err(_) => (drops_by_netlink(), long_chains_by_netlink()),
     };
-    Some(Usage {
-        table: Table::Conntrack,
-        entries: sysctl("count")?,
-        limit: sysctl("max")?,
-        drops: fs::read_to_string(CONNTRACK_STATISTICS)
-            .ok()
-            .and_then(|text| conntrack_drops(&text))
-            .or_else(drops_by_netlink),
-    })
+    let mut tables = Vec::new();
+    if let Some(limit) = conntrack_sysctl("max") {
+        tables.push(Usage { table: Table::Conntrack, entries, limit, drops });
+    }
+    if let Some(limit) = conntrack_sysctl("buckets") {
+        tables.push(Usage { table: Table::ConntrackBuckets, entries, limit, drops: long_chains });
+    }
+    tables
+}
+
+fn conntrack_sysctl(name: &str) -> Option<u32> {
+    fs::read_to_string(format!("/proc/sys/net/netfilter/nf_conntrack_{name}")).ok()?.trim().parse().ok()
 }
 
 /// Reads conntrack's count of dropped packets by ctnetlink. The file in `/proc` is preferred, since it needs no further kernel module.
 #[must_use]
 pub fn drops_by_netlink() -> Option<u64> {
     const CTA_STATS_DROP: u16 = 10;
-    let processors = ctnetlink::statistics().ok()?;
-    processors
-        .iter()
-        .map(|body| attribute(body.get(4..)?, CTA_STATS_DROP, parse_u32_be).ok()?.map(u64::from))
-        .sum()
+    sum_by_netlink(CTA_STATS_DROP)
 }
 
-/// Adds up the column `drop`, which has a hexadecimal number for each processor.
-fn conntrack_drops(statistics: &str) -> Option<u64> {
+/// Reads by ctnetlink how many flows conntrack has refused because their bucket was too long.
+#[must_use]
+pub fn long_chains_by_netlink() -> Option<u64> {
+    const CTA_STATS_CHAIN_TOOLONG: u16 = 15;
+    sum_by_netlink(CTA_STATS_CHAIN_TOOLONG)
+}
+
+/// Adds up a counter that each processor has.
+fn sum_by_netlink(counter: u16) -> Option<u64> {
+    let processors = ctnetlink::statistics().ok()?;
+    processors.iter().map(|body| attribute(body.get(4..)?, counter, parse_u32_be).ok()?.map(u64::from)).sum()
+}
+
+/// Adds up a column of conntrack's counters, which has a hexadecimal number for each processor.
+fn sum_of_column(statistics: &str, heading: &str) -> Option<u64> {
     let mut lines = statistics.lines().map(str::split_whitespace);
-    let column = lines.next()?.position(|name| name == "drop")?;
+    let column = lines.next()?.position(|name| name == heading)?;
     lines.map(|mut line| u32::from_str_radix(line.nth(column)?, 16).ok().map(u64::from)).sum()
 }
 
@@ -180,9 +232,12 @@ mod tests {
 
     #[test]
     fn the_drops_of_all_processors_are_added() {
-        assert_eq!(conntrack_drops("entries drop early_drop\nc8 0000000a 01\nc8 00000010 01\n"), Some(26));
+        assert_eq!(
+            sum_of_column("entries drop early_drop\nc8 0000000a 01\nc8 00000010 01\n", "drop"),
+            Some(26)
+        );
         for damaged in ["", "entries\n01\n", "entries drop\n01\n", "drop\nx\n"] {
-            assert_eq!(conntrack_drops(damaged), None, "{damaged}");
+            assert_eq!(sum_of_column(damaged, "drop"), None, "{damaged}");
         }
     }
 
@@ -205,6 +260,23 @@ mod tests {
                 );
             }
             assert_eq!(!overflows.latest.is_empty(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_defaults_of_kernels_have_enough_buckets() {
+        let cases = [
+            ("Linux 5.15 and later", 10, 8192, false),
+            ("earlier kernels with `hashsize`", 10, 65_536, false),
+            ("a raised limit", 10, 524_288, true),
+            ("no limit, and few entries", 10, 0, false),
+            ("no limit, and many entries", 100_000, 0, true),
+        ];
+        for (name, entries, limit, expected) in cases {
+            let conntrack = Usage { table: Table::Conntrack, entries, limit, drops: None };
+            let buckets = Usage { table: Table::ConntrackBuckets, limit: 8192, ..conntrack };
+            assert_eq!(ConntrackSize::of(&[conntrack, buckets]).unwrap().lacks_buckets(), expected, "{name}");
+            assert!(!buckets.is_nearly_full(), "{name}");
         }
     }
 }

@@ -76,6 +76,8 @@ pub(crate) enum Code {
     ForwardingOff,
     #[strum(message = "when it is full, new connections hang")]
     ConntrackFull,
+    #[strum(message = "new connections hang long before the table reaches its limit")]
+    ConntrackBuckets,
     #[strum(message = "when it is full, realservers and routers become unreachable")]
     NeighboursFull,
     #[strum(message = "both programs undo each other's changes, and connections break")]
@@ -121,6 +123,7 @@ impl Code {
                 | Self::ChecksLimited
                 | Self::SchedulerUsesOneRealserver
                 | Self::ConnReuseMode
+                | Self::ConntrackBuckets
                 | Self::PeerVersion
                 | Self::PeerClock
                 | Self::FileNotLoaded

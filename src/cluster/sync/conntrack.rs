@@ -78,7 +78,9 @@ async fn add_entries(context: &Context, vips: &BTreeSet<VipId>) -> io::Result<()
         omitted += add_latest(context, &tracked, &vip_filter, protocol, &mut room).await?;
     }
     if omitted > 0 {
-        return Err(io::Error::other(format!("{omitted} do not fit; raise net.netfilter.nf_conntrack_max")));
+        return Err(io::Error::other(format!(
+            "{omitted} do not fit; raise net.netfilter.nf_conntrack_max and nf_conntrack_buckets"
+        )));
     }
     Ok(())
 }

@@ -82,7 +82,7 @@ impl Reading {
                 Err(_) => self.blocked = Some(task),
             }
         }
-        tables::conntrack().into_iter().collect()
+        tables::conntrack_tables()
     }
 }
 

@@ -8,9 +8,11 @@ use super::{Code, edit};
 use crate::config::text::shell_word;
 use crate::config::{Config, Interface};
 use crate::kernel::host::Host;
-use crate::kernel::tables::{Table, Usage};
+use crate::kernel::tables::{ConntrackSize, Table, Usage};
 use crate::status::Finding;
 use crate::support::object::Object;
+
+const BUCKETS: &str = "net.netfilter.nf_conntrack_buckets";
 
 pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     if config.is_witness {
@@ -44,7 +46,20 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
 
     for usage in host.tables.iter().filter(|usage| usage.is_nearly_full()) {
         let what = format!("the {} table has {} of {} entries", usage.table, usage.entries, usage.limit);
-        findings.push(full_table(usage, what));
+        findings.push(full_table(usage, &host.tables, what));
+    }
+    if let Some(size) = ConntrackSize::of(&host.tables)
+        && size.lacks_buckets()
+    {
+        let what = format!(
+            "the conntrack table has only {} buckets for up to {} entries",
+            size.buckets, size.entries
+        );
+        findings.push(Code::ConntrackBuckets.finding(
+            "host",
+            what,
+            format!("sysctl -w {BUCKETS}={}", size.entries),
+        ));
     }
     findings
 }
@@ -59,14 +74,29 @@ fn uses_nat(config: &Config, family: Family) -> bool {
 }
 
 /// The finding for a kernel table that is full or nearly full, with the command that enlarges the table.
-pub(crate) fn full_table(usage: &Usage, what: String) -> Finding {
-    let (code, sysctl) = match usage.table {
-        Table::Conntrack => (Code::ConntrackFull, "net.netfilter.nf_conntrack_max"),
-        Table::Arp => (Code::NeighboursFull, "net.ipv4.neigh.default.gc_thresh3"),
-        Table::NeighbourDiscovery => (Code::NeighboursFull, "net.ipv6.neigh.default.gc_thresh3"),
-    };
+pub(crate) fn full_table(usage: &Usage, tables: &[Usage], what: String) -> Finding {
     let new_limit = 4 * u64::from(usage.limit.max(usage.entries));
-    code.finding("host", what, format!("sysctl -w {sysctl}={new_limit}"))
+    let conntrack = ConntrackSize::of(tables);
+    let (code, settings) = match usage.table {
+        Table::Conntrack => {
+            let mut settings = format!("net.netfilter.nf_conntrack_max={new_limit}");
+            // The kernel's default is one bucket for each entry.
+            if conntrack.is_some_and(|size| u64::from(size.buckets) < new_limit) {
+                settings = format!("{BUCKETS}={new_limit} {settings}");
+            }
+            (Code::ConntrackFull, settings)
+        }
+        Table::ConntrackBuckets => {
+            let entries = conntrack.map_or(usage.entries, |size| size.entries);
+            let buckets = entries.max(usage.limit.saturating_mul(4));
+            (Code::ConntrackFull, format!("{BUCKETS}={buckets}"))
+        }
+        Table::Arp => (Code::NeighboursFull, format!("net.ipv4.neigh.default.gc_thresh3={new_limit}")),
+        Table::NeighbourDiscovery => {
+            (Code::NeighboursFull, format!("net.ipv6.neigh.default.gc_thresh3={new_limit}"))
+        }
+    };
+    code.finding("host", what, format!("sysctl -w {settings}"))
 }
 
 /// Finds interfaces whose `arp_ignore` silences a VIP: 8 answers nobody, and 2 only hosts in the address's subnet (`ip-sysctl.rst`).

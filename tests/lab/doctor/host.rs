@@ -102,6 +102,15 @@ fn tables_that_are_nearly_full() {
     cures("conntrack_full");
     drop(limit);
 
+    let limit = Limit::set("netfilter/nf_conntrack_max", 20_000);
+    let buckets = Limit::set("netfilter/nf_conntrack_buckets", 512);
+    cures("conntrack_buckets");
+    // The remedy for a full table must not cause too few buckets.
+    let small_table = [("max", 1080), ("buckets", 512)]
+        .map(|(name, value)| Limit::set(&format!("netfilter/nf_conntrack_{name}"), value));
+    cures("conntrack_full");
+    drop((small_table, buckets, limit));
+
     // The kernel does not remove permanent entries while the test runs.
     shell.run("seq -f 'neighbour add 10.9.0.%g lladdr 2:0:0:0:0:1 dev eth0' 250 | ip -batch -");
     let limit = Limit::set("ipv4/neigh/default/gc_thresh3", 260);

@@ -1,5 +1,6 @@
 //! A full table of the director's kernel is no failure of its realservers.
 
+use std::net::UdpSocket;
 use std::process::Command;
 
 use harness::director::Director;
@@ -75,6 +76,33 @@ fn with_a_full_conntrack_table_only_refusals_remove_a_realserver() {
     assert!(Command::new("sh").args(["-c", &remedy]).output().unwrap().status.success(), "{remedy}");
     until("the problem has ended", || status(&director).problems.iter().all(|it| it.object != "host".into()));
     assert_eq!(topology.client.request("192.168.71.205:80").unwrap(), "rs2");
+}
+
+#[test]
+fn too_few_buckets_of_conntrack_remove_no_realserver() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+    let _limit = Limit::set("netfilter/nf_conntrack_max", 65_536);
+    let _enough_buckets = Limit::set("netfilter/nf_conntrack_buckets", 65_536);
+    let director = start(&topology, &realservers, &["type = 'tcp'"]);
+
+    // In 512 buckets, these flows have about 98 nodes in each, which is above every limit that the kernel draws.
+    topology.director.set_sysctl("netfilter/nf_conntrack_udp_timeout", "600");
+    let socket = topology.director.enter(|| UdpSocket::bind("127.0.0.1:0")).unwrap();
+    for port in 1..=25_000 {
+        socket.send_to(b"?", ("127.0.0.2", port)).unwrap();
+    }
+    let _few_buckets = Limit::set("netfilter/nf_conntrack_buckets", 512);
+    let remedy = survives_failed_checks(&director, "conntrack");
+    assert!(status(&director).problems[0].what.contains("its 512 buckets are too few"));
+    assert!(topology.director.enter(lvsd::kernel::tables::long_chains_by_netlink).unwrap() > 0);
+    let doctor = String::from_utf8(director.lvsd(["doctor"]).stdout).unwrap();
+    assert!(doctor.contains("conntrack_buckets") && !doctor.contains("realserver_"), "{doctor}");
+    assert!(!doctor.contains("nat_bypass") && !doctor.contains("_dropped"), "{doctor}");
+
+    assert!(Command::new("sh").args(["-c", &remedy]).output().unwrap().status.success(), "{remedy}");
+    until("the problem has ended", || status(&director).problems.is_empty());
+    topology.client.request("192.168.71.205:80").unwrap();
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Kind, ProblemList, SHOW_LOG};
 use crate::config::text::{operand, operands, shell_word};
 use crate::kernel::KernelState;
+use crate::kernel::tables::Table;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
 use crate::status::findings::host::full_table;
@@ -23,11 +24,17 @@ impl ProblemList<'_> {
             let Some(overflow) = snapshot.overflows.latest.get(&usage.table) else { continue };
             let age = snapshot.instant.saturating_duration_since(overflow.noticed);
             if age < OVERFLOW_MEMORY && usage.limit <= overflow.limit {
+                let remedy = match usage.table {
+                    Table::ConntrackBuckets => {
+                        format!("its {} buckets are too few for {} entries", usage.limit, usage.entries)
+                    }
+                    _ => format!("raise its limit of {} entries", usage.limit),
+                };
                 let what = format!(
-                    "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; raise its limit of {} entries",
-                    usage.table, usage.limit
+                    "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; {remedy}",
+                    usage.table
                 );
-                let finding = full_table(usage, what);
+                let finding = full_table(usage, &snapshot.host.tables, what);
                 self.degraded_finding(Kind::Overflow(usage.table), finding);
             }
         }
