@@ -119,8 +119,7 @@ impl Recipient {
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }
             Action::Webhook(webhook) => {
-                let body = webhook::body(&webhook.format, origin, message);
-                let post = async { webhook::post(webhook, &body, trusted().await).await };
+                let post = async { webhook::notify(webhook, origin, message, trusted().await).await };
                 timeout(ATTEMPT_TIMEOUT, post).await
             }
             Action::Mail(mail) => {

@@ -2,20 +2,22 @@
 
 mod body;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use healthcheck::percent_decoded;
 use healthcheck::tls;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use reqwest::header::{HeaderValue, RETRY_AFTER};
+use reqwest::header::{DATE, HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode};
 use rustls::RootCertStore;
 use serde_json::Value;
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
+use super::incident::is_end;
+use super::message::{Message, Origin};
 use super::reason::publishable;
 use crate::config::{Webhook, WebhookFormat};
 
@@ -26,11 +28,39 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many bytes of an error response's body are read.
 const MAX_ANSWER: usize = 4096;
 
-pub(super) async fn post(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<(), Undelivered> {
+/// Delivers a message. Alertmanager gets a resolution once more, with its own time, if the end of the alert was still in its future.
+pub(super) async fn notify(
+    webhook: &Webhook,
+    origin: Origin<'_>,
+    message: &Message,
+    trusted: RootCertStore,
+) -> Result<(), Undelivered> {
+    let start = Instant::now();
+    let response = post(webhook, &body(&webhook.format, origin, message), trusted.clone()).await?;
+    if !matches!(webhook.format, WebhookFormat::Alertmanager) || !is_end(message) {
+        return Ok(());
+    }
+    let earliest_arrival = date(&response).and_then(|date| date.checked_sub(start.elapsed()).ok());
+    if let Some(arrival) = earliest_arrival
+        && arrival < body::resolved_at(message)
+    {
+        let redated = Message { at: arrival, ..message.clone() };
+        post(webhook, &body(&webhook.format, origin, &redated), trusted).await?;
+    }
+    Ok(())
+}
+
+/// The receiver's time of a response, rounded down to seconds.
+fn date(response: &Response) -> Option<Timestamp> {
+    let text = response.headers().get(DATE)?.to_str().ok()?;
+    DateTimeParser::new().parse_timestamp(text).ok()
+}
+
+async fn post(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<Response, Undelivered> {
     let response = request(webhook, body, trusted).await?;
     let status = response.status();
     if status.is_success() {
-        return Ok(());
+        return Ok(response);
     }
     let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let retry = retry(status, retry_after, Timestamp::now());

@@ -115,7 +115,7 @@ fn the_end_of_a_vip_fault_resolves_its_incident() {
     );
     let end = director.0.due(&director.1.after(seconds(61)), &[], None).remove(0).message;
     let sent = body(&WebhookFormat::Alertmanager, Origin { node: "a", cluster: None }, &end);
-    assert_eq!(sent[0]["endsAt"], end.at.to_string());
+    assert_eq!(sent[0]["endsAt"], (end.at - seconds(2)).to_string());
     assert!(director.due(200, &[]).is_empty());
 }
 

@@ -133,3 +133,22 @@ async fn alertmanager_notifies_again_for_the_last_realserver_also_across_restart
     };
     timeout(seconds(60), test).await.unwrap();
 }
+
+#[tokio::test]
+#[ignore = "needs Alertmanager"]
+async fn alertmanager_resolves_the_alert_of_a_director_whose_clock_is_ahead() {
+    let test = async {
+        let directory = tempfile::tempdir().unwrap();
+        let (receiver, _notifications) = recorder().await;
+        let (_process, url) = alertmanager(directory.path(), &receiver).await;
+        for lead in [Duration::from_millis(500), seconds(100), seconds(3600)] {
+            let mut alerts = started(&format!("[[alert]]\nwebhook = '{url}'\nformat = 'alertmanager'"));
+            let now = || Moment { instant: Instant::now(), wall: &Zoned::now() + lead };
+            alerts.observe(&now(), &[down("http")], None);
+            until_open(&url, |open| open.len() == 1).await;
+            alerts.observe(&now(), &[sample("http", &[], 0)], None);
+            until_open(&url, <[_]>::is_empty).await;
+        }
+    };
+    timeout(seconds(60), test).await.unwrap();
+}

@@ -20,6 +20,9 @@ const MAX_LINES: usize = 12;
 const MAX_LINE_LENGTH: usize = 240;
 /// For how long an alert stays open in Alertmanager without being resent.
 const LIFETIME: Duration = Duration::from_secs(300);
+/// How far a resolution is dated back. Alertmanager ignores an end that is in its future, and keeps the later end of the open alert. The
+/// margin exceeds the resolution of the header `Date`, so that equal clocks need no second request.
+const BACKDATING: Duration = Duration::from_secs(2);
 
 pub(in crate::alert) fn body(format: &WebhookFormat, origin: Origin<'_>, message: &Message) -> Value {
     match format {
@@ -113,6 +116,8 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
     let mut labels = identity(origin, message);
     labels.insert("severity", severity(message).to_owned());
     let expiry = now.max(message.at).checked_add(LIFETIME).unwrap_or(Timestamp::MAX);
+    let end = if is_end(message) { resolved_at(message) } else { expiry };
+    let start = message.history.first_failure.map_or(message.at, |start| start.min(message.at));
     json!([{
         "labels": labels,
         "annotations": {
@@ -120,9 +125,14 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
             "description": details(message).join("\n"),
             "reported_by": origin.node,
         },
-        "startsAt": message.history.first_failure.map_or(message.at, |start| start.min(message.at)),
-        "endsAt": if is_end(message) { message.at } else { expiry },
+        "startsAt": start.min(end),
+        "endsAt": end,
     }])
+}
+
+/// The end of the alert that a resolution states to Alertmanager.
+pub(super) fn resolved_at(message: &Message) -> Timestamp {
+    message.at.checked_sub(BACKDATING).unwrap_or(message.at)
 }
 
 /// The labels that identify the incident at the receiver. The node is left out if any director can resolve the incident.
