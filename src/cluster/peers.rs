@@ -36,7 +36,7 @@ use crate::kernel::error_text;
 
 pub use calls::{Call, CallError, Calls, Pseudonyms, Topic};
 pub use joining::{Identity, JoinStream};
-pub use key_store::{KEY_FILE, node_key, pin_keys_of};
+pub use key_store::{KEY_FILE, PINS_FILE, node_key, pin_keys_of};
 pub use report::PeerReport;
 pub use strangers::{Purpose, Strangers};
 pub use summaries::Summaries;

@@ -49,12 +49,20 @@ pub(crate) fn keys(state_directory: &Path, original: &KeyRing) -> (PathBuf, KeyR
     (path, keys)
 }
 
-/// All files that stand in for some `authkeys`.
+/// All files that stand in for some `lvsd.toml` or `authkeys`.
 #[must_use]
-pub fn key_files(state_directory: &Path) -> Vec<PathBuf> {
+pub fn all(state_directory: &Path) -> Vec<PathBuf> {
     let Ok(files) = fs::read_dir(state_directory) else { return Vec::new() };
-    let keys = files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(KEYS_PREFIX));
-    keys.map(|file| file.path()).filter(|path| path.extension().is_none()).collect()
+    files.flatten().map(|file| file.path()).filter(|path| is_stand_in(path)).collect()
+}
+
+/// Backups and temporary files have another extension.
+fn is_stand_in(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match path.extension() {
+        Some(extension) => extension == "toml" && name.starts_with(PREFIX),
+        None => name.starts_with(KEYS_PREFIX),
+    }
 }
 
 /// Gives a witness the received keys in place of the operator's.

@@ -161,8 +161,8 @@ fn forget_predecessor(
     welcome: &Welcome,
     backups: &mut Backups,
 ) -> anyhow::Result<Identity> {
-    let _lock = machine.state.lock()?;
-    machine.state.set_cluster_aside(backups)?;
+    let store = machine.state.lock()?;
+    machine.state.set_cluster_aside(&store, backups)?;
     if welcome.member.is_some() {
         machine.state.set_key_aside(backups)?;
     }
@@ -178,7 +178,7 @@ fn enter(
     start: &Start<'_>,
     backups: &mut Backups,
 ) -> anyhow::Result<Cluster> {
-    let _locks = machine.states().map(StateDirectory::lock).collect::<anyhow::Result<Vec<_>>>()?;
+    let stores = machine.states().map(StateDirectory::lock).collect::<anyhow::Result<Vec<_>>>()?;
     let draft = block_on(joiner.fetch_file(applicant))?;
     let fitness = machine
         .parse(&draft)
@@ -189,10 +189,9 @@ fn enter(
     // Once the cluster lists this machine, a repetition would take a copied state for the machine's own. A member that has lost only its
     // file must keep its votes.
     if past != Past::LostFile {
-        machine
-            .states()
-            .try_for_each(|state| state.set_cluster_aside(backups))
-            .map_err(|error| unchanged(&error))?;
+        for (state, store) in machine.states().zip(&stores) {
+            state.set_cluster_aside(store, backups).map_err(|error| unchanged(&error))?;
+        }
     }
     let (keys, text) = block_on(joiner.enter(applicant))?;
     let install = || {

@@ -18,7 +18,7 @@ use crate::support::background::DiskQueue;
 use crate::support::files::{write_atomically, write_privately};
 
 pub const KEY_FILE: &str = "node.key";
-pub(super) const PINS_FILE: &str = "node-pins.json";
+pub const PINS_FILE: &str = "node-pins.json";
 /// How long an access to the files waits for the previous one, and then for the disk.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 

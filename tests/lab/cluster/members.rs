@@ -12,6 +12,7 @@ mod links;
 mod lost_state;
 mod operator_errors;
 mod pair;
+mod rebuilding;
 mod replacement;
 mod streams;
 mod without_cluster;

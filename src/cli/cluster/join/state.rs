@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{env, fs, io};
 
 use anyhow::{Context as _, anyhow, bail};
@@ -9,10 +10,11 @@ use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::Owner;
 use crate::cluster::former::Removal;
-use crate::cluster::peers::KEY_FILE;
+use crate::cluster::peers::{KEY_FILE, PINS_FILE};
 use crate::cluster::received_file;
 use crate::config::Role;
-use crate::reconcile::state::{Store, StoreError};
+use crate::realservers::overrides::Overrides;
+use crate::reconcile::state::{Found, State, Store, StoreError};
 use crate::support::paths::backup_of;
 
 /// The user and the state directory of `lvsd-witness.service`.
@@ -22,6 +24,8 @@ const WITNESS_DIRECTORY: &str = "/var/lib/lvsd-witness";
 /// The files that only a member of a cluster has.
 const MEMBER_FILES: [&str; 4] = ["vote.json", "cib-accepted.toml", "cib-committed.toml", "founding.json"];
 const VERSIONS: &str = "versions";
+
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The new names of the files that a join has set aside.
 #[derive(Default)]
@@ -122,13 +126,20 @@ impl StateDirectory {
         self.access(|directory| Ok(Removal::read(directory))).ok()?
     }
 
-    /// Renames the votes, documents, versions and received keys of earlier times, which could otherwise prevail over those of the cluster.
-    pub(super) fn set_cluster_aside(&self, backups: &mut Backups) -> anyhow::Result<()> {
+    /// Discards all that an earlier cluster has decided, which could otherwise prevail over the decisions of the new one. `store` is the
+    /// result of [`Self::lock`].
+    ///
+    /// The files that describe this machine stay: its node key, its events and charts, the results of its checks and lookups, and the
+    /// incidents that it has yet to resolve.
+    pub(super) fn set_cluster_aside(&self, store: &Store, backups: &mut Backups) -> anyhow::Result<()> {
         self.access(|directory| {
-            for name in MEMBER_FILES.into_iter().chain([VERSIONS]) {
+            for name in MEMBER_FILES.into_iter().chain([VERSIONS, PINS_FILE]) {
                 backups.set_aside(&directory.join(name))?;
             }
-            received_file::key_files(directory).iter().try_for_each(|path| backups.set_aside(path))
+            for path in received_file::all(directory) {
+                backups.set_aside(&path)?;
+            }
+            forget_decisions(store)
         })
     }
 
@@ -147,4 +158,21 @@ impl StateDirectory {
             result => result.with_context(|| format!("cannot remove {}", path.display())),
         })
     }
+}
+
+/// Leaves in `state.json` only what lvsd owns in the kernel, which the next daemon has to remove or to keep.
+fn forget_decisions(store: &Store) -> anyhow::Result<()> {
+    let Found::State(former) = store.load()? else { return Ok(()) };
+    let state = State {
+        overrides: Overrides::default(),
+        override_bindings: Vec::new(),
+        standby: false,
+        cluster_format_level: 0,
+        ..former.clone()
+    };
+    if state != former {
+        store.save(&state);
+        store.flush(DISK_TIMEOUT)?;
+    }
+    Ok(())
 }
