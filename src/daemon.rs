@@ -12,7 +12,7 @@ mod page;
 mod signals;
 mod start;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -72,12 +72,12 @@ pub struct Options {
 }
 
 /// Runs the daemon until SIGTERM, SIGINT or `lvsd release`, or until a thread fails. Only a release removes the services from the kernel.
-pub fn run(config: Config, store: Store, options: &Options, on_ready: impl FnOnce()) -> anyhow::Result<End> {
+pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()) -> anyhow::Result<End> {
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
     let (Candidate { config, cluster: settings }, choice) =
-        start::choose(config, &store, &node, &new_runtime()?)?;
+        start::choose(file, &store, &node, &new_runtime()?)?;
     if let Some(removal) = Removal::check(store.directory(), &config, &node) {
         return Ok(End::Removed(removal));
     }

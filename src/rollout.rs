@@ -64,7 +64,7 @@ pub use message::NodePlan;
 pub use outcome::{ApplyReport, Outcome};
 pub use peers::Peers;
 pub(crate) use restart::forget_revision;
-pub use storage::{last_loaded_copy, record_joined_file, standalone_name};
+pub use storage::{last_loaded_copy, mention_last_copy, record_joined_file, standalone_name};
 
 use context::OperatorFile;
 

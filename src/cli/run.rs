@@ -12,15 +12,14 @@ use anyhow::anyhow;
 
 use super::client::block_on;
 use super::operator::release_without_daemon;
-use super::{DEFAULT_CONFIG, colour, file_error, this_node};
+use super::{DEFAULT_CONFIG, colour};
 use crate::cluster;
 use crate::cluster::former::Removal;
-use crate::config::Config;
 use crate::config::text::shell_word;
 use crate::daemon::{self, End, Options};
 use crate::kernel::lease_filter;
 use crate::reconcile::state::Store;
-use crate::rollout::last_loaded_copy;
+use crate::rollout::mention_last_copy;
 use crate::support::log;
 use backoff::Backoff;
 
@@ -42,22 +41,15 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
     let backoff = Backoff::wait(config);
     let store = Store::open(&directory).inspect_err(|_| backoff.record_failure())?;
     let is_missing = matches!(config.try_exists(), Ok(false));
-    let loaded = if is_missing {
-        Err(anyhow!("there is no configuration file {}", config.display()))
-    } else {
-        Config::load_for(&this_node(options.node.as_deref()), config)
-            .map_err(|report| file_error(config, &report))
-    };
-    let loaded = loaded.map_err(|error| match last_loaded_copy(&directory) {
-        Some(copy) => anyhow!(
-            "{}\nThe file that lvsd has loaded last is kept as {}",
-            error.to_string().trim_end(),
-            copy.display()
-        ),
-        None => error,
-    });
     let mut was_ready = false;
-    let error = match loaded.and_then(|config| daemon::run(config, store, options, || was_ready = true)) {
+    let end = if is_missing {
+        let error = anyhow!("there is no configuration file {}", config.display());
+        drop(store);
+        Err(mention_last_copy(error, &directory))
+    } else {
+        daemon::run(config, store, options, || was_ready = true)
+    };
+    let error = match end {
         Ok(End::Stop(_)) => return Ok(ExitCode::SUCCESS),
         Ok(End::Restart) => execute_again(None),
         Ok(End::Rejoin) => execute_again(Some(daemon::REJOIN_VARIABLE)),

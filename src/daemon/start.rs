@@ -5,19 +5,19 @@ use std::env;
 use std::net::IpAddr;
 use std::path::Path;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use failover::rollout::Checksum;
 use tokio::runtime::Runtime;
 
 use super::end::REJOIN_VARIABLE;
-use crate::config::Config;
-use crate::director::Candidate;
+use crate::config::{Config, MAX_BYTES, Purpose, read_limited};
+use crate::director::{Candidate, RequestError};
 use crate::kernel::address::Addresses;
 use crate::membership::founding::Intent;
 use crate::reconcile::state::{self, Found, Store};
-use crate::rollout::Rollout;
-use crate::rollout::admit::{Admitted, LastCluster, Site};
+use crate::rollout::admit::{Admitted, LastCluster, NoStandIn, Site};
 use crate::rollout::text::checksum_of;
+use crate::rollout::{Rollout, mention_last_copy};
 
 /// What has become of `lvsd.toml`.
 pub(super) enum Choice {
@@ -31,6 +31,11 @@ pub(super) enum Choice {
     OutdatedMembers(Checksum),
     /// The stored version stands in for this file without `[cluster]`.
     MissingCluster(Checksum),
+    /// The stored version stands in for this invalid file. `why` quotes nothing from the file.
+    Invalid {
+        checksum: Checksum,
+        why: String,
+    },
 }
 
 impl Choice {
@@ -43,6 +48,7 @@ impl Choice {
             Self::File | Self::Standalone { .. } => {}
             Self::OutdatedMembers(file) => rollout.report_outdated_nodes(*file),
             Self::MissingCluster(file) => rollout.report_missing_cluster(*file),
+            Self::Invalid { checksum, why } => rollout.report_invalid_file(*checksum, why),
         }
     }
 
@@ -69,15 +75,31 @@ impl Choice {
 }
 
 pub(super) fn choose(
-    file: Config,
+    path: &Path,
     store: &Store,
     node: &str,
     runtime: &Runtime,
 ) -> anyhow::Result<(Candidate, Choice)> {
+    let file = match Config::load_for(&Purpose::Node(node.to_owned()), path) {
+        Ok(file) => file,
+        Err(report) => {
+            let error = anyhow!("{} has problems\n{report}", path.display());
+            let error = mention_last_copy(error, store.directory());
+            return replace_invalid(path, error, report.headline(), store, node);
+        }
+    };
     let checksum = checksum_of(file.text.expose());
     let Some(last) = LastCluster::find(&file, store.directory(), node) else {
-        let Admitted { candidate, is_stand_in } = admit(file, store, node)?;
-        return Ok((candidate, if is_stand_in { Choice::OutdatedMembers(checksum) } else { Choice::File }));
+        return match admit(file, store, node) {
+            Ok(Admitted { candidate, is_stand_in: true }) => {
+                Ok((candidate, Choice::OutdatedMembers(checksum)))
+            }
+            Ok(Admitted { candidate, is_stand_in: false }) => Ok((candidate, Choice::File)),
+            Err(error) => {
+                let why = error.downcast_ref().map_or_else(|| error.to_string(), RequestError::headline);
+                replace_invalid(path, error, why, store, node)
+            }
+        };
     };
 
     let contested = last.probe.contested_addresses(&file);
@@ -89,10 +111,37 @@ pub(super) fn choose(
     Ok((admit(file, store, node)?.candidate, Choice::Standalone { last: Box::new(last), contested }))
 }
 
+/// Returns the stored version, or else `error`. `why` is the short form of that error.
+fn replace_invalid(
+    path: &Path,
+    error: anyhow::Error,
+    why: String,
+    store: &Store,
+    node: &str,
+) -> anyhow::Result<(Candidate, Choice)> {
+    // Until a start has completed `lvsd cluster init` or `recover`, the stored version has the former members.
+    let is_founding = !matches!(Intent::read(store.directory()), Ok(None));
+    if is_founding {
+        return Err(error);
+    }
+    match site(store, node).admit_stored_version(path) {
+        Ok(candidate) => {
+            tracing::error!("{error:#}");
+            let checksum = checksum_of(&read_limited(path, MAX_BYTES).unwrap_or_default());
+            Ok((candidate, Choice::Invalid { checksum, why }))
+        }
+        Err(NoStandIn::NoMember) => Err(error),
+        Err(obstacle) => Err(anyhow!("{error:#}\n{obstacle}")),
+    }
+}
+
+fn site(store: &Store, node: &str) -> Site {
+    Site { node: node.to_owned(), state_directory: store.directory().to_owned() }
+}
+
 fn admit(file: Config, store: &Store, node: &str) -> anyhow::Result<Admitted> {
-    let site = Site { node: node.to_owned(), state_directory: store.directory().to_owned() };
     let is_founding = file.cluster.is_some() && Intent::read(store.directory())?.is_some();
-    Ok(site.admit_at_start(file, is_founding)?)
+    Ok(site(store, node).admit_at_start(file, is_founding)?)
 }
 
 fn rejoin(last: &LastCluster, file: &Config, store: &Store, node: &str) -> anyhow::Result<Candidate> {

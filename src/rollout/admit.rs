@@ -3,6 +3,7 @@
 //! | step | start | reload, `lvsd plan` | version: apply, rollback, revert, file from a peer |
 //! |---|---|---|---|
 //! | the file | a witness prefers its received file | the same, except for a plan | the given text |
+//! | the file is invalid | the stored version stands in if it has `start_with_stored_version` | refused | refused |
 //! | `check_cluster`: other members | the stored version stands in for outdated members | refused | other nodes may join or leave, and links may change |
 //! | `check_cluster`: other `name`, `port` or `deadtime`; `[cluster]` added | accepted | refused | refused |
 //! | `[cluster]` removed | the file of the [`LastCluster`] stands in if that cluster answers | refused | refused |
@@ -12,6 +13,7 @@
 //! compares the plans of all nodes before a file becomes a version.
 
 mod former_links;
+mod invalid;
 mod last_cluster;
 mod outdated;
 
@@ -26,6 +28,7 @@ use crate::director::{Admit, Candidate, RequestError, Running};
 use crate::realservers::discovery::{add_usable, look_up_all};
 use crate::reconcile::state::read_discovered;
 
+pub(crate) use invalid::NoStandIn;
 pub(crate) use last_cluster::LastCluster;
 
 /// How long a running daemon waits for the realservers of new DNS names and lists.

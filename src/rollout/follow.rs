@@ -167,8 +167,9 @@ impl Task {
         if has_changed {
             context.state.change_sharing(is_shared);
         }
-        // An operator's new `lvsd.toml` also supersedes the files that a witness has received.
-        if context.is_witness() && (has_changed || self.recorder.has_queued_files()) {
+        // An operator's new `lvsd.toml` also supersedes the files that a witness has received, unless the start has refused it.
+        let has_new_file = self.recorder.has_queued_files() && context.state.refused_file().is_none();
+        if context.is_witness() && (has_changed || has_new_file) {
             let _ = context.disk.run(move |storage| storage.remove_received_files(is_shared)).await;
         }
     }

@@ -8,7 +8,7 @@ use failover::rollout::{Author, Checksum, Origin};
 use super::Rollout;
 use super::admit::Input;
 use super::context::{Answer, OperatorFile, RolloutContext, ShuttingDown};
-use super::state::RefusedFile;
+use super::state::{RefusedFile, Remedy};
 use crate::director::{Applied, ConfigRequest, LoadKind, Preview, ReloadChecks, Removal};
 use crate::support::events::{Cause, Kind};
 
@@ -28,7 +28,7 @@ impl Rollout {
     /// Reports that the start has refused a file without `[cluster]`, until a reload or a version replaces that file.
     pub(crate) fn report_missing_cluster(&self, checksum: Checksum) {
         let what = "has no [cluster], and would give the vips a second owner; this director stays a member, with its stored version";
-        self.report_refusal(RefusedFile { checksum, what });
+        self.report_refusal(RefusedFile { checksum, what: what.to_owned(), remedy: Remedy::Restore });
     }
 
     /// Like [`report_missing_cluster`](Self::report_missing_cluster), for a file with earlier members or links.
@@ -40,12 +40,18 @@ impl Rollout {
         }
         let what = "the changed file was refused, since its [cluster] nodes are outdated; restore the active version, or use \
                     `lvsd apply --keep-members FILE`";
-        self.report_refusal(RefusedFile { checksum, what });
+        self.report_refusal(RefusedFile { checksum, what: what.to_owned(), remedy: Remedy::Restore });
+    }
+
+    /// Like [`report_missing_cluster`](Self::report_missing_cluster), for an invalid file.
+    pub(crate) fn report_invalid_file(&self, checksum: Checksum, why: &str) {
+        let what = format!("the file is invalid, so this node has started with its stored version: {why}");
+        self.report_refusal(RefusedFile { checksum, what, remedy: Remedy::Correct });
     }
 
     fn report_refusal(&self, file: RefusedFile) {
+        self.0.record_event(Kind::Refused, file.what.clone(), Cause::Start);
         self.0.state.set_refused_file(Some(file));
-        self.0.record_event(Kind::Refused, file.what.to_owned(), Cause::Start);
         self.0.request_round();
     }
 

@@ -15,11 +15,21 @@ use super::text::Text;
 use crate::support::threads::lock;
 
 /// The `lvsd.toml` of a start, for which the stored version stands in.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct RefusedFile {
     pub(super) checksum: Checksum,
     /// The text of the event and of the problem.
-    pub(super) what: &'static str,
+    pub(super) what: String,
+    pub(super) remedy: Remedy,
+}
+
+/// What the status advises for a [`RefusedFile`].
+#[derive(Clone, Copy)]
+pub(super) enum Remedy {
+    /// Replace the file by the stored version.
+    Restore,
+    /// Correct the file, which can contain a change that the operator wants.
+    Correct,
 }
 
 #[derive(Default)]
@@ -90,7 +100,7 @@ impl VersionState {
     }
 
     pub(super) fn refused_file(&self) -> Option<RefusedFile> {
-        lock(&self.0).refused_file
+        lock(&self.0).refused_file.clone()
     }
 
     pub(super) fn listeners(&self) -> Vec<SocketAddr> {

@@ -13,7 +13,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use failover::keys::KeyRing;
 use failover::rollout::{Checksum, Follower, Origin};
 use jiff::Timestamp;
@@ -233,6 +233,17 @@ impl Storage {
 pub fn standalone_name(state_directory: &Path) -> Option<String> {
     let history = peek_at_history(state_directory)?;
     history.versions.into_iter().find(|version| !version.shared).map(|version| version.node)
+}
+
+/// Adds to the error about the file of a start where the last good file is.
+#[must_use]
+pub fn mention_last_copy(error: anyhow::Error, state_directory: &Path) -> anyhow::Error {
+    let Some(copy) = last_loaded_copy(state_directory) else { return error };
+    anyhow!(
+        "{}\nThe file that lvsd has loaded last is kept as {}",
+        error.to_string().trim_end(),
+        copy.display()
+    )
 }
 
 /// The stored copy of the file that a daemon has loaded last.

@@ -31,3 +31,9 @@ pub(crate) async fn without_tie_break(text: Text) -> Option<Text> {
     let edited = spawn_blocking(move || edit::without_tie_break(&text)).await.ok()?;
     edited.map(Text::from)
 }
+
+/// Whether the file has this key with any value. Version 0.4.0 refuses such a file.
+pub(crate) async fn has_start_with_stored_version(text: Text) -> bool {
+    let value = spawn_blocking(move || edit::start_with_stored_version(&text)).await;
+    matches!(value, Ok(Some(_)))
+}

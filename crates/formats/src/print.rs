@@ -82,6 +82,7 @@ fn cluster(cluster: &Cluster) -> Keys {
         tie_break,
         ping,
         monitors: director_monitors,
+        start_with_stored_version,
     } = cluster;
 
     let nodes = nodes.iter().map(|node| {
@@ -109,6 +110,7 @@ fn cluster(cluster: &Cluster) -> Keys {
         .with_some("tie_break", tie_break.map(<&str>::from))
         .with_some("ping", ping)
         .with_some("monitor", (!director_monitors.is_empty()).then(|| monitors(director_monitors)))
+        .with_some("start_with_stored_version", start_with_stored_version.then_some(true))
 }
 
 fn named(name: &Name) -> Keys {

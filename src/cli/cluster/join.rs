@@ -141,6 +141,7 @@ fn run(
         name: name.clone(),
         links: checks::links(&options.links, &welcome.links)?,
         tie_break: options.tie_break,
+        knows_stored_version: true,
     };
     if past == Past::Retired {
         start.stop()?;

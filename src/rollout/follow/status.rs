@@ -5,6 +5,7 @@ use failover::rollout::{Origin, Progress, Revision, Stage};
 use crate::config::text::shell_word;
 use crate::director::{ConfigRequest, RolloutProblem, RolloutStatus};
 use crate::rollout::context::RolloutContext;
+use crate::rollout::state::Remedy;
 use crate::rollout::storage::Storage;
 use crate::support::events::{Cause, Kind};
 
@@ -79,14 +80,15 @@ fn refused_file(context: &RolloutContext) -> Option<RolloutProblem> {
     let stored = Storage::in_state_directory(&context.site.state_directory).path(context.state.active());
     let file = std::path::absolute(&context.path).unwrap_or_else(|_| context.path.clone());
     let file = shell_word(&file.to_string_lossy()).into_owned();
-    Some(RolloutProblem {
-        what: refused.what.to_owned(),
+    let command = match refused.remedy {
         // Copying onto the file keeps its mode, a symbolic link and a mount.
-        command: format!(
-            "cp {file} {file}~ && cp {} {file} && lvsd reload",
-            shell_word(&stored.to_string_lossy())
-        ),
-    })
+        Remedy::Restore => {
+            format!("cp {file} {file}~ && cp {} {file} && lvsd reload", shell_word(&stored.to_string_lossy()))
+        }
+        // A refused reload shows the mistakes with their lines, as this node sees them.
+        Remedy::Correct => "lvsd reload".to_owned(),
+    };
+    Some(RolloutProblem { what: refused.what, command })
 }
 
 fn missing_copy(context: &RolloutContext, version: u64) -> RolloutProblem {

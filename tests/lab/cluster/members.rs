@@ -6,6 +6,7 @@ mod backups;
 mod by_hand;
 mod conversion;
 mod founding;
+mod invalid_file;
 mod joining;
 mod life_cycle;
 mod links;

@@ -76,11 +76,21 @@ pub fn nodes(bytes: &[u8]) -> Option<Vec<Node>> {
     node::nodes(&cluster, &mut ClusterContext::without_cluster()).ok()
 }
 
+/// Reads only `start_with_stored_version` of a file. Returns `None` if the file lacks that key.
+#[must_use]
+pub fn start_with_stored_version(bytes: &[u8]) -> Option<bool> {
+    let text = text::decode(bytes);
+    let file = DeTable::parse(&text).ok()?.into_inner();
+    file.get("cluster")?.get_ref().get("start_with_stored_version")?.get_ref().as_bool()
+}
+
 /// Appends a cluster of one node to a file without a cluster.
 pub fn with_cluster(bytes: &[u8], name: &str, node: &Node) -> Result<Vec<u8>, EditError> {
     let original = text::decode(bytes);
     let name = toml_edit::Value::from(name);
-    let cluster = format!("\n\n[cluster]\nname = {name}\nnodes = [\n  {},\n]\n", inline_table(node));
+    let node = inline_table(node);
+    let cluster =
+        format!("\n\n[cluster]\nname = {name}\nstart_with_stored_version = true\nnodes = [\n  {node},\n]\n");
     let edited = original.trim_end().to_owned() + &cluster.replace('\n', usual_newline(&original));
     expected::verify(text::encode_like(bytes, &edited), &expected::with_text(bytes, &cluster))
 }

@@ -37,6 +37,7 @@ fn allowed_keys(name: &str, table: &InlineTable) -> Vec<String> {
             "tie_break",
             "ping",
             "monitor",
+            "start_with_stored_version",
         ],
         "nodes" => &["name", "links", "role", "id", "key"],
         "ping" => &["hosts", "dampen", "multiplier"],

@@ -34,6 +34,7 @@ pub(crate) const CLUSTER: Schema = Schema {
         "tie_break",
         "ping",
         "monitor",
+        "start_with_stored_version",
     ],
 };
 
@@ -85,6 +86,8 @@ pub struct Cluster {
     pub ping: Option<Ping>,
     /// Checks that each director runs for itself. A passing monitor adds to the director's connectivity like a reachable ping host.
     pub monitors: Vec<Arc<Monitor>>,
+    /// Whether the stored copy of this file stands in for an invalid file at a later start.
+    pub start_with_stored_version: bool,
 }
 
 /// Decides which half of a partitioned two-node cluster has quorum.
@@ -181,6 +184,7 @@ fn read_cluster(
     let ping = ping(section, context);
     let monitors = director_monitor::of_cluster(section, monitor_context);
     let tie_break = tie_break(section, &nodes, context.has_ids, &ping);
+    let start_with_stored_version = start_with_stored_version(section, &nodes, context.has_ids);
 
     let Timers { keepalive, warntime, deadtime, initdead } = timers?;
     Ok(Cluster {
@@ -197,6 +201,7 @@ fn read_cluster(
         tie_break: tie_break?,
         ping: ping?,
         monitors: monitors?,
+        start_with_stored_version: start_with_stored_version?,
     })
 }
 
@@ -333,6 +338,22 @@ fn tie_break(
         return Err(section.problems.add(at.span, what, "add ping = { hosts = [\"192.0.2.1\"] }"));
     }
     Ok(Some(at.value))
+}
+
+/// Without ids, operators change the members by restarts, and a node that kept its former members could form a second majority.
+fn start_with_stored_version(
+    section: &Section<'_>,
+    nodes: &Result<Vec<Node>, Reported>,
+    has_ids: bool,
+) -> Result<bool, Reported> {
+    let Some(at) = section.optional_at("start_with_stored_version", value::boolean)? else {
+        return Ok(false);
+    };
+    if at.value && nodes.is_ok() && !has_ids {
+        let what = "only a joined cluster can start with its stored version, and these nodes have no id";
+        return Err(section.problems.add(at.span, what, "take it out, or run `lvsd cluster convert` first"));
+    }
+    Ok(at.value)
 }
 
 /// Checks that the nodes and VIPs fit into the CIB.

@@ -276,6 +276,15 @@ fn a_tie_break_needs_two_voters_and_a_ping_host() {
 }
 
 #[test]
+fn only_nodes_with_ids_start_with_their_stored_version() {
+    let joined = "nodes = [{ name = 'a', links = ['192.0.2.21'], id = 1 }]";
+    let key = "start_with_stored_version = true";
+    assert!(!cluster(joined).start_with_stored_version);
+    assert!(cluster(&format!("{joined}\n{key}")).start_with_stored_version);
+    assert!(refusal(&file(&format!("{NODES}\n{key}"))).starts_with("only a joined cluster"));
+}
+
+#[test]
 fn times_that_a_warning_suggests_are_accepted() {
     let cases = [
         &[("keepalive", "15s"), ("deadtime", "31s")][..],

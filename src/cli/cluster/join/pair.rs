@@ -33,7 +33,12 @@ pub(super) fn add_tie_break(file: &Path, joiner: &Joiner, host: IpAddr) -> anyho
     let nodes = edit::nodes(&text).unwrap_or_default();
     let me = nodes.into_iter().find(|node| node.key == Some(joiner.identity.key()));
     let me = me.with_context(|| format!("{} has changed; repeat this command", file.display()))?;
-    let applicant = Applicant { name: me.name.to_string(), links: me.links, tie_break: Some(host) };
+    let applicant = Applicant {
+        name: me.name.to_string(),
+        links: me.links,
+        tie_break: Some(host),
+        knows_stored_version: true,
+    };
     let draft = block_on(joiner.fetch_file(&applicant))?;
     check(&applicant, &draft)?;
     block_on(joiner.enter(&applicant))?;
