@@ -175,7 +175,8 @@ impl Director {
             director.reconciler.set_mirror(member.handle.sync.mirror.clone());
         }
 
-        Box::pin(director.replace_config(Loaded::at_start(config), Removal::Drain, Cause::Start)).await?;
+        let mut loaded = Box::new(Loaded::at_start(config));
+        Box::pin(director.replace_config(&mut loaded, Removal::Drain, Cause::Start)).await?;
         director.reconciler.watch(director.watchdog.clone())?;
         if let Some(member) = &mut director.cluster {
             member.start(&director.config);

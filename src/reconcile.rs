@@ -105,6 +105,8 @@ pub struct Reconciler {
     desired: Desired,
     /// The NAT rules of the active configuration. `None` until a configuration is applied.
     rules: Option<RuleSet>,
+    /// Whether the `rules` thread works on the rules of a reload that is not active yet.
+    awaits_rules: bool,
     paths: Paths,
     /// Whether addresses, routes or other directors' addresses have changed since the monitors for checks through VIPs were last built.
     has_moved: bool,
@@ -196,6 +198,7 @@ impl Reconciler {
             planned: None,
             desired: Desired::default(),
             rules: None,
+            awaits_rules: false,
             paths: Paths::default(),
             has_moved: false,
             check_sources: Arc::default(),

@@ -6,6 +6,7 @@
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
 //! - `threads` starts named threads and their runtimes.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
+//! - `time_limit` has a timeout that grows with slow work.
 //! - `files` replaces files atomically, and `paths` names temporary files and backups.
 //! - `heap` returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
@@ -19,4 +20,5 @@ pub mod log;
 pub mod object;
 pub(crate) mod paths;
 pub(crate) mod threads;
+pub(crate) mod time_limit;
 pub mod watchdog;

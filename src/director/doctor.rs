@@ -107,6 +107,9 @@ impl Director {
 
     /// Gives the kernel the IPVS services for probing all realservers of these services. The regular checks stay as they are.
     async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), RequestError> {
+        if self.reconciler.awaits_rules() {
+            return Err(RequestError::Examination("a reload waits for nft"));
+        }
         let plan = self.plan(&self.config, services, super::Removal::Drain)?;
         self.reconciler.apply(plan.kernel, Cause::Operator).await?;
         Ok(())

@@ -1,4 +1,5 @@
-//! Runs the slow parts of a load without blocking the director: reading, and waiting for the state file. One load runs at a time.
+//! Runs the slow parts of a load without blocking the director: reading, and waiting for the state file or for a slow `nft`.
+//! One load runs at a time.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -14,16 +15,19 @@ use super::error::{Reply, RequestError};
 use super::plan::{Applied, Preview, Removal};
 use crate::cluster::SettingsError;
 use crate::config::{Config, Discovered, Interface, Server, Source};
-use crate::kernel::{KernelState, interface_names};
+use crate::kernel::nat::SlowRequest;
+use crate::kernel::{KernelError, KernelState, interface_names};
 use crate::realservers::discovery::Lookup;
 use crate::reconcile::state::{Store, StoreError};
 use crate::status::ActiveConfig;
-use crate::support::background::Pending;
+use crate::support::background::{MAX_DISK_TIMEOUT, Pending};
 use crate::support::events::{Cause, Events, Kind};
+use crate::support::time_limit::TimeLimit;
 
-/// How long it may take to read a configuration file, with all files, users and hosts that it names.
+/// How long it may take to read a configuration file, with all files, users and hosts that it names. Slow reading raises the limit.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a reload waits for the disk before it is refused.
+const MAX_READ_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a reload waits for the disk before it is refused. Each refusal doubles the limit for the next reload.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long newly discovered realservers wait for the state file to be saved before they are used nevertheless.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -75,6 +79,14 @@ impl Job {
             _ => Removal::Drain,
         }
     }
+
+    pub(super) const fn cause(&self) -> Cause {
+        match self {
+            Self::Load { .. } | Self::Preview { .. } => Cause::Reload,
+            Self::Discovery { .. } => Cause::Discovery,
+            Self::Interfaces => Cause::Drift,
+        }
+    }
 }
 
 /// What the director shows and tells its cluster about a change that is not complete.
@@ -96,12 +108,15 @@ pub struct RolloutProblem {
 pub(super) enum Step {
     Read(Result<Box<Loaded>, RequestError>),
     Saved(Box<Loaded>, Result<(), StoreError>),
+    RulesInstalled(Box<Loaded>, Result<(), KernelError>),
 }
 
 /// Runs reloads and updates of discovered realservers one at a time, and remembers the outcome of the last reload for the status.
 pub(super) struct ConfigLoader {
     waiting: VecDeque<(Job, Admit)>,
     running: JoinSet<(Job, Step)>,
+    read_limit: TimeLimit,
+    disk_limit: TimeLimit,
     pub(super) lookups: Lookups,
     /// The interfaces for which the last [`Job::Interfaces`] was started.
     new_interfaces: Vec<Interface>,
@@ -127,6 +142,8 @@ impl ConfigLoader {
         Self {
             waiting: VecDeque::new(),
             running: JoinSet::new(),
+            read_limit: TimeLimit::new(READ_TIMEOUT, MAX_READ_TIMEOUT),
+            disk_limit: TimeLimit::new(RELOAD_TIMEOUT, MAX_DISK_TIMEOUT),
             lookups: Lookups::new(events.clone()),
             new_interfaces: Vec::new(),
             next_interface_retry: Instant::now(),
@@ -211,14 +228,26 @@ impl ConfigLoader {
 
     /// Continues loading a configuration with [`Step::Saved`] once the planned state file is on disk.
     pub(super) fn wait_for_disk(&mut self, job: Job, loaded: Box<Loaded>, store: &Arc<Store>) {
-        let is_refresh = matches!(job, Job::Discovery { .. } | Job::Interfaces);
-        let flushed = store.flushed(if is_refresh { DISCOVERY_TIMEOUT } else { RELOAD_TIMEOUT });
+        let timeout = match job {
+            Job::Load { kind: LoadKind::Reload(_), .. } => self.disk_limit.get(),
+            Job::Discovery { .. } | Job::Interfaces => DISCOVERY_TIMEOUT,
+            Job::Load { .. } | Job::Preview { .. } => RELOAD_TIMEOUT,
+        };
+        let flushed = store.flushed(timeout);
         // A full disk must not prevent the return to the former version.
         let needs_disk = matches!(job, Job::Load { kind: LoadKind::Reload(_), .. });
+        let limit = self.disk_limit.clone();
         self.running.spawn(async move {
+            let start = Instant::now();
             let saved = flushed.await;
+            limit.record(start.elapsed(), Instant::now());
             (job, Step::Saved(loaded, if needs_disk { saved } else { Ok(()) }))
         });
+    }
+
+    /// Continues loading a configuration with [`Step::RulesInstalled`] once `nft` has a result.
+    pub(super) fn wait_for_rules(&mut self, job: Job, loaded: Box<Loaded>, request: SlowRequest) {
+        self.running.spawn(async move { (job, Step::RulesInstalled(loaded, request.installed().await)) });
     }
 
     pub(super) fn on_applied(&mut self, config: &Config) {
@@ -290,9 +319,11 @@ impl ConfigLoader {
             Job::Preview { path, .. } => path.clone(),
             _ => active.path.clone(),
         };
-        let timed_out = Err(RequestError::Unread { path, limit: READ_TIMEOUT });
+        let read_limit = self.read_limit.clone();
+        let limit = read_limit.get();
+        let timed_out = Err(RequestError::Unread { path, limit });
         self.running.spawn(async move {
-            let loaded = Pending::start("config", READ_TIMEOUT, read).result().await;
+            let loaded = Pending::start("config", limit, move || read_limit.measure(read)).result().await;
             (job, Step::Read(loaded.unwrap_or(timed_out)))
         });
     }

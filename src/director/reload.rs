@@ -5,9 +5,13 @@
 //! 3. The state file gets what lvsd will own. The director handles other events until the disk has it, and then plans again.
 //! 4. The reconciler changes the kernel: sysctls, removed addresses, the IPVS table, NAT rules, added addresses. If a step fails, it undoes
 //!    the earlier steps, and the former configuration stays active.
+//!    If `nft` is slow, the kernel returns to the former configuration too. The director handles other events until the rules are
+//!    installed, and then repeats this step with a new plan.
 //! 5. Only then do health checks, alerts and the cluster get the new configuration.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::mem::take;
 use std::sync::Arc;
 
 use failover::core::Shutdown;
@@ -23,10 +27,12 @@ use super::plan::{
 };
 use super::{Director, RequestError};
 use crate::config::{Config, Name};
+use crate::kernel::Failure;
 use crate::realservers::health::HealthTracker;
 use crate::realservers::overrides::Overrides;
-use crate::reconcile::ATTEMPTS;
+use crate::reconcile::{ATTEMPTS, ApplyError};
 use crate::support::events::{Cause, Kind};
+use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 
 impl Director {
     pub(super) async fn on_step(&mut self, job: Job, step: Step) {
@@ -45,26 +51,47 @@ impl Director {
                 Err(error) => Err(error),
             },
             Step::Read(Err(error)) => Err(error),
-            Step::Saved(loaded, Ok(())) => Ok(*loaded),
+            Step::Saved(loaded, Ok(())) | Step::RulesInstalled(loaded, Ok(())) => Ok(*loaded),
             Step::Saved(_, Err(error)) => Err(RequestError::Store(error)),
+            Step::RulesInstalled(_, Err(error)) => {
+                Err(ApplyError::Failed(vec![Failure::Refused(error)]).into())
+            }
         };
         Box::pin(self.finish_job(job, loaded)).await;
         self.reconciler.discard_plan();
+        if self.loader.is_idle() {
+            self.reconciler.stop_awaiting_rules();
+        }
         self.loader.start_next_job(&self.config);
     }
 
-    async fn finish_job(&mut self, job: Job, mut loaded: Result<Loaded, RequestError>) {
-        let removal = job.removal();
+    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, RequestError>) {
+        if let Job::Preview { reply, .. } = job {
+            return self.answer_preview(loaded, reply);
+        }
+        let mut loaded = match loaded {
+            Ok(loaded) => loaded,
+            Err(error) => return self.report_load(job, Err(error), None),
+        };
+
+        let is_watched = matches!(job, Job::Load { kind, .. } if kind != LoadKind::Keys);
+        let watch = is_watched.then(|| self.watch_change(&loaded.config, loaded.changed_targets.clone()));
+        match self.reload(&mut loaded, job.removal(), job.cause()).await {
+            Err(RequestError::Apply(ApplyError::SlowRules(request))) => {
+                tracing::warn!(
+                    "nft is slow; the former configuration stays active until the new rules are set"
+                );
+                self.reconciler.await_rules();
+                self.loader.wait_for_rules(job, Box::new(loaded), request);
+            }
+            result => self.report_load(job, result, watch),
+        }
+    }
+
+    /// Answers a job, and begins to watch the change that it has made.
+    fn report_load(&mut self, job: Job, result: Result<Applied, RequestError>, watch: Option<Watch>) {
         match job {
             Job::Load { kind, reply } => {
-                let watch = match &mut loaded {
-                    Ok(loaded) if kind != LoadKind::Keys => {
-                        let targets = std::mem::take(&mut loaded.changed_targets);
-                        Some(self.watch_change(&loaded.config, targets))
-                    }
-                    _ => None,
-                };
-                let result = self.reload(loaded, removal, Cause::Reload).await;
                 if result.is_ok() {
                     let watch = watch.map(Watch::started);
                     match kind {
@@ -80,9 +107,10 @@ impl Director {
                 let answer = result.map(|applied| Activated { applied, file: ActiveFile::of(&self.config) });
                 let _ = reply.send(answer);
             }
-            Job::Preview { reply, .. } => self.answer_preview(loaded, reply),
+            // A preview loads nothing.
+            Job::Preview { .. } => {}
             Job::Interfaces => {
-                if let Err(error) = self.reload(loaded, removal, Cause::Drift).await {
+                if let Err(error) = result {
                     self.events.record(
                         Kind::Refused,
                         self.config.path.display().to_string(),
@@ -92,21 +120,18 @@ impl Director {
                 }
             }
             Job::Discovery { source, .. } => {
-                let error = self.reload(loaded, removal, Cause::Discovery).await.err();
-                self.loader.lookups.set_rejection(source, error.map(|error| (error.headline(), None)));
+                self.loader.lookups.set_rejection(source, result.err().map(|error| (error.headline(), None)));
             }
         }
     }
 
-    /// Applies a configuration after the start, and passes its settings to the cluster.
+    /// Applies a configuration after the start, and passes its settings to the cluster. Only a success empties `loaded`.
     async fn reload(
         &mut self,
-        loaded: Result<Loaded, RequestError>,
+        loaded: &mut Loaded,
         removal: Removal,
         cause: Cause,
     ) -> Result<Applied, RequestError> {
-        let mut loaded = loaded?;
-        let cluster = loaded.cluster.take();
         // The sync daemons of IPVS could make the kernel refuse realservers of the new configuration.
         if let Some(member) = &mut self.cluster
             && self.config.syncs_connections()
@@ -121,7 +146,7 @@ impl Director {
             if let Some(member) = &self.cluster {
                 member.handle.resume_sync();
             }
-        } else if let (Some(member), Some(settings)) = (&mut self.cluster, cluster) {
+        } else if let (Some(member), Some(settings)) = (&mut self.cluster, loaded.cluster.take()) {
             member.configure(&self.config, settings);
         }
         result
@@ -221,14 +246,14 @@ impl Director {
     /// Applies a configuration to the kernel first, and to everything else only after that has succeeded.
     pub(super) async fn replace_config(
         &mut self,
-        Loaded { config, warnings, differences, .. }: Loaded,
+        Loaded { config, warnings, differences, .. }: &mut Loaded,
         removal: Removal,
         cause: Cause,
     ) -> Result<Applied, RequestError> {
         let is_reload = self.reconciler.is_configured();
         let mut attempt = 1;
         loop {
-            let plan = self.plan(&config, BTreeSet::new(), removal)?;
+            let plan = self.plan(config, BTreeSet::new(), removal)?;
             let mut lines = plan.kernel.moved_clients();
             lines.extend(plan.kernel.untranslated_flows());
             let has_only_settings = !differences.is_empty() && plan.kernel.is_empty();
@@ -245,8 +270,8 @@ impl Director {
 
             lines.extend(plan.override_changes.iter().map(ToString::to_string));
             if is_reload {
-                lines.extend(self.unusable_settings(&config));
-                let TransferEffects { notes, conflicts } = self.transfer_effects(&config);
+                lines.extend(self.unusable_settings(config));
+                let TransferEffects { notes, conflicts } = self.transfer_effects(config);
                 lines.extend(notes);
                 lines.extend(conflicts);
             }
@@ -254,15 +279,15 @@ impl Director {
 
             self.report_override_changes(&plan.override_changes, cause);
             let path = config.path.display().to_string();
-            for warning in warnings {
+            for warning in warnings.iter() {
                 self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
             }
             self.events.record(Kind::Applied, path, summary, cause);
             self.realservers.report_service_changes(&plan.service_changes, cause);
 
             self.routed_vips = plan.routed_vips;
-            self.configure_components(config, plan.health, plan.overrides, cause).await;
-            return Ok(Applied { differences, message: lines.join("\n") });
+            self.configure_components(take(config), plan.health, plan.overrides, cause).await;
+            return Ok(Applied { differences: take(differences), message: lines.join("\n") });
         }
     }
 
@@ -308,8 +333,19 @@ impl Director {
     /// Removes everything that lvsd owns from the kernel, addresses first.
     pub(super) async fn release(&mut self) -> Result<String, RequestError> {
         self.leave(Shutdown::Stop, true).await;
-        let summary = self.reconciler.release().await?;
+        let summary = tokio::select! {
+            summary = self.reconciler.release() => summary?,
+            // The wait for a slow `nft` is no hang, and has its own timeout.
+            never = keep_reporting(&self.watchdog) => match never {},
+        };
         self.config = Config::default();
         Ok(summary)
+    }
+}
+
+async fn keep_reporting(watchdog: &Watchdog) -> Infallible {
+    loop {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        watchdog.report(Component::Director);
     }
 }

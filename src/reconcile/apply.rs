@@ -4,16 +4,20 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::Reconciler;
 use super::desired::Desired;
 use super::plan::{self, Plan};
 use super::state::State;
-use crate::kernel::nat::RuleSet;
+use crate::kernel::nat::{RuleSet, SlowRequest};
 use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState, Sysctl};
 use crate::support::events::Cause;
 
 /// How long the daemon's start waits for the state file to reach the disk. It is short, because clients are waiting to be served.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a start waits for rules that the configuration does not ask for.
+const OPTIONAL_RULES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a configuration could not be applied to the kernel. The changes made so far were undone.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +26,9 @@ pub enum ApplyError {
     Kernel(#[from] KernelError),
     #[error("the kernel rejected a change, so all others were undone: {}", texts(.0).join("; "))]
     Failed(Vec<Failure>),
+    /// The former configuration stays active. A new plan succeeds once the rules are installed.
+    #[error("nft is slow, and still sets the rules")]
+    SlowRules(SlowRequest),
 }
 
 impl ApplyError {
@@ -102,7 +109,11 @@ impl Reconciler {
             }
         }
 
-        let mut applied = self.make_changes(&before_rules, &rules).await;
+        let Some(mut applied) = self.make_changes(&before_rules, &rules).await else {
+            self.retreat(&desired, &state, &before, cause);
+            let revision = self.nat.configure(rules);
+            return Err(ApplyError::SlowRules(SlowRequest { rules: self.nat.clone(), revision }));
+        };
         let is_ready = applied.actual.is_ok() && applied.failures.is_empty();
         if is_ready && !after_rules.is_empty() {
             applied = self.kernel.lock().apply(&after_rules);
@@ -174,47 +185,112 @@ impl Reconciler {
         Ok(failures)
     }
 
-    /// Makes the kernel changes that precede adding addresses, and installs the NAT rules after old addresses are gone.
-    async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Applied {
+    /// Returns to the active configuration while `nft` works. Unlike [`Self::undo`], this drains the realservers that the plan has added,
+    /// since they can have clients by now, and will return.
+    fn retreat(&mut self, desired: &Desired, planned: &State, before: &KernelState, cause: Cause) {
+        let mut state = self.state.clone();
+        state.sysctls.clone_from(&planned.sysctls);
+        for (id, planned_service) in &planned.services {
+            let service = state.services.entry(*id).or_insert_with(|| planned_service.clone());
+            Arc::make_mut(&mut service.realservers).extend(planned_service.realservers.iter());
+        }
+        if plan::hash_weights(desired, before) != state.hash_weights {
+            state.hash_weights.clear();
+        }
+        self.save(state);
+        self.discard_plan();
+
+        let observed = self.kernel.lock().observe(&self.sysctls(&self.desired));
+        match observed {
+            Ok(observed) => self.converge(observed, cause),
+            Err(error) => self.on_read_error(&error, cause),
+        }
+    }
+
+    /// Makes the kernel changes that precede adding addresses, and installs the NAT rules after old addresses are gone. Returns `None` if
+    /// `nft` is slow.
+    async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Option<Applied> {
         // A connection that began between this sysctl and the rules would be tracked, and could get another program's source NAT.
         let starts_tracking = changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into()));
+        // Behind a slow request, the changes would only have to be taken back.
+        let begins_with_rules = starts_tracking || self.nat.is_slow();
         if self.is_configured()
-            && starts_tracking
-            && let Err(error) = self.install_rules(rules).await
+            && begins_with_rules
+            && let Err(error) = self.install_rules_soon(rules).await?
         {
-            return Applied {
+            return Some(Applied {
                 actual: Ok(Arc::clone(&self.observed)),
                 failures: vec![Failure::Refused(error)],
-            };
+            });
         }
 
         let mut applied = self.kernel.lock().apply(changes);
-        if applied.actual.is_ok()
-            && applied.failures.is_empty()
-            && let Err(error) = self.install_rules(rules).await
-        {
-            applied.failures.push(Failure::Refused(error));
+        if applied.actual.is_err() || !applied.failures.is_empty() {
+            return Some(applied);
         }
-        applied
+        // At a start, the director has nothing else to do.
+        let installed = if self.is_configured() {
+            self.install_rules_soon(rules).await?
+        } else {
+            self.install_rules(rules).await
+        };
+        applied.failures.extend(installed.err().map(Failure::Refused));
+        Some(applied)
     }
 
-    /// Requests NAT rules, and waits if this director needs any regardless of VIP ownership. The rules of the cluster's VIPs are installed
-    /// with their addresses.
+    /// Whether a change to these rules has to wait for them. The rules of the cluster's VIPs are installed with their addresses.
+    fn needs_rules(&self, rules: &RuleSet) -> bool {
+        self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules)
+    }
+
+    /// Requests NAT rules, and waits if this director needs any regardless of VIP ownership.
     pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), KernelError> {
-        let is_needed = self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules);
+        if let Some(result) = self.install_rules_soon(rules).await {
+            return result;
+        }
+        tracing::warn!("nft is slow; lvsd waits for its rules");
         let revision = self.nat.configure(rules.clone());
-        if is_needed {
-            return self.nat.installed(revision).await;
+        self.nat.installed(revision).await
+    }
+
+    /// Like [`Self::install_rules`], but returns `None` if the rules are needed and `nft` is slow.
+    async fn install_rules_soon(&self, rules: &RuleSet) -> Option<Result<(), KernelError>> {
+        let revision = self.nat.configure(rules.clone());
+        if self.needs_rules(rules) {
+            return self.nat.installed_soon(revision).await;
         }
-        if rules.has_local_node() {
-            // The configuration does not ask for local-node rules, so their failure only shows as a problem in the status.
-            let _ = self.nat.installed(revision).await;
+        // The configuration does not ask for local-node rules, so their failure only shows as a problem in the status.
+        if rules.has_local_node() && self.is_configured() {
+            let _ = self.nat.installed_soon(revision).await;
+        } else if rules.has_local_node() {
+            let _ = timeout(OPTIONAL_RULES_TIMEOUT, self.nat.installed(revision)).await;
         }
-        Ok(())
+        Some(Ok(()))
+    }
+
+    /// Keeps the active configuration from replacing the [slow request](ApplyError::SlowRules) of a reload, until
+    /// [`Self::stop_awaiting_rules`].
+    pub const fn await_rules(&mut self) {
+        self.awaits_rules = true;
+    }
+
+    #[must_use]
+    pub const fn awaits_rules(&self) -> bool {
+        self.awaits_rules
+    }
+
+    /// Returns to the rules of the configuration that is active now.
+    pub fn stop_awaiting_rules(&mut self) {
+        if std::mem::take(&mut self.awaits_rules) {
+            self.request_rules();
+        }
     }
 
     /// Requests the active configuration's NAT rules again or, without a configuration, the rules that the last run left.
     pub(super) fn request_rules(&self) {
+        if self.awaits_rules {
+            return;
+        }
         match &self.rules {
             Some(rules) => {
                 let _revision = self.nat.configure(rules.clone());

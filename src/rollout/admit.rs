@@ -31,8 +31,9 @@ use crate::reconcile::state::read_discovered;
 pub(crate) use invalid::NoStandIn;
 pub(crate) use last_cluster::LastCluster;
 
-/// How long a running daemon waits for the realservers of new DNS names and lists.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a running daemon waits for the realservers of new DNS names and lists. The resolver asks each of up to three name servers
+/// for 5 s, see resolv.conf(5).
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node for which files are admitted.
 #[derive(Clone)]

@@ -12,9 +12,12 @@ use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::support::threads;
+use crate::support::time_limit::TimeLimit;
 
 /// The time between two attempts to write to a disk that returns errors.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
+/// The longest wait for one operation on a disk that has proved slow.
+pub(crate) const MAX_DISK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Blocking work that runs in a thread of its own, with a deadline. After the deadline, the thread ends whenever it can.
 ///
@@ -102,12 +105,14 @@ impl<T: Send + 'static> Pending<T> {
 pub(crate) struct DiskQueue<F> {
     files: Arc<AsyncMutex<F>>,
     thread_name: &'static str,
-    /// How long an operation waits for its turn, and then for the disk.
-    limit: Duration,
+    /// How long an operation waits for its turn, and then for the disk. Only an operation that has ended raises this limit, so that a
+    /// disk that hangs delays nobody longer.
+    limit: TimeLimit,
 }
 
 impl<F: Send + 'static> DiskQueue<F> {
     pub(crate) fn new(thread_name: &'static str, limit: Duration, files: F) -> Self {
+        let limit = TimeLimit::new(limit, MAX_DISK_TIMEOUT);
         Self { files: Arc::new(AsyncMutex::new(files)), thread_name, limit }
     }
 
@@ -116,9 +121,11 @@ impl<F: Send + 'static> DiskQueue<F> {
         work: impl FnOnce(&F) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
         const HUNG: &str = "the disk does not answer";
-        let turn = tokio::time::timeout(self.limit, Arc::clone(&self.files).lock_owned());
+        let turn = tokio::time::timeout(self.limit.get(), Arc::clone(&self.files).lock_owned());
         let files = turn.await.ok().context(HUNG)?;
-        Pending::start(self.thread_name, self.limit, move || work(&files)).result().await.context(HUNG)?
+        let limit = self.limit.clone();
+        let measured = move || limit.measure(|| work(&files));
+        Pending::start(self.thread_name, self.limit.get(), measured).result().await.context(HUNG)?
     }
 }
 
@@ -195,5 +202,25 @@ impl<T: Send + 'static> AppendWriter<T> {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.load(Ordering::Acquire) == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_operation_that_is_too_slow_for_its_limit_succeeds_when_it_is_repeated() {
+        let queue = DiskQueue::new("disk", Duration::from_millis(10), ());
+        let write = |(): &()| {
+            std::thread::sleep(Duration::from_millis(50));
+            Ok(())
+        };
+        for _ in 0..100 {
+            if queue.run(write).await.is_ok() {
+                return;
+            }
+        }
+        panic!("each attempt was interrupted");
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod idle;
 pub(crate) mod no_ipvs;
 pub(crate) mod reload;
 pub(crate) mod restarts;
-pub(crate) mod startup_errors;
+pub(crate) mod slow_work;
+mod startup_errors;
 pub(crate) mod surroundings;
 pub(crate) mod systemd;

@@ -5,21 +5,23 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use failover::VipId;
 use jiff::Timestamp;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::rules::tracked::Services;
 use super::rules::{Change, Rule, RuleSet, changes, layout};
 use crate::kernel::KernelError;
 use crate::support::threads;
 
-/// How long to wait for NAT rules to be installed. This covers several runs of `nft`, each of which has its own timeout once it has
-/// started.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for NAT rules to be installed. This covers several runs of `nft`, each with twice the timeout of the one before.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// A request that is open for longer counts as slow. The director waits no longer than this, since it removes no realserver meanwhile.
+const SLOW_REQUEST: Duration = Duration::from_secs(2);
 
 /// Identifies a request for NAT rules. A revision includes all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +35,19 @@ pub enum Outcome {
     Done,
     /// Installing the NAT rules has failed with this error. The `rules` thread retries until it succeeds.
     Failed(KernelError),
+}
+
+/// A request for NAT rules that [is slow](Rules::is_slow), and continues.
+#[derive(Debug)]
+pub struct SlowRequest {
+    pub rules: Rules,
+    pub revision: Revision,
+}
+
+impl SlowRequest {
+    pub async fn installed(self) -> Result<(), KernelError> {
+        self.rules.installed(self.revision).await
+    }
 }
 
 /// The handle for requesting NAT rules from the [`RulesThread`](super::RulesThread).
@@ -56,6 +71,8 @@ struct State {
     requested: Requested,
     revision: Revision,
     installed: Revision,
+    /// When the oldest request was made that has neither succeeded nor been refused.
+    open_since: Option<Instant>,
     /// The last attempt to install the NAT rules, if it failed.
     failure: Option<Failure>,
     /// Whether a configuration has requested NAT rules. Until then, the nftables table stays as the previous daemon left it.
@@ -80,6 +97,8 @@ struct Failure {
     /// The time of the first attempt to install NAT rules that failed with this error.
     since: Timestamp,
     error: KernelError,
+    /// Whether `nft` was killed. The next attempt has more time.
+    is_timeout: bool,
 }
 
 /// The current request for NAT rules, as the `rules` thread sees it.
@@ -96,6 +115,15 @@ pub(super) struct Task {
 }
 
 impl State {
+    /// `None` while the request may still succeed.
+    fn result(&self, revision: Revision) -> Option<Result<(), KernelError>> {
+        if self.installed >= revision {
+            return Some(Ok(()));
+        }
+        let failure = self.failure.as_ref()?;
+        (failure.revision >= revision && !failure.is_timeout).then(|| Err(failure.error.clone()))
+    }
+
     /// Whether installing the current revision of the NAT rules has not been attempted yet.
     fn is_new(&self) -> bool {
         self.installed != self.revision
@@ -176,6 +204,7 @@ impl Rules {
         change(&mut state.requested);
         if first || state.requested.rules() != before {
             state.revision.0 += 1;
+            state.open_since.get_or_insert_with(Instant::now);
             self.0.wake();
         }
         state.revision
@@ -199,21 +228,35 @@ impl Rules {
         }
     }
 
-    /// Waits until the requested NAT rules are in the kernel, or until the first failure.
+    /// Waits until the requested NAT rules are in the kernel, or until `nft` has refused them.
     pub async fn installed(&self, revision: Revision) -> Result<(), KernelError> {
-        let deadline = tokio::time::Instant::now() + INSTALL_TIMEOUT;
+        let result = timeout(INSTALL_TIMEOUT, self.result(revision)).await;
+        result.unwrap_or_else(|_| {
+            let text = format!("nft has no result after {INSTALL_TIMEOUT:?}: it hangs, or its disk does");
+            Err(KernelError::other(text))
+        })
+    }
+
+    /// Like [`installed`](Self::installed), but returns `None` as soon as the request [is slow](Self::is_slow).
+    pub async fn installed_soon(&self, revision: Revision) -> Option<Result<(), KernelError>> {
+        let open_for = self.0.lock().open_since.map(|since| since.elapsed()).unwrap_or_default();
+        timeout(SLOW_REQUEST.saturating_sub(open_for), self.result(revision)).await.ok()
+    }
+
+    /// Whether a request has been waiting for `nft` for longer than the director may.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        self.0.lock().open_since.is_some_and(|since| since.elapsed() >= SLOW_REQUEST)
+    }
+
+    async fn result(&self, revision: Revision) -> Result<(), KernelError> {
         let mut changed = self.0.outcome.subscribe();
         loop {
-            match self.outcome(revision) {
-                Outcome::Done => return Ok(()),
-                Outcome::Failed(error) => return Err(error),
-                Outcome::Pending => {}
+            if let Some(result) = self.0.lock().result(revision) {
+                return result;
             }
             // The channel stays open, since `self` has its sender.
-            if tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
-                let text = format!("nft has no result after {INSTALL_TIMEOUT:?}: its disk may hang");
-                return Err(KernelError::other(text));
-            }
+            let _ = changed.changed().await;
         }
     }
 
@@ -300,7 +343,7 @@ impl Shared {
     }
 
     /// Records the end of an attempt to install NAT rules, with its error. Returns whether the error differs from that of the last attempt.
-    pub(super) fn finish(&self, revision: Revision, error: Option<KernelError>) -> bool {
+    pub(super) fn finish(&self, revision: Revision, error: Option<KernelError>, is_timeout: bool) -> bool {
         let mut state = self.lock();
         let previous = state.failure.take();
         let is_different = previous.as_ref().map(|failure| &failure.error) != error.as_ref();
@@ -311,8 +354,11 @@ impl Shared {
                     Some(failure) if !is_different => failure.since,
                     _ => Timestamp::now(),
                 };
-                state.failure = Some(Failure { revision, since, error });
+                state.failure = Some(Failure { revision, since, error, is_timeout });
             }
+        }
+        if revision == state.revision && !is_timeout {
+            state.open_since = None;
         }
         drop(state);
         let _ = self.outcome_fd.write(1);

@@ -13,7 +13,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus};
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -32,14 +33,22 @@ use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
 use crate::kernel::netlink::{Subscription, messages};
 use crate::kernel::sysctl::{Sysctl, Sysctls};
+use crate::support::time_limit::TimeLimit;
 
 /// No other program uses this nftables table.
 const FAMILY: &str = "inet";
 pub(super) const TABLE: &str = "lvsd";
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The bounds of the time after which the daemon kills `nft` and tries again. A takeover that waits for rules fails at that time.
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
+/// The timeout for commands, which make only one attempt.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time between two checks whether `nft` has ended. It usually runs for about ten times as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// After its first second, `nft` is checked less often.
+const SLOW_RUN: Duration = Duration::from_secs(1);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between two readings of the host's timeouts, whose changes the kernel does not announce.
 const HOST_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of characters of an error message of `nft` that are reported.
@@ -63,8 +72,8 @@ pub enum Error {
     NotInstalled,
     #[error("start nft")]
     Start(#[source] io::Error),
-    #[error("nft did not end within {TIMEOUT:?}, and was killed")]
-    Timeout,
+    #[error("nft did not end within {}s, and was killed", .0.as_secs())]
+    Timeout(Duration),
     #[error("nft: {0}")]
     Failed(String),
 }
@@ -114,6 +123,36 @@ pub trait Table: Send {
 
     /// A file descriptor that becomes readable when lvsd's nftables table changes.
     fn change_fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// The flag by which another thread says that the daemon ends, and cannot wait for a slow `nft`.
+    fn stop_flag(&self) -> Arc<AtomicBool> {
+        Arc::default()
+    }
+}
+
+/// Runs `nft`, and allows more time after each slow run.
+#[derive(Debug)]
+struct Runner {
+    limit: TimeLimit,
+    is_stopping: Arc<AtomicBool>,
+}
+
+impl Default for Runner {
+    fn default() -> Self {
+        Self { limit: TimeLimit::new(MIN_TIMEOUT, MAX_TIMEOUT), is_stopping: Arc::default() }
+    }
+}
+
+impl Runner {
+    fn for_command() -> Self {
+        Self { limit: TimeLimit::new(COMMAND_TIMEOUT, COMMAND_TIMEOUT), ..Self::default() }
+    }
+
+    fn run(&self, arguments: &[&str], input: &str) -> Result<String, Error> {
+        let timeout =
+            || if self.is_stopping.load(Ordering::Relaxed) { MIN_TIMEOUT } else { self.limit.get() };
+        self.limit.measure(|| run_within(&timeout, arguments, input))
+    }
 }
 
 /// lvsd's nftables table in the current network namespace.
@@ -127,6 +166,7 @@ pub struct Nft {
     timeouts: Option<String>,
     /// Whether the latest replacement of the table has succeeded only without timeouts.
     refuses_timeouts: bool,
+    runner: Runner,
 }
 
 impl Nft {
@@ -144,7 +184,7 @@ impl Nft {
 impl Table for Nft {
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
         self.start_monitor();
-        let listing = listing()?;
+        let listing = listing(&self.runner)?;
         let rules = parse_listing(&listing);
         self.needs_timeouts = rules.iter().any(timeouts::apply_to);
         self.timeouts = listing.lines().find_map(timeouts::defined_in).map(str::to_owned);
@@ -157,18 +197,18 @@ impl Table for Nft {
         let timeouts = if self.needs_timeouts { Timeouts::for_host() } else { None };
         let Some(timeouts) = timeouts else {
             self.timeouts = None;
-            return load(&script(rules));
+            return load(&self.runner, &script(rules));
         };
 
         let timed: Vec<_> = rules.iter().map(|rule| timeouts.add_to(rule)).collect();
-        match load(&script_with(&timeouts.definition(), &timed)) {
+        match load(&self.runner, &script_with(&timeouts.definition(), &timed)) {
             Ok(()) => {
                 self.timeouts = Some(timeouts.name);
                 self.refuses_timeouts = false;
             }
             // The kernel may lack `CONFIG_NF_CONNTRACK_TIMEOUT`.
             Err(Error::Failed(message)) => {
-                load(&script(rules))?;
+                load(&self.runner, &script(rules))?;
                 if !self.refuses_timeouts {
                     tracing::warn!(
                         "closed connections keep their source ports for the host's timeout: nft: {message}"
@@ -222,6 +262,10 @@ impl Table for Nft {
     fn change_fd(&self) -> Option<BorrowedFd<'_>> {
         self.monitor.as_ref().map(|monitor| monitor.socket.as_fd())
     }
+
+    fn stop_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.runner.is_stopping)
+    }
 }
 
 /// A witness node forwards no traffic, so its nftables table is always empty.
@@ -249,15 +293,15 @@ impl Table for NullKernel {
 
 /// The rules in lvsd's nftables table; none if the table does not exist.
 pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
-    Ok(parse_listing(&listing()?))
+    Ok(parse_listing(&listing(&Runner::for_command())?))
 }
 
-fn load(script: &str) -> Result<(), Error> {
+fn load(runner: &Runner, script: &str) -> Result<(), Error> {
     let log = Action::LogTransfer.text();
-    match run(&["-f", "-"], script) {
+    match runner.run(&["-f", "-"], script) {
         // A kernel that loads no more modules refuses this statement, and with it all rules.
         Err(Error::Failed(message)) if script.contains(&log) => {
-            run(&["-f", "-"], &script.replace(&log, "accept"))?;
+            runner.run(&["-f", "-"], &script.replace(&log, "accept"))?;
             tracing::warn!(
                 "new FTP transfers are not logged; load the modules nft_log and nfnetlink_log at boot: nft: {message}"
             );
@@ -267,8 +311,8 @@ fn load(script: &str) -> Result<(), Error> {
     }
 }
 
-fn listing() -> Result<String, Error> {
-    match run(&["list", "table", FAMILY, TABLE], "") {
+fn listing(runner: &Runner) -> Result<String, Error> {
+    match runner.run(&["list", "table", FAMILY, TABLE], "") {
         Err(Error::Failed(message)) if message.contains("No such file or directory") => Ok(String::new()),
         result => result,
     }
@@ -390,8 +434,13 @@ pub fn search_path() -> OsString {
     env::join_paths(directories.chain(SBIN.map(PathBuf::from))).unwrap_or_else(|_| SBIN.join(":").into())
 }
 
-/// Runs `nft` and returns its output. Input and output are files in memory, since a full pipe would block.
+/// Runs `nft` for a command, and returns its output.
 pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
+    Runner::for_command().run(arguments, input)
+}
+
+/// Input and output are files in memory, since a full pipe would block. The `timeout` can become shorter while `nft` runs.
+fn run_within(timeout: &dyn Fn() -> Duration, arguments: &[&str], input: &str) -> Result<String, Error> {
     let mut stdin = memory_file()?;
     let mut stdout = memory_file()?;
     let mut stderr = memory_file()?;
@@ -410,7 +459,7 @@ pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
             io::ErrorKind::NotFound => Error::NotInstalled,
             _ => Error::Start(error),
         })?;
-    let status = wait(child)?;
+    let status = wait(child, timeout)?;
     if status.success() {
         return read_text(&mut stdout);
     }
@@ -421,16 +470,17 @@ pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
     Err(Error::Failed(if message.is_empty() { status.to_string() } else { message }))
 }
 
-fn wait(mut child: Child) -> Result<ExitStatus, Error> {
-    let deadline = Instant::now() + TIMEOUT;
+fn wait(mut child: Child, timeout: &dyn Fn() -> Duration) -> Result<ExitStatus, Error> {
+    let start = Instant::now();
     loop {
         if let Some(status) = child.try_wait().map_err(Error::Start)? {
             return Ok(status);
         }
-        if Instant::now() >= deadline {
+        let elapsed = start.elapsed();
+        if elapsed >= timeout() {
             break;
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(if elapsed < SLOW_RUN { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
     }
     let group = i32::try_from(child.id()).map(Pid::from_raw);
     // Reap `nft` only if the kill succeeded, or `wait` could block for ever.
@@ -438,7 +488,7 @@ fn wait(mut child: Child) -> Result<ExitStatus, Error> {
     if is_killed {
         let _ = child.wait();
     }
-    Err(Error::Timeout)
+    Err(Error::Timeout(timeout()))
 }
 
 fn memory_file() -> Result<File, Error> {

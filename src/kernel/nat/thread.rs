@@ -5,6 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -67,6 +68,7 @@ pub struct RulesThread {
     pub rules: Rules,
     pub events: mpsc::Receiver<NatEvent>,
     thread: Option<JoinHandle<()>>,
+    stop_flag: Arc<AtomicBool>,
 }
 
 impl RulesThread {
@@ -74,14 +76,16 @@ impl RulesThread {
         let shared = Arc::new(Shared::new()?);
         let rules = Rules(Arc::clone(&shared));
         let (sender, events) = mpsc::channel(MAX_EVENTS);
+        let stop_flag = table.stop_flag();
         let run = move || Worker::new(&shared, table, sender).run();
         let thread = threads::spawn("rules", run)?;
-        Ok(Self { rules, events, thread: Some(thread) })
+        Ok(Self { rules, events, thread: Some(thread), stop_flag })
     }
 }
 
 impl Drop for RulesThread {
     fn drop(&mut self) {
+        self.stop_flag.store(true, Ordering::Relaxed);
         self.rules.0.stop();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -195,8 +199,10 @@ impl<'a, T: Table> Worker<'a, T> {
         self.next_read = now + READ_INTERVAL;
         self.is_deleted = false;
         let result = self.install(&rules);
+        let is_timeout = matches!(result, Err(Error::Timeout(_)));
+        let result = result.map_err(KernelError::new);
         self.next_retry = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
-        let error_changed = self.shared.finish(revision, result.as_ref().err().cloned());
+        let error_changed = self.shared.finish(revision, result.as_ref().err().cloned(), is_timeout);
 
         match result {
             Err(error) if error_changed => self.send(NatEvent::Failed(error.to_string())),
@@ -218,7 +224,7 @@ impl<'a, T: Table> Worker<'a, T> {
     }
 
     /// Installs the NAT rules if they differ from those in the kernel, and returns the differences.
-    fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, KernelError> {
+    fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, Error> {
         self.former_sources.extend(sources(rules));
         self.recent_primary_vips.extend(rules.iter().filter_map(Rule::primary_vip));
         let installed = match self.installed.take() {
@@ -226,7 +232,7 @@ impl<'a, T: Table> Worker<'a, T> {
             None => match self.table.read() {
                 // A missing `nft` is no error as long as no rules are requested.
                 Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
-                installed => installed.map_err(KernelError::new)?,
+                installed => installed?,
             },
         };
         for rule in &installed {
@@ -242,7 +248,7 @@ impl<'a, T: Table> Worker<'a, T> {
             return Ok(changes);
         }
         let new = layout(rules);
-        self.table.replace(&new).map_err(KernelError::new)?;
+        self.table.replace(&new)?;
         self.initial.get_or_insert(installed);
         self.installed = Some(new);
         Ok(changes)

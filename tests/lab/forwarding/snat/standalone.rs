@@ -234,10 +234,9 @@ fn a_failing_or_hanging_nft_is_reported_and_changes_nothing() {
     };
     let message = refused(&director, "echo 'Error: syntax error' >&2; exit 1");
     assert!(message.contains("nft: Error: syntax error"), "{message}");
-    let begin = Instant::now();
-    let message = refused(&director, "sleep 1000");
-    assert!(message.contains("nft did not end within 5s"), "{message}");
-    assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
+    let message = refused(&director, "while grep -q while \"$0\"; do sleep 5; done; exit 1");
+    assert!(message.contains("nft has no result after 300s"), "{message}");
+    assert!(director.log().contains("nft did not end within 5s"));
 
     // Flushed rules are a problem until nft works again.
     nft(&topology, &["flush", "ruleset"]);
