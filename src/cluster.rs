@@ -39,6 +39,7 @@ mod os;
 pub mod peers;
 mod proposer;
 pub mod received_file;
+mod relay;
 mod report;
 mod settings;
 mod storage;

@@ -2,10 +2,12 @@
 
 use std::process::ExitCode;
 
+use lvsd::support::heap::Allocator;
+
 /// dlmalloc is faster than musl's allocator, although both use a single global lock. Unlike mimalloc, it returns memory to the kernel even
 /// though lvsd has locked its pages.
 #[global_allocator]
-static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
+static ALLOCATOR: Allocator = Allocator::new();
 
 fn main() -> ExitCode {
     let status = lvsd::cli::main(std::env::args_os());

@@ -8,7 +8,7 @@
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
 //! - `time_limit` has a timeout that grows with slow work.
 //! - `files` replaces files atomically, and `paths` names temporary files and backups.
-//! - `heap` returns free memory to the kernel.
+//! - `heap` has the allocator, and returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
 
 pub(crate) mod background;

@@ -1,7 +1,9 @@
 //! Free memory returns to the kernel. This needs a process of its own, with the allocator of the program.
 
+use lvsd::support::heap::Allocator;
+
 #[global_allocator]
-static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
+static ALLOCATOR: Allocator = Allocator::new();
 
 #[test]
 fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
@@ -41,4 +43,21 @@ fn exact_resident_kilobytes() -> usize {
     let sums = std::fs::read_to_string("/proc/self/smaps_rollup").expect("Linux 4.14 or later");
     let mut words = sums.split_whitespace().skip_while(|word| *word != "Rss:");
     words.nth(1).and_then(|number| number.parse().ok()).expect("a number after Rss")
+}
+
+#[test]
+fn ordinary_and_realtime_threads_get_separate_blocks() {
+    std::thread::scope(|scope| {
+        for thread in 0..4_u8 {
+            scope.spawn(move || {
+                if thread % 2 == 0 {
+                    lvsd::support::heap::allocate_first();
+                }
+                for round in 0..200 {
+                    let blocks: Vec<_> = (1..50).map(|size| vec![thread; size + round]).collect();
+                    assert!(blocks.iter().flatten().all(|byte| *byte == thread));
+                }
+            });
+        }
+    });
 }

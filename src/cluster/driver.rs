@@ -26,6 +26,7 @@ use super::handovers::{FinishedHandover, Handovers};
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
 use super::os::{self, Timer, Waker, now};
+use super::relay::{Relay, try_receive};
 use super::report::{Announced, ClusterEvent, ClusterReport, Command};
 use super::settings::ClusterSettings;
 use super::storage::{Identity, Recovered, Storage, Written};
@@ -99,10 +100,13 @@ pub(super) struct Driver {
     /// The end of the pause in reading datagrams during a flood.
     paused_until: BootTime,
 
+    /// Sends events, reports and the results of proposals.
+    relay: Relay,
     events: mpsc::Sender<ClusterEvent>,
     lost_events: u64,
     report: watch::Sender<Arc<ClusterReport>>,
-    steady_report: Option<ClusterReport>,
+    /// The last report without its timestamps and counters. Reading `report` could wait for the relay.
+    steady_report: ClusterReport,
     next_report: BootTime,
 }
 
@@ -134,7 +138,8 @@ impl Driver {
 
         let now = now();
         let seed = u64::from_ne_bytes(random()?);
-        let mut handovers = Handovers::new(vips, waker.clone());
+        let relay = Relay::start().context("start a thread")?;
+        let mut handovers = Handovers::new(vips, relay.clone(), waker.clone());
         let mut core = Core::new(settings.core.clone(), now, hard_state, documents, seed);
         for (vip, lease) in leases.iter() {
             core.resume(vip, lease.end());
@@ -159,6 +164,7 @@ impl Driver {
             unreachable_fallbacks: BTreeSet::new(),
         };
         let voters = voters(&report.view.document);
+        let steady_report = report.clone().steady();
         let (report, reports) = watch::channel(Arc::new(report));
 
         let driver = Self {
@@ -195,10 +201,11 @@ impl Driver {
             timer: Timer::new().context("create a timer")?,
             readable: None,
             paused_until: now,
+            relay,
             events,
             lost_events: 0,
             report,
-            steady_report: None,
+            steady_report,
             next_report: now,
         };
         Ok((driver, reports))
@@ -231,6 +238,7 @@ impl Driver {
         let staying = self.staying().collect();
         self.leases.end_all_except(&staying);
         self.send_to_takeover(takeover::Command::KeepAtExit(staying));
+        self.relay.flush();
         result
     }
 
@@ -402,7 +410,7 @@ impl Driver {
     fn on_stopped(&mut self, vip: VipId) {
         match self.core.successor(vip) {
             Some(to) => {
-                let level = self.report.borrow().view.format_level;
+                let level = self.steady_report.view.format_level;
                 self.handovers.begin(vip, to, level, now(), self.settings.core.deadtime)
             }
             None => self.release(vip),
@@ -487,7 +495,7 @@ impl Driver {
     /// Handles all queued commands. Breaks once the director has closed the command queue.
     fn process_commands(&mut self) -> ControlFlow<()> {
         loop {
-            match self.commands.try_recv() {
+            match try_receive(|context| self.commands.poll_recv(context)) {
                 Ok(Command::SetStatus(status)) => {
                     self.director_status = status;
                     self.update_reachability();
@@ -612,14 +620,20 @@ impl Driver {
     /// Sends an event to the director without blocking. Events that do not fit into the queue are dropped and counted.
     fn send_event(&mut self, event: ClusterEvent) {
         if self.lost_events > 0 {
-            let sent = self.events.try_send(ClusterEvent::EventsLost(self.lost_events));
-            if sent.is_ok() {
+            let sent = self.try_send_event(ClusterEvent::EventsLost(self.lost_events));
+            if sent {
                 self.lost_events = 0;
             }
         }
-        if self.events.try_send(event).is_err() {
+        if !self.try_send_event(event) {
             self.lost_events += 1;
         }
+    }
+
+    fn try_send_event(&self, event: ClusterEvent) -> bool {
+        let Ok(permit) = self.events.clone().try_reserve_owned() else { return false };
+        self.relay.post(move || drop(permit.send(event)));
+        true
     }
 
     fn follow_placement(&mut self, view: &View) {
@@ -675,22 +689,26 @@ impl Driver {
         };
 
         self.follow_placement(&report.view);
-        let reported_duplicates = self.report.borrow().duplicates;
+        let reported_duplicates = self.steady_report.duplicates;
         for node in report.duplicates.iter().filter(|node| !reported_duplicates.contains(*node)) {
             self.send_event(ClusterEvent::Duplicate(node));
         }
 
         // Receivers always find the latest report, but are not woken for timestamps and counters.
-        let steady = Some(report.clone().steady());
+        let steady = report.clone().steady();
         let has_news = steady != self.steady_report;
         self.steady_report = steady;
-        self.report.send_if_modified(|last| {
-            *last = Arc::new(report);
-            has_news
+        let reports = self.report.clone();
+        let proposal_results = std::mem::take(&mut self.proposal_results);
+        self.relay.post(move || {
+            reports.send_if_modified(|last| {
+                *last = Arc::new(report);
+                has_news
+            });
+            for (reply, result) in proposal_results {
+                let _ = reply.send(result);
+            }
         });
-        for (reply, result) in self.proposal_results.drain(..) {
-            let _ = reply.send(result);
-        }
     }
 }
 

@@ -14,6 +14,7 @@ use failover::{BootTime, NodeId, VipId};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::os::Waker;
+use super::relay::{Relay, try_receive};
 use super::sync::Vips;
 use crate::kernel::lease_filter::Lease;
 
@@ -22,6 +23,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Handovers {
     vips: Vips,
+    relay: Relay,
     waker: Waker,
     /// The VIP handovers in progress.
     pending: BTreeMap<VipId, PendingHandover>,
@@ -44,20 +46,25 @@ pub(super) struct FinishedHandover {
 }
 
 impl Handovers {
-    pub(super) fn new(vips: Vips, waker: Waker) -> Self {
+    pub(super) fn new(vips: Vips, relay: Relay, waker: Waker) -> Self {
         let (sender, transferred) = unbounded_channel();
-        Self { vips, waker, pending: BTreeMap::new(), count: 0, sender, transferred }
+        Self { vips, relay, waker, pending: BTreeMap::new(), count: 0, sender, transferred }
     }
 
     /// Tells the sync thread that this node owns a VIP, and cancels any pending handover of the VIP.
     pub(super) fn acquired(&mut self, vip: VipId, lease: Lease) {
         self.pending.remove(&vip);
-        self.vips.set_owned(vip, Some(lease));
+        self.tell_sync(move |vips| vips.set_owned(vip, Some(lease)));
     }
 
     /// Tells the sync thread that this node no longer owns a VIP.
     pub(super) fn released(&self, vip: VipId) {
-        self.vips.set_owned(vip, None);
+        self.tell_sync(move |vips| vips.set_owned(vip, None));
+    }
+
+    fn tell_sync(&self, tell: impl FnOnce(&Vips) + Send + 'static) {
+        let vips = self.vips.clone();
+        self.relay.post(move || tell(&vips));
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more, unless the transfer is already in progress.
@@ -80,15 +87,17 @@ impl Handovers {
 
         let sender = self.sender.clone();
         let waker = self.waker.clone();
-        self.vips.hand_over(vip, to, format_level, move || {
+        let done = move || {
             let _ = sender.send((vip, number));
             waker.wake();
-        });
+        };
+        self.tell_sync(move |vips| vips.hand_over(vip, to, format_level, done));
     }
 
     /// Returns the VIPs whose connections were transferred or whose handover has timed out.
     pub(super) fn finish(&mut self, now: BootTime) -> Vec<FinishedHandover> {
-        let transferred: Vec<_> = std::iter::from_fn(|| self.transferred.try_recv().ok()).collect();
+        let next = || try_receive(|context| self.transferred.poll_recv(context)).ok();
+        let transferred: Vec<_> = std::iter::from_fn(next).collect();
         let mut finished = Vec::new();
         self.pending.retain(|vip, handover| {
             let is_transferred = transferred.contains(&(*vip, handover.number));
@@ -115,7 +124,8 @@ mod tests {
     #[test]
     fn a_vip_is_released_when_its_connections_were_transferred_or_the_time_is_up() {
         let (vips, mut requests) = Vips::channel();
-        let mut handovers = Handovers::new(vips, Waker::new().unwrap());
+        let relay = Relay::start().unwrap();
+        let mut handovers = Handovers::new(vips, relay.clone(), Waker::new().unwrap());
         let web = VipId::of("web");
         let mail = VipId::of("mail");
         let to = NodeId::new(1).unwrap();
@@ -123,6 +133,7 @@ mod tests {
         handovers.begin(web, to, 0, start, DEADTIME);
         handovers.begin(web, to, 0, start + DEADTIME, DEADTIME);
         handovers.begin(mail, to, 0, start, DEADTIME);
+        relay.flush();
         let [first, late] = [(); 2].map(|()| requests.try_recv().unwrap());
         assert!(requests.try_recv().is_err(), "it begins only once");
         assert_eq!(handovers.finish(start), []);

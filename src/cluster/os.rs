@@ -14,6 +14,8 @@ use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 
+use crate::support::heap;
+
 /// The lowest of the 99 real-time priorities: above all ordinary threads, below the kernel's own real-time threads.
 const PRIORITY: u8 = 1;
 
@@ -117,5 +119,9 @@ pub(super) fn raise_priority() -> Result<(), String> {
         parameters.sched_priority = PRIORITY.into();
         libc::pthread_setschedparam(libc::pthread_self(), libc::SCHED_RR, &raw const parameters)
     };
-    if errno == 0 { Ok(()) } else { Err(Errno::from_raw(errno).to_string()) }
+    if errno != 0 {
+        return Err(Errno::from_raw(errno).to_string());
+    }
+    heap::allocate_first();
+    Ok(())
 }

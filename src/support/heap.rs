@@ -1,4 +1,6 @@
-//! Returns unused memory to the kernel.
+//! The program's allocator, and the return of unused memory to the kernel.
+
+mod allocator;
 
 use std::mem::MaybeUninit;
 use std::ptr::NonNull;
@@ -6,6 +8,8 @@ use std::ptr::NonNull;
 use nix::sys::mman::{MmapAdvise, madvise};
 use nix::sys::prctl;
 use nix::unistd::{SysconfVar, sysconf};
+
+pub use allocator::{Allocator, allocate_first};
 
 /// The size in pages of the blocks that fill gaps in the heap. Smaller gaps stay resident, and so does one page of each block.
 const BLOCK: usize = 16;

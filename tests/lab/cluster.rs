@@ -34,6 +34,7 @@ mod overrides;
 mod paths;
 mod planned_failover;
 mod preference;
+mod priorities;
 mod quiet_owner;
 mod readiness;
 mod returns;
