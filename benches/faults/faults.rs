@@ -1,27 +1,65 @@
-//! The faults, which are the rows of the table.
+//! The faults, which are the rows of the table. `shared` and `disks` have those that last, or that hit several nodes.
 
 use common::failover::packet_filter;
 use common::failover::realserver::VIP;
 use nix::sys::signal::Signal;
 
+use crate::machine::OnDisk;
 use crate::network::{Uplink, ip};
 use crate::site::Site;
 
-/// A fault that nobody repairs, except the measured program.
 #[derive(Clone, Copy)]
 pub(crate) struct Fault {
     pub(crate) description: &'static str,
     pub(crate) uplink: Uplink,
+    /// Whether the VIP also has an IPv6 address, which no client uses.
+    pub(crate) has_ipv6: bool,
+    pub(crate) on_disk: OnDisk,
+    /// What happens just before the first request.
     pub(crate) cause: fn(&mut Site),
+    /// What happens while the client sends its requests. Without this, only the measured program repairs anything.
+    pub(crate) course: Option<fn(&mut Site)>,
 }
 
 impl Fault {
     const fn new(description: &'static str, cause: fn(&mut Site)) -> Self {
-        Self { description, uplink: Uplink::Single, cause }
+        Self {
+            description,
+            uplink: Uplink::Single,
+            has_ipv6: false,
+            on_disk: OnDisk::Nothing,
+            cause,
+            course: None,
+        }
+    }
+
+    pub(crate) const fn shared(description: &'static str, course: fn(&mut Site)) -> Self {
+        Self { course: Some(course), ..Self::new(description, |_| {}) }
+    }
+
+    pub(crate) const fn is_shared(self) -> bool {
+        self.course.is_some()
+    }
+
+    pub(crate) const fn after(self, cause: fn(&mut Site)) -> Self {
+        Self { cause, ..self }
     }
 
     const fn with_bond(self) -> Self {
         Self { uplink: Uplink::Bond, ..self }
+    }
+
+    pub(crate) const fn with_ipv6(self) -> Self {
+        Self { has_ipv6: true, ..self }
+    }
+
+    pub(crate) const fn with_disks(self, on_disk: OnDisk) -> Self {
+        Self { on_disk, ..self }
+    }
+
+    /// Shared faults last for up to 10 s, and a start can take 5 s more.
+    pub(crate) const fn requests(self) -> u16 {
+        if self.is_shared() { 200 } else { 150 }
     }
 }
 

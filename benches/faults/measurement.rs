@@ -1,19 +1,17 @@
 //! What the client and the ARP watcher see after a fault.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::failover::cluster::ARP_SOURCE;
 use common::failover::realserver::VIP;
 use harness::arp_watcher::ArpWatcher;
 use harness::client::{Client, Ending, Load, Pace};
-use harness::network::Node;
 
 use crate::faults::Fault;
 use crate::setup::Setup;
 use crate::site::Site;
 
-pub(crate) const REQUESTS: u16 = 150;
 /// The address has recovered if so many requests at the end are all answered.
 pub(crate) const LAST_REQUESTS: usize = 20;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,11 +26,11 @@ pub(crate) struct Figures {
 
 /// Causes the fault in a new site, so that no result depends on earlier faults.
 pub(crate) fn measure(setup: Setup, fault: Fault) -> Figures {
-    let mut site = Site::start(setup, fault.uplink);
+    let mut site = Site::start(setup, fault);
     let watcher = ArpWatcher::start(&site.network.station, ARP_SOURCE, VIP, ARP_INTERVAL);
     assert_eq!(count_owners(&watcher), 1, "the owners before the fault");
     (fault.cause)(&mut site);
-    let answers = send_requests(&site.network.client);
+    let answers = send_requests(&mut site, fault);
     if count_owners(&watcher) == 0 {
         // The watcher stops only after an answer has shown that it still hears.
         site.network.router.add_address("eth0", &format!("{VIP}/32"));
@@ -52,13 +50,21 @@ fn count_owners(watcher: &ArpWatcher) -> usize {
 }
 
 /// Returns for each request whether it was answered before the next one began.
-fn send_requests(node: &Node) -> Vec<bool> {
+fn send_requests(site: &mut Site, fault: Fault) -> Vec<bool> {
     let server = format!("{VIP}:80");
-    let client = Client { timeout: REQUEST_INTERVAL, ending: Ending::Reset, ..Client::new(node, &server) };
+    let client = Client {
+        timeout: REQUEST_INTERVAL,
+        ending: Ending::Reset,
+        ..Client::new(&site.network.client, &server)
+    };
     let load = Load::new(client).with_requests(Pace::Every(REQUEST_INTERVAL));
-    sleep(REQUEST_INTERVAL * u32::from(REQUESTS));
+    let end = Instant::now() + REQUEST_INTERVAL * u32::from(fault.requests());
+    if let Some(course) = fault.course {
+        course(site);
+    }
+    sleep(end.saturating_duration_since(Instant::now()));
     let mut requests = load.stop().requests;
     requests.sort_by_key(|request| request.began);
-    let requests = requests.get(..usize::from(REQUESTS)).expect("the client keeps its pace");
+    let requests = requests.get(..usize::from(fault.requests())).expect("the client keeps its pace");
     requests.iter().map(|request| request.answer.is_ok()).collect()
 }

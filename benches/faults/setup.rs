@@ -6,13 +6,15 @@ use common::failover::daemon::{NAMES, Program, Timing, write, write_keys};
 use common::failover::realserver::VIP;
 use harness::network::Node;
 
+use crate::faults::Fault;
 use crate::network::{ROUTER, links};
 
 /// A backup of VRRP with priority 100 waits for 3.6 intervals (RFC 5798, section 6.1).
 pub(crate) const TIMING: Timing =
     Timing { heartbeat: Duration::from_millis(250), deadtime: Duration::from_millis(900) };
 
-const DIRECTORS: usize = 2;
+pub(crate) const DIRECTORS: usize = 2;
+const VIP6: &str = "2001:db8::205/64";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Setup {
@@ -45,44 +47,54 @@ impl Setup {
         NAMES.into_iter().take(DIRECTORS + witnesses).enumerate()
     }
 
-    pub(crate) fn write_files(self, node: &Node, index: usize, interface: &str) {
+    pub(crate) fn write_files(self, node: &Node, index: usize, fault: Fault) {
         match self.program() {
             Program::Lvsd => {
                 write_keys(node);
-                write(node, "lvsd.toml", &self.lvsd_file(interface));
+                write(node, "lvsd.toml", &self.lvsd_file(fault));
             }
-            Program::Keepalived => write(node, "keepalived.conf", &keepalived_file(index, interface)),
+            Program::Keepalived => write(node, "keepalived.conf", &keepalived_file(index, fault)),
         }
     }
 
-    fn lvsd_file(self, interface: &str) -> String {
+    fn lvsd_file(self, fault: Fault) -> String {
         let nodes: Vec<_> = self.nodes().map(|(index, name)| lvsd_node(index, name)).collect();
         let nodes = nodes.join(", ");
-        let heartbeat = TIMING.heartbeat.as_millis();
-        let deadtime = TIMING.deadtime.as_millis();
         let tie_break = if self == Self::Pair {
             format!("tie_break = 'ping'\nping = {{ hosts = ['{ROUTER}'] }}")
         } else {
             String::new()
         };
-        let [preferred, ..] = NAMES;
-        format!(
-            "[cluster]
-            name = 'web'
-            nodes = [{nodes}]
-            keepalive = '{heartbeat}ms'
-            deadtime = '{deadtime}ms'
-            {tie_break}
-
-            [[vip]]
-            name = 'web'
-            addresses = ['{VIP}/24']
-            interface = '{interface}'
-            prefer = {{ {preferred} = 200 }}
-            routes = [{{ to = 'default', via = '{ROUTER}' }}]
-            monitor = {{ type = 'tcp', address = '127.0.0.1', port = 80, interval = '1s', fall = 2, rise = 2 }}\n"
-        )
+        let [timers, vip, preference] = [lvsd_timers(), lvsd_vip(fault), lvsd_preference()];
+        format!("[cluster]\nname = 'web'\nnodes = [{nodes}]\n{timers}\n{tie_break}\n{vip}{preference}\n")
     }
+}
+
+pub(crate) fn lvsd_timers() -> String {
+    format!(
+        "keepalive = '{}ms'\ndeadtime = '{}ms'",
+        TIMING.heartbeat.as_millis(),
+        TIMING.deadtime.as_millis()
+    )
+}
+
+pub(crate) fn lvsd_preference() -> String {
+    let [preferred, ..] = NAMES;
+    format!("prefer = {{ {preferred} = 200 }}")
+}
+
+/// The table of the VIP, without the keys that need a cluster.
+pub(crate) fn lvsd_vip(fault: Fault) -> String {
+    let interface = fault.uplink.interface();
+    let ipv6 = if fault.has_ipv6 { format!(", '{VIP6}'") } else { String::new() };
+    format!(
+        "[[vip]]
+        name = 'web'
+        addresses = ['{VIP}/24'{ipv6}]
+        interface = '{interface}'
+        routes = [{{ to = 'default', via = '{ROUTER}' }}]
+        monitor = {{ type = 'tcp', address = '127.0.0.1', port = 80, interval = '1s', fall = 2, rise = 2 }}\n"
+    )
 }
 
 fn lvsd_node(index: usize, name: &str) -> String {
@@ -92,7 +104,11 @@ fn lvsd_node(index: usize, name: &str) -> String {
 }
 
 /// VRRP has one link. On the VIP's interface, it also notices a lost VLAN.
-fn keepalived_file(index: usize, interface: &str) -> String {
+fn keepalived_file(index: usize, fault: Fault) -> String {
+    let interface = fault.uplink.interface();
+    // An instance of VRRP advertises addresses of only one family.
+    let ipv6 =
+        if fault.has_ipv6 { format!("virtual_ipaddress_excluded {{\n{VIP6}\n}}") } else { String::new() };
     let priority = 150 - 50 * index;
     let heartbeat = TIMING.heartbeat.as_secs_f64();
     format!(
@@ -115,6 +131,7 @@ fn keepalived_file(index: usize, interface: &str) -> String {
             virtual_ipaddress {{
                 {VIP}/24
             }}
+            {ipv6}
             virtual_routes {{
                 default via {ROUTER} dev {interface}
             }}

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -66,11 +67,20 @@ impl Program {
 
     /// Starts the program.
     pub fn spawn(self, node: &Node) -> Process {
+        node.spawn(self.name(), self.command(&self.path(), node))
+    }
+
+    pub fn path(self) -> PathBuf {
+        match self {
+            Self::Lvsd => crate::program::lvsd().into(),
+            Self::Keepalived => "/usr/sbin/keepalived".into(),
+        }
+    }
+
+    /// The command that starts the copy of the program at `path`.
+    pub fn command(self, path: &Path, node: &Node) -> Command {
         let file = |name: &str| node.directory().join(name);
-        let mut command = match self {
-            Self::Lvsd => Command::new(crate::program::lvsd()),
-            Self::Keepalived => Command::new("keepalived"),
-        };
+        let mut command = Command::new(path);
         match self {
             Self::Lvsd => command
                 .env("STATE_DIRECTORY", node.directory())
@@ -88,7 +98,7 @@ impl Program {
         };
         // With a process group, signals also reach keepalived's child process.
         command.process_group(0);
-        node.spawn(self.name(), command)
+        command
     }
 }
 
