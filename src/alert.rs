@@ -152,6 +152,9 @@ impl Alerts {
             .cluster
             .as_ref()
             .map(|cluster| cluster.nodes.iter().map(|node| (node.name.clone(), node.links.len())).collect());
+        let vips =
+            config.vips.iter().map(|vip| &vip.name).chain(config.routed_vips.iter().map(|vip| &vip.name));
+        self.incidents.vips = Some(vips.map(Name::to_string).collect());
         self.incidents.origin = OwnedOrigin {
             node: self.node.clone(),
             cluster: config.cluster.as_ref().map(|cluster| cluster.name.to_string()),
@@ -201,7 +204,8 @@ impl Alerts {
         self.incidents.confirm(&self.events.since(0));
     }
 
-    /// Keeps the inherited incidents of these problems open. A problem is named by the kind and the object of its event.
+    /// Keeps the incidents of these problems open: those of `kernel_error`, and the inherited ones. A problem is named by the kind and the
+    /// object of its event.
     pub fn set_lasting_problems(&mut self, problems: &[(Kind, Object)]) {
         // The object of an incident is parsed from a message, which can yield another variant.
         let incident = |(kind, object): &(Kind, Object)| Incident {

@@ -1,4 +1,4 @@
-//! Remembers the open incidents, to repeat them and to resolve those whose service, realserver or node is gone.
+//! Remembers the open incidents, to repeat them and to resolve those whose service, realserver, VIP or node is gone.
 //!
 //! Each director does this, whichever one sends the messages, so that any director can continue. `saved` lets the next
 //! daemon continue.
@@ -41,8 +41,10 @@ pub(super) struct OpenIncidents {
     resolved: BTreeSet<Key>,
     /// The members of the cluster with their numbers of links, if there is a cluster.
     pub(super) nodes: Option<BTreeMap<Name, usize>>,
+    /// The names of the VIPs in the file, once a file is loaded.
+    pub(super) vips: Option<BTreeSet<String>>,
     pub(super) origin: OwnedOrigin,
-    /// The present problems for which a new daemon records no event.
+    /// The present errors of the kernel, and the present problems for which a new daemon records no event.
     pub(super) lasting: BTreeSet<Incident>,
     has_unsaved_changes: bool,
 }
@@ -231,6 +233,13 @@ impl OpenIncidents {
                 |(node, links): (&Name, &usize)| node.as_str() == name && usize::from(link) <= *links;
             self.nodes.as_ref().is_some_and(|nodes| !nodes.iter().any(has_link))
         };
+        let is_removed_vip = |name: &str| self.vips.as_ref().is_some_and(|vips| !vips.contains(name));
+        let is_removed_realserver = |service: &str, name: &str| match services.get(service) {
+            Some(sample) => {
+                sample.is_known && !sample.realservers.iter().any(|realserver| realserver.as_str() == name)
+            }
+            None => true,
+        };
 
         match (incident.problem, &incident.object) {
             (Occasion::Down, service) => {
@@ -242,7 +251,11 @@ impl OpenIncidents {
             (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
                 judge_service(service, &|sample| sample.down.contains(realserver))
             }
-            (Occasion::Event(Kind::NodeDead), Object::Node(node)) if is_removed(node, 1) => Problem::Ended,
+            // The event of a recovery can be missing, since one event summarises many objects.
+            (Occasion::Event(Kind::KernelError), _) if !self.lasting.contains(incident) => Problem::Ended,
+            (_, Object::Member(service, name)) if is_removed_realserver(service, name) => Problem::Ended,
+            (_, Object::Vip(vip)) if is_removed_vip(vip) => Problem::Ended,
+            (_, Object::Node(node)) if is_removed(node, 1) => Problem::Ended,
             (Occasion::Event(Kind::LinkDown), Object::Link(link, node)) if is_removed(node, *link) => {
                 Problem::Ended
             }

@@ -22,9 +22,12 @@ impl Director {
         self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
     }
 
-    /// The present problems for which a new daemon records no event.
+    /// The present errors of the kernel, and the present problems for which a new daemon records no event.
     pub(super) fn lasting_problems(&self) -> Vec<(Kind, Object)> {
         let mut problems = Vec::new();
+        for object in self.reconciler.failing_objects() {
+            problems.push((Kind::KernelError, object));
+        }
         for (key, _) in self.config.vips.iter().flat_map(vip_monitors) {
             if self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up) {
                 problems.push((Kind::VipMonitorFailed, key.object()));

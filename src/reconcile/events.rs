@@ -20,8 +20,22 @@ use crate::support::object::Object;
 
 /// How many realservers are named in one event.
 const MAX_NAMES: usize = 10;
+/// The object of the events about failed reads and writes.
+const KERNEL: &str = "kernel";
 
 impl Reconciler {
+    /// The objects whose `kernel_error` has not ended.
+    #[must_use]
+    pub fn failing_objects(&self) -> BTreeSet<Object> {
+        let mut objects: BTreeSet<_> =
+            self.missing.iter().map(|interface| Object::from(interface.to_string())).collect();
+        objects.extend(self.route_problems().iter().map(|problem| problem.object.clone()));
+        if self.error.is_some() {
+            objects.insert(KERNEL.into());
+        }
+        objects
+    }
+
     /// Records events for the changes by other programs that are about to be undone.
     pub(super) fn report_drift(&self, changes: &[KernelChange], observed: &KernelState) {
         let is_drift = |op: &Op| !ends_drain(op, &self.desired, &self.state);
@@ -156,7 +170,7 @@ impl Reconciler {
             Some(error) => (Kind::KernelError, error.clone()),
             None => (Kind::KernelRecovered, "reads and writes succeed again".to_owned()),
         };
-        self.events.record(kind, "kernel", what, cause);
+        self.events.record(kind, KERNEL, what, cause);
         self.error = error.map(|error| (Timestamp::now(), error));
     }
 

@@ -137,6 +137,7 @@ impl Reconciler {
     /// Makes `wanted` the only entries of lvsd.
     pub(super) fn set_vip_routes(&mut self, wanted: BTreeMap<RoutingEntry, Name>) {
         if wanted.is_empty() && self.state.vip_routes.is_empty() {
+            self.report_route_failures(Vec::new());
             *self.vip_routes = VipRoutes::default();
             return;
         }
@@ -242,17 +243,31 @@ impl Reconciler {
         }
     }
 
-    /// Records an event for each failure that the last comparison did not have.
+    /// Records an event for each failure that the last comparison did not have, and for each object whose last failure has ended.
     fn report_route_failures(&mut self, failures: Vec<(Object, String)>) {
-        let former = std::mem::take(&mut self.vip_routes.problems);
-        let former: BTreeMap<_, _> =
-            former.into_iter().map(|problem| (problem.what, problem.since)).collect();
-        for (object, what) in failures {
-            if !former.contains_key(&what) {
+        let mut former = BTreeMap::new();
+        let mut recovered = BTreeSet::new();
+        for RouteProblem { object, what, since } in std::mem::take(&mut self.vip_routes.problems) {
+            recovered.insert(object.clone());
+            former.insert((object, what), since);
+        }
+        for failure in failures {
+            let since = former.get(&failure).copied();
+            let (object, what) = failure;
+            recovered.remove(&object);
+            if since.is_none() {
                 self.events.record(Kind::KernelError, object.clone(), what.clone(), Cause::Retry);
             }
-            let since = former.get(&what).copied().unwrap_or_else(Timestamp::now);
+            let since = since.unwrap_or_else(Timestamp::now);
             self.vip_routes.problems.push(RouteProblem { object, what, since });
         }
+        let what = "the routes and rules are correct again, or not needed any more";
+        self.events.record_all(
+            Kind::KernelRecovered,
+            recovered,
+            |object| (object, what.to_owned()),
+            what,
+            Cause::Retry,
+        );
     }
 }

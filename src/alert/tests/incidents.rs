@@ -90,6 +90,7 @@ fn only_events_with_an_end_are_repeated() {
     for (start, object, end) in table {
         let mut director = Director::new(&format!("on = ['{start}']"));
         director.0.events.record(start, object, "starts", "check");
+        director.0.set_lasting_problems(&[(start, object.into())]);
         assert_eq!(director.due(0, &samples), [start.into_str()]);
         if let Some(end) = end {
             assert_eq!(director.due(60, &samples), [start.into_str()]);
@@ -386,4 +387,16 @@ fn a_director_that_returns_reopens_what_it_has_resolved_if_its_checks_still_fail
         }
         assert_eq!(sent, expected, "{case}");
     }
+}
+
+#[test]
+fn a_kernel_error_is_resolved_although_a_summary_replaces_its_recovery() {
+    let mut director = Director::new("on = ['kernel_error']");
+    director.0.events.record(Kind::KernelError, "eth0", "is missing", "drift");
+    director.0.set_lasting_problems(&[(Kind::KernelError, "eth0".into())]);
+    assert_eq!(director.due(0, &[]), ["kernel_error"]);
+    assert_eq!(director.due(60, &[]), ["kernel_error"]);
+    director.0.set_lasting_problems(&[]);
+    assert_eq!(director.due(61, &[]), ["kernel_recovered"]);
+    assert!(director.due(200, &[]).is_empty());
 }

@@ -137,13 +137,38 @@ fn an_inherited_fault_is_resolved_unless_it_is_found_again() {
     for kind in [Kind::KernelError, Kind::RulesError, Kind::SyncFailed] {
         daemon.alerts.events.record(kind, "node b", "fails", "test");
     }
+    daemon.alerts.set_lasting_problems(&[(Kind::KernelError, "node b".into())]);
     daemon.due(0, &[]);
     daemon = machine.start(&keys);
     daemon.alerts.events.record(Kind::RulesError, "node b", "fails", "test");
-    assert_eq!(daemon.due(0, &[]), ["rules_error"]);
-    let mut ends = daemon.due(300, &[]);
-    ends.sort_unstable();
-    assert_eq!(ends, ["kernel_recovered", "sync_complete"]);
+    assert_eq!(daemon.due(0, &[]), ["rules_error", "kernel_recovered"]);
+    assert_eq!(daemon.due(300, &[]), ["sync_complete"]);
+}
+
+#[test]
+fn an_incident_ends_when_its_object_leaves_the_file() {
+    let keys = format!("{PAGERDUTY}\non = ['vip_fault', 'node_standby', 'path_broken']\n");
+    let file = |vip: &str, node: &str| {
+        webhook(&format!(
+            "{keys}[[vip]]\nname = '{vip}'\naddresses = ['192.0.2.99/24']\ninterface = 'eth0'\n[cluster]\nname = 'web'\nnodes = [\
+             {{ name = 'a', links = ['192.0.2.1'] }}, {{ name = 'b', links = ['192.0.2.2'] }}, {{ name = '{node}', links = ['192.0.2.3'] }}]"
+        ))
+    };
+    let machine = Machine::new();
+    let mut daemon = machine.start_with(Events::default(), &file("former", "c"));
+    for (kind, object) in
+        [(Kind::VipFault, "vip former"), (Kind::NodeStandby, "node c"), (Kind::PathBroken, "http/web1")]
+    {
+        daemon.alerts.events.record(kind, object, "begins", "test");
+    }
+    assert_eq!(daemon.due(0, &[healthy()]), ["node_standby", "path_broken", "vip_fault"]);
+    assert!(daemon.due(1, &[healthy()]).is_empty());
+
+    daemon.alerts.reload(&file("renamed", "c"));
+    assert_eq!(daemon.due(2, &[healthy()]), ["vip_fault"]);
+    daemon.alerts.reload(&file("renamed", "d"));
+    assert_eq!(daemon.due(3, &[healthy()]), ["node_online"]);
+    assert_eq!(daemon.due(4, &[ServiceSample { realservers: Vec::new(), ..healthy() }]), ["path_restored"]);
 }
 
 #[test]
@@ -222,11 +247,11 @@ fn an_inherited_problem_without_a_new_event_stays_open_while_it_lasts() {
 #[test]
 fn an_inherited_fault_that_is_found_during_the_start_stays_open() {
     let machine = Machine::new();
-    let keys = format!("{PAGERDUTY}\non = ['kernel_error']");
+    let keys = format!("{PAGERDUTY}\non = ['rules_error']");
     let mut daemon = machine.start(&keys);
-    daemon.alerts.events.record(Kind::KernelError, "interface eth1", "does not exist", "test");
-    assert_eq!(daemon.due(0, &[]), ["kernel_error"]);
+    daemon.alerts.events.record(Kind::RulesError, "rules", "cannot be written", "test");
+    assert_eq!(daemon.due(0, &[]), ["rules_error"]);
     let events = Events::default();
-    events.record(Kind::KernelError, "interface eth1", "does not exist", "test");
+    events.record(Kind::RulesError, "rules", "cannot be written", "test");
     assert!(machine.start_after(events, &keys).due(300, &[]).is_empty());
 }

@@ -10,6 +10,7 @@ use harness::topology::Topology;
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
+use crate::alert::webhooks::Webhook;
 use crate::status::status;
 
 const DEFAULT_ROUTE: &str = "routes = [{ to = 'default', via = '192.168.71.1' }]\n";
@@ -118,4 +119,33 @@ fn routes_of_others_are_neither_replaced_nor_deleted() {
     director.expect_exit(0, "release");
     assert_eq!(entries(node).len(), 1);
     assert_eq!(node.run(["ip", "route"]), before);
+}
+
+#[test]
+fn the_incident_of_a_route_ends_with_its_failure() {
+    let topology = Topology::new();
+    let node = &topology.director;
+    let receiver = Webhook::start(&topology.client, 9001, None);
+    let file = "[[alert]]\non = ['kernel_error']\nwebhook = 'http://192.168.4.100:9001/lvsd'\nformat = 'pagerduty'\nrouting_key = 'key'\n\
+                [[vip]]\nname = 'web'\naddresses = ['192.168.71.205/24']\ninterface = 'eth0'\n";
+    let director =
+        Director::start(node, &format!("{file}routes = [{{ to = '10.1.0.0/16', via = '192.168.71.1' }}]"));
+    let open_incident = || {
+        until("lvsd has its route", || entries(node).len() == 1);
+        node.run("ip route replace 10.1.0.0/16 via 192.168.71.7".split(' '));
+        until("the incident is open", || receiver.open_incidents().len() == 1);
+    };
+
+    open_incident();
+    throughout(Duration::from_secs(3), "the incident stays open", || receiver.open_incidents().len() == 1);
+    node.run("ip route delete 10.1.0.0/16".split(' '));
+    until("the return of the route resolves the incident", || receiver.open_incidents().is_empty());
+
+    open_incident();
+    assert!(director.reload(file).status.success());
+    until("the removal of the route resolves the incident", || receiver.open_incidents().is_empty());
+    let events = director.events();
+    let recoveries =
+        events.iter().filter(|event| event.kind == "kernel_recovered" && event.object == "vip web");
+    assert_eq!(recoveries.count(), 2, "{events:?}");
 }
