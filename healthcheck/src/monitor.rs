@@ -451,6 +451,8 @@ pub struct Database {
     pub login_only: bool,
     /// How many replicas a primary must have. Only for Redis.
     pub min_replicas: u32,
+    /// Whether a Galera node must have the state `Synced`. Only for MySQL.
+    pub synced_only: bool,
 }
 
 /// The part that a database server has in replication.

@@ -184,6 +184,25 @@ fn only_a_galera_node_that_reports_a_refusal_fails() {
 }
 
 #[test]
+fn a_galera_donor_fails_only_with_synced_only() {
+    let writers = Database { synced_only: true, ..account() };
+    let readers = Database { role: None, ..writers.clone() };
+    let cases = [
+        (&account(), "wsrep_on=ON", "wsrep_ready=ON wsrep_local_state=2", true),
+        (&writers, "wsrep_on=ON", "wsrep_ready=ON wsrep_local_state=2", false),
+        (&writers, "wsrep_on=ON", "wsrep_ready=ON wsrep_local_state=3", false),
+        (&writers, "wsrep_on=ON", "wsrep_ready=ON wsrep_local_state=4", true),
+        (&writers, "wsrep_on=OFF", "wsrep_ready=OFF wsrep_local_state=0", true),
+        (&readers, "wsrep_on=ON wsrep_dirty_reads=ON", "wsrep_ready=ON wsrep_local_state=2", false),
+    ];
+    for (account, settings, status, passes) in cases {
+        let answers = [mysql(&[], b"\x010"), shown(settings), shown(status)].concat();
+        let (outcome, _) = converse(Check::Mysql(Box::new(account.clone())), &answers);
+        assert_eq!(outcome.code.passed(), passes, "{settings}, {status}: {outcome:?}");
+    }
+}
+
+#[test]
 fn only_a_redis_node_that_cannot_serve_readers_fails() {
     let lost = "master_link_status:down\r\nmaster_link_down_since_seconds:5";
     let new_of_6_0 = "master_link_status:down\r\nmaster_link_down_since_seconds:1800000000";

@@ -86,7 +86,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 47] = [
+const KEYS: [(&str, &[Kind]); 48] = [
     ("type", Kind::VARIANTS),
     ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
@@ -126,6 +126,7 @@ const KEYS: [(&str, &[Kind]); 47] = [
     ("role", &[Mysql, Postgresql, Redis]),
     ("login_only", &[Postgresql]),
     ("min_replicas", &[Redis]),
+    ("synced_only", &[Mysql]),
     ("service", &[Grpc]),
     ("unit", &[Systemd]),
     ("tls", &[Mysql, Postgresql, Redis, Grpc]),

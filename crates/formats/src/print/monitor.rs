@@ -1,5 +1,5 @@
-//! Writes monitors as TOML, with the defaults filled in. `verify_name`, `login_only` and `min_replicas` are written only if they have an
-//! effect, because earlier releases refuse these keys.
+//! Writes monitors as TOML, with the defaults filled in. `verify_name`, `login_only`, `min_replicas` and `synced_only` are written only if
+//! they have an effect, because earlier releases refuse these keys.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ fn http(keys: Keys, http: &Http) -> Keys {
 
 fn database(
     keys: Keys,
-    Database { tls, user, password, name, role, login_only, min_replicas }: &Database,
+    Database { tls, user, password, name, role, login_only, min_replicas, synced_only }: &Database,
 ) -> Keys {
     keys.with_some("user", user.as_deref())
         .with_some("password_file", password.as_ref().and_then(Secret::file))
@@ -122,6 +122,7 @@ fn database(
         .with_some("role", role.map(<&str>::from))
         .with_some("login_only", login_only.then_some(true))
         .with_some("min_replicas", (*min_replicas > 0).then_some(*min_replicas))
+        .with_some("synced_only", synced_only.then_some(true))
         .with("tls", tls.is_some())
 }
 

@@ -26,6 +26,16 @@ async fn a_galera_node_fails_while_it_refuses_queries() {
     site.expect(port, &readers, "L7STS Galera node refuses queries: wsrep_reject_queries").await;
     site.run(&mariadb("SET GLOBAL wsrep_reject_queries = NONE"));
 
+    // A donor has the same state.
+    let synced = format!("{writers}, synced_only = true");
+    site.expect(port, &synced, "L7OK primary").await;
+    site.run(&mariadb("SET GLOBAL wsrep_desync = ON"));
+    site.until_prints(&mariadb("SHOW STATUS LIKE 'wsrep_local_state_comment'"), "Donor/Desynced");
+    site.expect(port, &synced, "L7STS Galera node is not synced").await;
+    site.expect(port, &writers, "L7OK primary").await;
+    site.run(&mariadb("SET GLOBAL wsrep_desync = OFF"));
+    site.until(port, &synced, "L7OK primary").await;
+
     site.start(&format!("garbd -g test -a gcomm://127.0.0.1:{group_port} -o gmcast.listen_addr=tcp://127.0.0.1:{arbitrator_port}"));
     site.until_prints("cat log", "(garb) synced with group");
     site.until(port, &writers, "L7OK primary").await;

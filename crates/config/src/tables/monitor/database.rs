@@ -14,7 +14,10 @@ const MYSQL_PORT: u16 = 3306;
 
 pub(super) fn mysql(section: &Section<'_>) -> Result<Database, Reported> {
     const HELP: &str = "write { type = \"mysql\", user = \"lvsd\", password_file = \"mysql\" }; the server blocks hosts that do not log in";
-    login(section, &["user", "password_file"], HELP)
+    let synced_only = section.optional("synced_only", value::boolean);
+    let mut login = login(section, &["user", "password_file"], HELP)?;
+    login.synced_only = synced_only?.unwrap_or_default();
+    Ok(login)
 }
 
 pub(super) fn postgresql(section: &Section<'_>) -> Result<Database, Reported> {
