@@ -73,25 +73,47 @@ build_image() {
         -type f -exec sha256sum {} +) >"$CACHE/checksums"
 }
 
-# download_kernel PACKAGE SUITE: downloads the packages of a kernel to $CACHE/apt. The lists of another suite stay in that directory.
-download_kernel() {
-    local apt=$CACHE/apt options=() mirror image parts
+# select_suite SUITE DIRECTORY: sets SUITE_OPTIONS to the options with which apt uses this suite of Debian. The lists of another suite than
+# this machine's stay in the directory.
+select_suite() {
+    local apt=$2 mirror
+    SUITE_OPTIONS=()
     mkdir -p "$apt"/{lists/partial,empty}
-    if [ "$2" = "$(os_release VERSION_CODENAME)" ]; then
+    if [ "$1" = "$(os_release VERSION_CODENAME)" ]; then
         update_lists
     else
         # shellcheck disable=SC2016 # apt expands its format
         mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
-        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $2 main" >"$apt/list"
-        options=(-o "Dir::Etc::sourcelist=$apt/list" -o "Dir::Etc::sourceparts=$apt/empty" -o "Dir::State::lists=$apt/lists"
+        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $1 main" >"$apt/list"
+        SUITE_OPTIONS=(-o "Dir::Etc::sourcelist=$apt/list" -o "Dir::Etc::sourceparts=$apt/empty" -o "Dir::State::lists=$apt/lists"
             -o "Dir::Cache=$apt" -o Dir::State::status=/dev/null)
-        apt-get "${options[@]}" update >"$apt/log" 2>&1 || die "apt cannot read the suite $2: $(tail -n 5 "$apt/log")"
+        apt-get "${SUITE_OPTIONS[@]}" update >"$apt/log" 2>&1 || die "apt cannot read the suite $1: $(tail -n 5 "$apt/log")"
     fi
-    image=$(LC_ALL=C apt-cache "${options[@]}" depends "$1" | awk '/Depends: linux-image-[0-9]/ { print $2 }' | sed -n 1p)
+}
+
+# prepare_oldest_nft: extracts nft 0.9.8 of Debian 11 to target/lab/oldest-nft, where scripts/guest/tests finds it.
+prepare_oldest_nft() {
+    local apt=$PWD/target/oldest-nft.new package
+    [ ! -d target/lab/oldest-nft ] || return 0
+    rm -rf "$apt"
+    select_suite bullseye "$apt"
+    (cd "$apt" && apt-get "${SUITE_OPTIONS[@]}" download -q nftables libnftables1 >log 2>&1) ||
+        die "cannot download the oldest nft: $(tail -n 5 "$apt/log")"
+    for package in "$apt"/*.deb; do dpkg-deb -x "$package" "$apt/files"; done
+    mv "$apt/files" target/lab/oldest-nft
+    # The archive for the guests lacks the program.
+    rm -rf "$apt" target/test-files
+}
+
+# download_kernel PACKAGE SUITE: downloads the packages of a kernel to $CACHE/apt.
+download_kernel() {
+    local apt=$CACHE/apt image parts
+    select_suite "$2" "$apt"
+    image=$(LC_ALL=C apt-cache "${SUITE_OPTIONS[@]}" depends "$1" | awk '/Depends: linux-image-[0-9]/ { print $2 }' | sed -n 1p)
     [ -n "$image" ] || die "apt knows no kernel $1; run apt-get update to see why"
     # Newer kernels come in several packages.
-    mapfile -t parts < <(LC_ALL=C apt-cache "${options[@]}" depends "$image" | awk '/Depends: linux-(base|binary|modules)-/ { print $2 }')
-    (cd "$apt" && apt-get "${options[@]}" download -q "$image" "${parts[@]}" >log 2>&1) ||
+    mapfile -t parts < <(LC_ALL=C apt-cache "${SUITE_OPTIONS[@]}" depends "$image" | awk '/Depends: linux-(base|binary|modules)-/ { print $2 }')
+    (cd "$apt" && apt-get "${SUITE_OPTIONS[@]}" download -q "$image" "${parts[@]}" >log 2>&1) ||
         die "cannot download $image: $(tail -n 5 "$apt/log")"
 }
 

@@ -1,6 +1,7 @@
 //! What was released keeps working: the comparisons with `tests/compatibility` that need running daemons. `src/compatibility.rs` has the
 //! others.
 
+mod rules;
 mod state;
 mod statuses;
 

@@ -10,6 +10,8 @@ use strum::{IntoStaticStr, VariantArray};
 pub(super) enum Chain {
     BeforeConntrack,
     AfterConntrack,
+    /// `helpers` is a keyword in nft 0.9.8.
+    #[strum(serialize = "ftp_control")]
     Helpers,
     FtpTransfers,
     #[strum(serialize = "input")]
@@ -27,6 +29,9 @@ pub(super) enum Chain {
 }
 
 impl Chain {
+    /// The name of [`Self::Helpers`] up to 0.4.0. Its rules keep this owner, so that each release recognises those of the other.
+    pub(super) const FORMER_HELPERS: &str = "helpers";
+
     pub(super) fn of(owner: Option<&str>) -> Self {
         Self::VARIANTS.iter().copied().find(|chain| Some(chain.owner()) == owner).unwrap_or(Self::Nat)
     }
@@ -35,6 +40,7 @@ impl Chain {
     pub(super) const fn owner(self) -> &'static str {
         match self {
             Self::Checks => "checks",
+            Self::Helpers => Self::FORMER_HELPERS,
             chain => chain.into_str(),
         }
     }

@@ -111,7 +111,7 @@ pub trait Table: Send {
     /// The last change to lvsd's nftables table by any program, including this one, since the last call.
     fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
-    /// Whether the table must be replaced even if it has the right rules, because it does not fit the host's settings.
+    /// Whether the table must be replaced even if it has the right rules, because it does not fit the host's settings or this release.
     fn is_outdated(&self) -> bool {
         false
     }
@@ -167,6 +167,8 @@ pub struct Nft {
     /// Whether the latest replacement of the table has succeeded only without timeouts.
     refuses_timeouts: bool,
     runner: Runner,
+    /// Whether the table has a chain with the name that an earlier release has given it.
+    has_former_chain: bool,
 }
 
 impl Nft {
@@ -188,11 +190,13 @@ impl Table for Nft {
         let rules = parse_listing(&listing);
         self.needs_timeouts = rules.iter().any(timeouts::apply_to);
         self.timeouts = listing.lines().find_map(timeouts::defined_in).map(str::to_owned);
+        self.has_former_chain = listing.contains(&format!("chain {} {{", Chain::FORMER_HELPERS));
         Ok(rules)
     }
 
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error> {
         self.start_monitor();
+        self.has_former_chain = false;
         self.needs_timeouts = rules.iter().any(timeouts::apply_to);
         let timeouts = if self.needs_timeouts { Timeouts::for_host() } else { None };
         let Some(timeouts) = timeouts else {
@@ -223,6 +227,9 @@ impl Table for Nft {
     }
 
     fn is_outdated(&self) -> bool {
+        if self.has_former_chain {
+            return true;
+        }
         self.follows_host() && self.timeouts != Timeouts::for_host().map(|timeouts| timeouts.name)
     }
 

@@ -23,7 +23,7 @@ use super::ports::flush_ruleset;
 const SIZE: u64 = 100_000;
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
 
-fn vsftpd(node: &Node) -> Process {
+pub(crate) fn vsftpd(node: &Node) -> Process {
     let [root, config] = ["ftp", "vsftpd.conf"].map(|name| node.directory().join(name));
     fs::create_dir(&root).unwrap();
     fs::File::create(root.join("file")).unwrap().set_len(SIZE).unwrap();
@@ -57,7 +57,7 @@ impl<'a> Session<'a> {
         kinds.map(|(port, is_passive)| Self::open(client, port, is_passive))
     }
 
-    fn open(client: &'a Node, port: u16, is_passive: bool) -> Self {
+    pub(crate) fn open(client: &'a Node, port: u16, is_passive: bool) -> Self {
         let control = client.enter(|| TcpStream::connect((VIP, port))).unwrap();
         control.set_read_timeout(TIMEOUT).unwrap();
         let mut session = Self { client, control: BufReader::new(control), is_passive };
