@@ -40,10 +40,9 @@ postgresql_files() {
     ldd "${programs[@]}" | sed -nE 's,.* => (/usr)?(/[^ ]+) .*,/usr\2,p'
 }
 
-# test_files: lists the files of this machine that packet tests use.
+# test_files: lists the files of this machine that packet tests use. The archive stays in `target`, so it must have no secret of the system.
 test_files() {
-    package_files
-    postgresql_files
+    { package_files && postgresql_files; } | scripts/guest/public-files
     project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
     find "$PWD"/target/lab "$PWD"/target/samples/{firewalld,keepalived,ldirectord,mon,ufw}
     jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json
@@ -77,8 +76,7 @@ archive_test_modules() {
 archive_test_files() {
     TEST_FILES=target/test-files
     if [ ! $TEST_FILES -nt target/lab/binaries.json ]; then
-        # It contains password hashes and keys of this machine.
-        (umask 077 && test_files | archive as_root >$TEST_FILES.new)
+        test_files | archive >$TEST_FILES.new
         mv $TEST_FILES.new $TEST_FILES
     fi
 }
@@ -91,7 +89,7 @@ existing() {
     done
 }
 
-# archive [as_root]: reads a list of files, and writes an archive with these, where their links lead, and all folders above them. The
+# archive: reads a list of files, and writes an archive with these, where their links lead, and all folders above them. The
 # kernel unpacks it to /root.
 archive() {
     local top status=0
@@ -100,7 +98,7 @@ archive() {
     tee "$top/list" | { xargs -d '\n' realpath -qe || true; } >"$top/targets"
     grep -hv '^/proc/' "$top/list" "$top/targets" | existing |
         awk -F/ '{ path = "root"; for (i = 2; i <= NF; i++) { path = path "/" $i; if (!seen[path]++) print path } }' >"$top/paths"
-    (cd "$top" && "$@" cpio -o -H newc --quiet <paths) || status=$?
+    (cd "$top" && cpio -o -H newc --quiet <paths) || status=$?
     rm -r "$top"
     return $status
 }

@@ -1,7 +1,7 @@
-//! The scripts of the README refuse what cannot work before they install or compile anything.
+//! The scripts of the README refuse what cannot work before they install or compile anything, and they copy no secrets.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 
 use fixtures::repository;
@@ -37,4 +37,35 @@ fn another_system_is_told_what_works_there() {
 fn an_unknown_part_is_refused_with_the_list_of_parts() {
     let error = refusal("test", &["--extended", "upgrade", "clutser"]);
     assert!(error.contains("no part clutser") && error.contains(" cluster "), "{error}");
+}
+
+#[test]
+fn the_guest_gets_only_the_files_that_everyone_may_read() {
+    // Unlike `TMPDIR`, this folder is open to all users.
+    let directory = tempfile::tempdir_in("/tmp").unwrap();
+    let path = |name: &str| directory.path().join(name);
+    fs::create_dir(path("private")).unwrap();
+    for name in ["passwd", "shadow", "private/key"] {
+        fs::write(path(name), "content").unwrap();
+    }
+    let modes =
+        [("", 0o755), ("passwd", 0o644), ("shadow", 0o640), ("private", 0o750), ("private/key", 0o644)];
+    for (name, mode) in modes {
+        fs::set_permissions(path(name), Permissions::from_mode(mode)).unwrap();
+    }
+    for (link, target) in [("to-passwd", "passwd"), ("to-shadow", "shadow"), ("to-key", "private/key")] {
+        symlink(target, path(link)).unwrap();
+    }
+    let list =
+        |names: &[&str]| names.iter().map(|name| path(name).display().to_string() + "\n").collect::<String>();
+    let all = ["passwd", "shadow", "private", "private/key", "to-passwd", "to-shadow", "to-key"];
+    fs::write(path("list"), list(&all)).unwrap();
+
+    let output =
+        Command::new(repository().join("scripts/guest/public-files")).arg(path("list")).output().unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        list(&["passwd", "private", "to-passwd"]),
+        "{output:?}"
+    );
 }
