@@ -77,15 +77,23 @@ virtual_time_tests() {
     ! has_kvm || { real_time_tests "$1"; return; }
     tests=$(list_tests "$1" | wc -l) || return 1
     [ "$tests" -gt 0 ] || die "no packet test matches $1"
-    # A guest needs up to 3 GB, also the one for real time.
-    guests=$(awk '/^MemAvailable/ { guests = int($2 / 3e6) - 1; print (guests > 1 ? guests : 1) }' /proc/meminfo)
-    guests=$(printf '%s\n' "$tests" "$guests" "$(nproc)" | sort -n | sed -n 1p)
+    guests=$(guests_for "$tests")
     for ((guest = 1; guest <= guests; guest++)); do
         in_memory LVSD_LAB_CLOCK=virtual --partition "slice:$guest/$guests" -E "$1" &
         pids+=($!)
     done
     for guest in "${pids[@]}"; do wait "$guest" || status=1; done
     return $status
+}
+
+# guests_for TESTS: prints how many guests can run this number of tests side by side.
+guests_for() {
+    local guests
+    # With the real clock, guests would delay each other.
+    ! has_kvm || { echo 1; return; }
+    # A guest needs up to 3 GB, also the one for real time.
+    guests=$(awk '/^MemAvailable/ { guests = int($2 / 3e6) - 1; print (guests > 1 ? guests : 1) }' /proc/meminfo)
+    printf '%s\n' "$1" "$guests" "$(nproc)" | sort -n | sed -n 1p
 }
 
 # real_time_tests FILTER: runs these tests in a guest with two processors.
