@@ -172,6 +172,7 @@ impl Director {
         };
         if let Some(member) = &mut director.cluster {
             member.read_overrides();
+            member.postpone_forwarding(&config, &mut director.reconciler);
             director.reconciler.set_mirror(member.handle.sync.mirror.clone());
         }
 
@@ -257,7 +258,8 @@ impl Director {
     async fn propagate(&mut self) {
         self.loader.follow_interfaces(&self.config, self.reconciler.observed());
         self.update_overrides(false);
-        if let Some(member) = &self.cluster {
+        if let Some(member) = &mut self.cluster {
+            member.allow_forwarding_when_due(&mut self.reconciler);
             let reports = member.peer_reports.borrow().clone();
             self.realservers.follow_peers(&self.config, &mut self.reconciler, &reports);
             self.reconciler.follow_shared_drains(reports.values().flat_map(|report| report.drains.iter()));

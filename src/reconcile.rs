@@ -15,6 +15,7 @@
 //! is *draining*: quiesced until its last connection ends or `drain_timeout` has passed.
 //!
 //! - `expiry` ends the connections of dead and deleted realservers.
+//! - `forwarding` keeps forwarding off for a moment after a boot.
 //! - `local_node` prepares a director that is also a realserver.
 //! - `neighbours` announces and defends the addresses of a standalone director.
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
@@ -30,6 +31,7 @@ mod describe;
 pub mod desired;
 mod events;
 mod expiry;
+mod forwarding;
 mod local_node;
 mod neighbours;
 pub mod path_checks;
@@ -122,6 +124,7 @@ pub struct Reconciler {
     address_watch: AddressWatch,
     expiry: Box<Expiry>,
     vip_routes: Box<VipRoutes>,
+    is_forwarding_postponed: bool,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
@@ -210,6 +213,7 @@ impl Reconciler {
             address_watch: AddressWatch::default(),
             expiry: Box::default(),
             vip_routes: Box::default(),
+            is_forwarding_postponed: false,
             next_drain_check: None,
             next_renewal: None,
             next_retry: None,
@@ -611,6 +615,7 @@ impl Reconciler {
         for round in 0..ATTEMPTS {
             let changes = plan::changes(&self.desired, &self.state, &observed, BootTime::now());
             let changes = self.expiry.restrict(changes, &observed, &self.desired);
+            let changes = self.without_postponed_forwarding(changes);
             if changes.is_empty() || !failures.is_empty() {
                 break;
             }

@@ -88,6 +88,7 @@ impl Reconciler {
         let summary = plan.summary();
         let Plan { paths, desired, state, before, changes, rules, cut, .. } = plan;
         let changes = self.expiry.restrict(changes, &before, &desired);
+        let changes = self.without_postponed_forwarding(changes);
 
         // An address that the active configuration could not add either is no reason to reject the new configuration.
         let fails_already = |change: &KernelChange| {

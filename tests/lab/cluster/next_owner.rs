@@ -55,6 +55,30 @@ fn connections_survive_a_quick_reboot_of_their_owner_during_a_drain() {
 }
 
 #[test]
+fn downloads_by_nat_survive_a_reboot_of_their_owner_that_is_faster_than_the_failover() {
+    // The realservers go on sending to this address until the next owner announces the VIP.
+    const MAC: [u8; 6] = [6, 0, 0, 0, 0, 21];
+    let mut cluster = network();
+    cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
+    let file = format!("{}{VIPS}{}", CLUSTER.replace("\"1s\"", "'4s'"), service("plain", "port = 80"));
+    cluster.start_with(&file);
+    cluster.until_settled();
+    let client = Client::new(&cluster.client, &format!("{VIP}:80"));
+    let downloads = Load::new(client).with_sessions(4, Activity::Download);
+    until("all directors have the copies", || (1..3).all(|index| established(&cluster, index).len() == 4));
+
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.cut_off(0);
+    cluster.replace_node(0);
+    cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
+    boot(&mut cluster, 0, &file);
+    assert!(cluster.owners().is_empty(), "the failover was faster than the reboot");
+    cluster.until_owner(0);
+    downloads.assert_alive("the reboot");
+    assert_eq!(cluster.nodes[0].namespace().sysctl("ipv4/ip_forward").as_deref(), Some("1"));
+}
+
+#[test]
 fn downloads_by_nat_pass_the_firewall_of_the_next_owner() {
     let mut cluster = network();
     for node in &cluster.nodes {
