@@ -26,7 +26,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Instant;
@@ -114,6 +114,15 @@ pub struct Findings {
     pub recheck: Option<Recheck>,
 }
 
+/// A host that is only probed to test this machine's network, such as a fallback or another director.
+#[derive(Clone, Debug)]
+pub struct Neighbour {
+    pub address: SocketAddr,
+    pub monitor: Arc<Monitor>,
+    /// An answer confirms the failures of realservers in the /24 or /64 of this address.
+    pub network: IpAddr,
+}
+
 /// A check that has to start now.
 #[derive(Clone, Debug)]
 pub struct DueCheck {
@@ -192,7 +201,9 @@ pub struct Checker<K> {
     schedule: Schedule,
     cross_checks: CrossChecks,
     /// The probes of hosts that are no targets, for cross-checks.
-    neighbours: BTreeMap<CheckId, (SocketAddr, Arc<Monitor>)>,
+    neighbours: BTreeMap<CheckId, Neighbour>,
+    /// The realservers on this machine.
+    local_targets: Vec<K>,
     rechecks: Rechecks<K>,
     /// The cross-checks and rechecks that are about to start.
     starting: VecDeque<DueCheck>,
@@ -212,6 +223,7 @@ impl<K: Ord + Clone> Checker<K> {
             schedule: Schedule::new(seed),
             cross_checks: CrossChecks::default(),
             neighbours: BTreeMap::new(),
+            local_targets: Vec::new(),
             rechecks: Rechecks::new(),
             starting: VecDeque::new(),
             changes: VecDeque::new(),
@@ -315,6 +327,8 @@ impl<K: Ord + Clone> Checker<K> {
 
     /// Gives the cross-checks each target's group, and the check by which the target can confirm the failures of others.
     fn watch_cross_checks(&mut self) {
+        let local = self.targets.iter().filter(|(_, target)| target.is_local);
+        self.local_targets = local.map(|(key, _)| key.clone()).collect();
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
             let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
             let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
@@ -328,10 +342,11 @@ impl<K: Ord + Clone> Checker<K> {
         }));
     }
 
-    /// Replaces the hosts that are only probed to test this machine's network, such as fallbacks and other directors.
-    pub fn set_neighbours(&mut self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
+    /// Replaces the hosts that are only probed to test this machine's network.
+    pub fn set_neighbours(&mut self, neighbours: Vec<Neighbour>) {
         self.neighbours = neighbours.into_iter().map(|neighbour| (self.next_id.take(), neighbour)).collect();
-        self.cross_checks.set_unchecked(self.neighbours.iter().map(|(id, (address, _))| (address.ip(), *id)));
+        self.cross_checks
+            .set_unchecked(self.neighbours.iter().map(|(id, neighbour)| (neighbour.network, *id)));
     }
 
     fn add_check(&mut self, now: Instant, address: SocketAddr, monitor: Arc<Monitor>) -> CheckId {
@@ -386,7 +401,7 @@ impl<K: Ord + Clone> Checker<K> {
     }
 
     fn start_cross_checks(&mut self, now: Instant) {
-        let Self { checks, targets, .. } = self;
+        let Self { checks, targets, local_targets, .. } = self;
         let latest = |id| {
             let Some(check) = checks.get(&id) else { return Latest::Silence };
             if check.is_passing()
@@ -401,16 +416,26 @@ impl<K: Ord + Clone> Checker<K> {
                 Latest::Silence
             }
         };
-        // A failure through a VIP is cross-checked only within its service: other services say nothing about that path.
+        let has_passing_local_server = |group: &Arc<str>, is_ipv4: bool| {
+            let local = local_targets.iter().filter_map(|key| targets.get(key));
+            let local = local.filter(|target| target.address.is_ipv4() == is_ipv4);
+            let mut members = local.filter(|target| target.group.as_ref() == Some(group));
+            members.any(|target| target.deciding(checks).all(CheckState::is_passing))
+        };
+        // A failure through a VIP is cross-checked only within its service: other services say nothing about that path. If the service
+        // works with a realserver on this machine, only the network is in doubt, and any host there can confirm the failure.
         let address_of = |id| {
-            let direct_check = checks.get(&id).filter(|check| check.vip().is_none())?;
-            Some(direct_check.address.ip())
+            let check = checks.get(&id)?;
+            let is_ipv4 = check.address.is_ipv4();
+            let tests_network =
+                check.vip().is_none() || check.groups().any(|group| has_passing_local_server(group, is_ipv4));
+            tests_network.then(|| check.address.ip())
         };
 
         for (id, other) in self.cross_checks.start(now, &mut self.next_id, latest, address_of) {
             let probe = match checks.get(&other) {
                 Some(check) => Some(check.single_probe()),
-                None => self.neighbours.get(&other).cloned(),
+                None => self.neighbours.get(&other).map(|host| (host.address, Arc::clone(&host.monitor))),
             };
             if let Some((address, monitor)) = probe {
                 self.starting.push_back(DueCheck { id, address, monitor, due: now });

@@ -58,7 +58,8 @@ pub mod tls;
 
 pub use agent_report::{AgentReport, Reply, Share, State};
 pub use checker::{
-    CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Recheck, Target, TargetHealth,
+    CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Neighbour, Recheck, Target,
+    TargetHealth,
 };
 pub use expiry::Expiry;
 #[cfg(feature = "io")]

@@ -19,7 +19,8 @@ use tokio::time::sleep_until;
 
 use crate::shortage::SHORTAGE;
 use crate::{
-    CheckId, Checker, Code, Health, HealthChange, LastCheck, Monitor, Outcome, Target, TargetHealth,
+    CheckId, Checker, Code, Health, HealthChange, LastCheck, Monitor, Neighbour, Outcome, Target,
+    TargetHealth,
 };
 
 /// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
@@ -118,7 +119,7 @@ struct Page<K> {
 #[derive(Debug)]
 enum Command<K> {
     Watch(Vec<(K, Target)>),
-    Neighbours(Vec<(SocketAddr, Arc<Monitor>)>),
+    Neighbours(Vec<Neighbour>),
     Recheck(Vec<K>),
     Overview(Bound<K>, oneshot::Sender<Page<K>>),
     HealthOf(Vec<K>, oneshot::Sender<Vec<(K, TargetHealth)>>),
@@ -213,7 +214,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
     }
 
     /// Replaces the hosts that only test this machine's network, see [`Checker::set_neighbours`].
-    pub async fn set_neighbours(&self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
+    pub async fn set_neighbours(&self, neighbours: Vec<Neighbour>) {
         let _ = self.commands.send(Command::Neighbours(neighbours)).await;
     }
 

@@ -20,10 +20,11 @@ use tokio::sync::mpsc;
 
 use self::local_drops::LocalDrops;
 use self::programs::{MAX_PROGRAMS, with_state_directory};
-use super::health::{HealthTracker, Key, PathMonitors, neighbours, targets};
+use super::health::{HealthTracker, Key, PathMonitors, neighbours, routers, targets};
 use super::vip_monitors::{MonitorResults, Passes};
-use crate::config::Config;
+use crate::config::{Config, VirtualService};
 use crate::kernel::KernelState;
+use crate::kernel::host::{REMOTE, next_hop};
 use crate::support::threads;
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
@@ -152,8 +153,14 @@ impl Checks {
             target.is_local = own_addresses.contains(&target.address.ip());
         }
         let is_remote = |address: IpAddr| !own_addresses.contains(&address) && !address.is_loopback();
-        let remote_neighbours = neighbours(config).filter(|(host, _)| is_remote(host.ip()));
-        self.checker.set_neighbours(remote_neighbours.collect()).await;
+        let mut hosts: Vec<_> = neighbours(config).collect();
+        let mut servers = config.services.iter().flat_map(VirtualService::servers);
+        if servers.any(|(endpoint, _)| !is_remote(endpoint.address())) {
+            let hops: Vec<_> = REMOTE.into_iter().filter_map(|to| next_hop(to, None)).collect();
+            hosts.extend(routers(&hops, kernel));
+        }
+        hosts.retain(|host| is_remote(host.address.ip()));
+        self.checker.set_neighbours(hosts).await;
         self.checker.watch(targets).await;
     }
 

@@ -33,7 +33,9 @@ use crate::config::{Config, Dependency, Name, Realserver, VirtualService};
 use targets::is_checked;
 
 pub(super) use connectivity::share;
-pub use targets::{Key, PathMonitors, monitors, neighbours, path_destination, targets, vip_monitors};
+pub use targets::{
+    Key, PathMonitors, monitors, neighbours, path_destination, routers, targets, vip_monitors,
+};
 
 /// The health that is saved for the next daemon, by service and realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

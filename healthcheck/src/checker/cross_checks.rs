@@ -149,7 +149,7 @@ impl CrossChecks {
     /// Starts the rounds of extra probes (cross-checks) that are due, and returns each cross-check with the check that it repeats.
     ///
     /// If no member of the group has passed its latest checks, the round uses any hosts in the subnet of the failed realserver, whose
-    /// address `address_of` returns. `address_of` returns `None` for a check through a VIP, and for a check that no longer exists.
+    /// address `address_of` returns. `address_of` returns `None` if the failure needs a pass through the VIP, or the check is gone.
     pub(super) fn start(
         &mut self,
         now: Instant,

@@ -1,18 +1,20 @@
 //! What a configuration requires to be checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
+use healthcheck::{Check, CheckTiming, Monitor, Neighbour, Origin, Target, Via};
 use ipvs::{Endpoint, Forward, Protocol};
 
 use super::HealthTracker;
 use crate::config::{
     Cluster, Config, Dependency, Name, Realserver, Vip, VipMonitor, VirtualService, describe_monitor,
 };
+use crate::kernel::KernelState;
+use crate::kernel::host::NextHop;
 use crate::support::object::Object;
 
 /// Identifies the target of a health check.
@@ -184,7 +186,7 @@ fn ping_hosts(config: &Config) -> BTreeSet<IpAddr> {
 }
 
 /// The hosts beside the realservers whose answers show that this director's network works: fallbacks, other nodes and ping hosts.
-pub fn neighbours(config: &Config) -> impl Iterator<Item = (SocketAddr, Arc<Monitor>)> {
+pub fn neighbours(config: &Config) -> impl Iterator<Item = Neighbour> {
     let fallbacks =
         config.services.iter().filter_map(|service| Some(SocketAddr::from(service.fallback?.endpoint)));
     // A firewall may let only one of both pass, so a fallback gets a connection and a ping. Port 0 stands for a ping.
@@ -199,7 +201,37 @@ pub fn neighbours(config: &Config) -> impl Iterator<Item = (SocketAddr, Arc<Moni
     }
     let tcp = Arc::new(Monitor { check: Check::Tcp, ..ping() });
     let ping = Arc::new(ping());
-    hosts.into_iter().map(move |host| (host, Arc::clone(if host.port() == 0 { &ping } else { &tcp })))
+    hosts.into_iter().map(move |address| {
+        let monitor = if address.port() == 0 { &ping } else { &tcp };
+        Neighbour { address, monitor: Arc::clone(monitor), network: address.ip() }
+    })
+}
+
+/// The default routers, as neighbours for all networks of their interfaces.
+///
+/// A realserver on this director says nothing about the network. If the service's only other realserver dies, no host may be left to confirm
+/// that, and its clients would never get the local one. A router can have a link-local address, or one of the other address family.
+#[must_use]
+pub fn routers(hops: &[NextHop], kernel: &KernelState) -> Vec<Neighbour> {
+    let monitor = Arc::new(ping());
+    let mut routers = Vec::new();
+    for hop in hops {
+        let address = match hop.gateway {
+            Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() => {
+                SocketAddrV6::new(gateway, 0, 0, hop.interface).into()
+            }
+            Some(gateway) => SocketAddr::new(gateway, 0),
+            None => continue,
+        };
+        let interface = kernel.interface(hop.interface);
+        let on_interface = kernel.addresses.iter().filter(|own| Some(&own.interface) == interface);
+        // The VIPs of a network must not multiply its probes.
+        let networks: BTreeMap<_, _> = on_interface.map(|own| (own.net.trunc(), own.net.addr())).collect();
+        for network in networks.into_values() {
+            routers.push(Neighbour { address, monitor: Arc::clone(&monitor), network });
+        }
+    }
+    routers
 }
 
 /// The monitor of hosts that services or the cluster depend on.

@@ -17,9 +17,11 @@ use harness::responder::Responder;
 use harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness, without_third,
 };
-use harness::wait::{throughout, until};
+use harness::wait::{TIMEOUT, throughout, until};
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
+
+use crate::realservers::dead_realservers::connection_to;
 
 const VIP6: &str = "fd00:71::205";
 /// With `rr` and `wlc`, for each family.
@@ -169,6 +171,20 @@ fn a_pair_with_a_ping_host_shares_the_connections_and_survives_the_loss_of_one()
 #[test]
 fn a_pair_with_a_witness_survives_the_loss_of_one() {
     Combined::start(&with_witness(), 3, 2).lose_the_owner();
+}
+
+/// Only the router is left to show that the owner's network works: the heartbeats use IPv4, and the owner is the other realserver.
+#[test]
+fn the_clients_of_a_dead_machine_get_a_reset_if_the_owner_is_the_only_other_realserver() {
+    let combined = Combined::start(&with_witness(), 3, 2);
+    let cluster = &combined.cluster;
+    let mut waiting = connection_to(&cluster.client, SERVICES[1], NAMES[1]);
+    let mut other = connection_to(&cluster.client, SERVICES[1], NAMES[0]);
+
+    cluster.cut_off(1);
+    let end = waiting.wait_for_end(TIMEOUT).map_err(|error| error.kind());
+    assert_eq!(end, Err(io::ErrorKind::ConnectionReset));
+    assert_eq!(other.request().unwrap(), NAMES[0]);
 }
 
 #[test]
