@@ -109,6 +109,12 @@ impl Lease {
         self.resets.store(until, Ordering::Relaxed);
     }
 
+    /// Whether the time of [`Self::drop_resets`] has not ended yet.
+    #[must_use]
+    pub fn drops_resets(&self, now: BootTime) -> bool {
+        now.since_origin().as_nanos() < u128::from(self.resets.load(Ordering::Relaxed))
+    }
+
     /// The latest SYNs for the addresses of all leases. `None` if the kernel does not enforce leases.
     #[must_use]
     pub const fn syn_log(&self) -> Option<&'static SynLog> {

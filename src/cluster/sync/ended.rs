@@ -4,15 +4,16 @@
 //! the address, and the next owner has already deleted its copies. Each director therefore remembers these clients for a while.
 //! The same applies to the clients of `local_sockets`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover::{BootTime, VipId};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{Context, DROP_RESETS};
+use super::{Context, DROP_RESETS, Ownership};
 use crate::kernel::mirror::Established;
 use crate::kernel::segments::Tickle;
 use crate::kernel::tickle;
@@ -25,6 +26,8 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const ROUNDS: usize = 3;
 /// How long the tickles wait for a former owner that can still send missing connections.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a prompt looks whether the lease filter lets resets pass again.
+const FILTER_CHECK: Duration = Duration::from_millis(100);
 
 /// The connections that lvsd has ended lately.
 #[derive(Default)]
@@ -65,7 +68,7 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
         former = present;
         if !acquired.is_empty() {
             let feed = Arc::clone(&context.feed);
-            tokio::spawn(reset(move || feed.ended.at(&acquired)));
+            tokio::spawn(reset(&context, move || feed.ended.at(&acquired)));
         }
     }
 }
@@ -74,17 +77,13 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
 pub(super) fn receive(context: &Arc<Context>, mut connections: Vec<Established>) {
     connections.retain(|connection| context.addresses.contains(&connection.virtual_.address()));
     context.feed.ended.remember(BootTime::now(), connections.clone());
-    let context = Arc::clone(context);
-    tokio::spawn(async move {
-        // Resets are dropped while the former owner sends its inventory, which can outlast the prompts of `run`.
-        inventories_end(&context).await;
-        let of_owned_vips = || {
-            let owned = context.settings.addresses(&context.owned());
-            connections.retain(|connection| owned.contains(&connection.virtual_.address()));
-            connections
-        };
-        reset(of_owned_vips).await;
-    });
+    let shared = Arc::clone(context);
+    let of_owned_vips = move || {
+        let owned = shared.settings.addresses(&shared.owned());
+        connections.retain(|connection| owned.contains(&connection.virtual_.address()));
+        connections
+    };
+    tokio::spawn(reset(context, of_owned_vips));
 }
 
 pub(super) async fn inventories_end(context: &Context) {
@@ -92,15 +91,33 @@ pub(super) async fn inventories_end(context: &Context) {
 }
 
 /// Waits until the lease filter lets resets pass, and prompts the clients that `select` returns then.
-pub(super) async fn reset(select: impl FnOnce() -> Vec<Established>) {
-    sleep(DROP_RESETS).await;
-    let connections = select();
-    if connections.is_empty() {
-        return;
+pub(super) fn reset<S: FnOnce() -> Vec<Established>>(
+    context: &Context,
+    select: S,
+) -> impl Future<Output = ()> + use<S> {
+    let owned = context.owned.clone();
+    async move {
+        // The VIP may not have arrived yet.
+        sleep(DROP_RESETS).await;
+        until_resets_pass(&owned).await;
+        let connections = select();
+        if connections.is_empty() {
+            return;
+        }
+        for _ in 0..ROUNDS {
+            send_tickles(connections.clone()).await;
+            sleep(PAUSE).await;
+            until_resets_pass(&owned).await;
+        }
     }
-    for _ in 0..ROUNDS {
-        send_tickles(connections.clone()).await;
-        sleep(PAUSE).await;
+}
+
+/// An inventory extends the time without resets for as long as it runs, at most for [`super::MAX_INVENTORY_DELAY`].
+async fn until_resets_pass(owned: &watch::Receiver<BTreeMap<VipId, Ownership>>) {
+    let are_dropped =
+        || owned.borrow().values().any(|ownership| ownership.lease.drops_resets(BootTime::now()));
+    while are_dropped() {
+        sleep(FILTER_CHECK).await;
     }
 }
 

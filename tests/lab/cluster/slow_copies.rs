@@ -1,13 +1,16 @@
 //! A VIP waits for the copy of its connections. A slow link stands for a large table.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use harness::flood::{TrafficGenerator, Visit};
-use harness::three_directors::{NAMES, ThreeDirectors, VIP, accept_all, drop_packets};
-use harness::wait::{throughout, until};
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness};
+use harness::wait::{TIMEOUT, throughout, until};
 use nix::sys::signal::Signal;
 
+use super::next_owner::service;
 use super::sync::established;
+use crate::realservers::dead_realservers::connection_to;
 
 /// Their records of 36 bytes take 22 s on the slow link. One message takes 0.8 s, and a stream fails after 3 s of silence.
 const CONNECTIONS: u32 = 15_000;
@@ -69,4 +72,36 @@ fn commands_wait_for_a_copy_and_show_its_progress() {
     assert!(standby.contains("warning: litsha21 was not ready after 5 s ("), "{standby}");
     assert!(standby.contains("connections copied"), "{standby}");
     cluster.until_owner(0);
+}
+
+#[test]
+fn the_next_owner_prompts_the_clients_of_a_dead_realserver_after_a_slow_inventory() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let checked = service("http", "port = 80").replace("'none'", "'tcp'");
+    cluster.start_with(&(with_witness() + VIPS + &checked));
+    cluster.until_settled();
+    let server = format!("{VIP}:80");
+    let mut waiting = connection_to(&cluster.client, &server, "rs1");
+    // The half of the second realserver takes 11 s on the slow link.
+    let generator = TrafficGenerator::new(&cluster.router, &cluster.realservers, &server);
+    generator.fill(Visit::Idle, CONNECTIONS, 5_000);
+    let copies = || cluster.nodes[1].ipvs_destinations().iter().map(|it| it.active).sum::<u32>();
+    until("the next owner has the copies", || copies() > CONNECTIONS);
+
+    drop_packets(&cluster.router, "forward", "tcp sport 80");
+    cluster.realservers[0].eth(0).cut();
+    until("both directors have ended the connections", || {
+        (0..2).all(|index| cluster.has_event(index, "connections_expired", "192.168.71.220"))
+    });
+    cluster.nodes[0].run("tc qdisc add dev eth1 root netem rate 200kbit".split(' '));
+    drop_packets(&cluster.nodes[0], "output", "ip daddr 192.168.4.100");
+    accept_all(&cluster.router);
+    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
+    // The command has waited for the count for 3 s.
+    throughout(Duration::from_secs(3), "the inventory lasts", || {
+        !cluster.has_event(1, "connections_moved", "")
+    });
+
+    let end = waiting.wait_for_end(TIMEOUT).map_err(|error| error.kind());
+    assert_eq!(end, Err(ErrorKind::ConnectionReset));
 }

@@ -31,7 +31,7 @@ pub(in crate::cluster::sync) async fn inherit(context: &Context, vips: &BTreeSet
     let ended = local::end_connections(context, vips).await;
     let ended = context.translations.log_failure(ended).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
-    tokio::spawn(reset(move || ended));
+    tokio::spawn(reset(context, move || ended));
     let waiting = adopt(context, vips).await;
     prompt(context, waiting).await;
 }
