@@ -343,7 +343,8 @@ impl Director {
         let (connectivity, unchecked) = health.connectivity(self.config.cluster.as_ref());
         let outdated = self.loader.rollout.is_behind.then_some(NotReady::Config);
         let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked).or(outdated);
-        let mut coverage = self.realservers.peers().coverage(&self.config, health);
+        let missing_drains = member.missing_drains(&self.config, &self.reconciler);
+        let mut coverage = self.realservers.peers().coverage(&self.config, health, &missing_drains);
         coverage.retain(|of_vip| *of_vip != Coverage::without_deficits(of_vip.vip, connectivity.realservers));
         let reachability = self.vip_programs.assignments(Instant::now());
         let status = LocalStatus {

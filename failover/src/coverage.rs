@@ -11,7 +11,7 @@ use crate::types::{MAX_NODES, NodeId, VipId};
 pub enum Deficit {
     #[default]
     None,
-    /// The other director may reach a realserver that this director does not reach.
+    /// The other director may reach a realserver that this director does not reach, or drains one that this director lacks.
     Realserver,
     /// The other director may serve a service that this director does not serve.
     Service,

@@ -33,6 +33,7 @@ use loss::HeartbeatLoss;
 use rechecks::RecheckRequests;
 use report::{MAX_FAILURES, RecheckAnswer, RequestId};
 
+pub use coverage::MissingDrain;
 pub use directors::{DirectorSet, Heartbeats, PeerDirector};
 pub use report::{FailureReport, HealthReport, ServiceReport};
 

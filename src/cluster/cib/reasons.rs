@@ -187,7 +187,7 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
         return format!("{best_name} reaches {}, and {other_name} reaches {}", best.reaches, other.reaches);
     }
     if winner.has_realservers != loser.has_realservers {
-        return format!("{best_name} reaches a realserver that {other_name} does not");
+        return format!("{best_name} reaches or drains a realserver that {other_name} does not");
     }
 
     if winner.score != loser.score {

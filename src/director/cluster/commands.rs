@@ -358,7 +358,7 @@ pub(super) fn loss(view: &View, names: &Names, vip: VipId, from: NodeId, to: Nod
     }
     let (what, verb) = match view.node(to)?.status.coverage_of(vip).deficit(from) {
         Deficit::None => return None,
-        Deficit::Realserver => ("reach a realserver", "reaches"),
+        Deficit::Realserver => ("have a realserver", "reaches or drains"),
         Deficit::Service | Deficit::ConfirmedService => ("serve a service", "serves"),
     };
     let vip = names.vip(vip);

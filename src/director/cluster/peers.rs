@@ -8,6 +8,7 @@ use std::time::Duration;
 use failover::core::{NodeView, View};
 use failover::{NodeId, NotReady, Role, Score, VipId};
 use ipnet::IpNet;
+use ipvs::Family;
 use tokio::time::Instant;
 
 use super::ClusterMember;
@@ -17,7 +18,7 @@ use crate::cluster::sync::{Inputs, MAX_INVENTORY_DELAY};
 use crate::config::{Config, PortGroup, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
 use crate::realservers::health::HealthTracker;
-use crate::realservers::peers::{DirectorSet, Heartbeats, PeerDirector, PeerHealth};
+use crate::realservers::peers::{DirectorSet, Heartbeats, MissingDrain, PeerDirector, PeerHealth};
 use crate::reconcile::{Reconciler, SharedDrain};
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
@@ -121,6 +122,39 @@ impl ClusterMember {
             sources: Arc::clone(&reconciler.state().sources),
             tracked_services: tracked_services(config, reconciler),
         });
+    }
+
+    /// The drains that other directors report, and that this director cannot continue.
+    pub(in crate::director) fn missing_drains(
+        &self,
+        config: &Config,
+        reconciler: &Reconciler,
+    ) -> BTreeSet<MissingDrain> {
+        let kernel = reconciler.observed();
+        let mut services = BTreeSet::new();
+        for (peer, report) in self.peer_reports.borrow().iter() {
+            let lacking = report
+                .drains
+                .iter()
+                .filter(|drain| !kernel.has_destination((drain.service, drain.realserver)));
+            services.extend(lacking.map(|drain| (*peer, drain.service)));
+        }
+
+        let mut missing = BTreeSet::new();
+        for (peer, service) in services {
+            let group = PortGroup::of(service, &reconciler.state().marks);
+            // An unknown firewall mark can belong to any VIP of its address family.
+            let is_of_service = |address: IpAddr| match &group {
+                Some(group) => group.address == address,
+                None => service.family() == Family::from(address),
+            };
+            for (index, vip) in config.vips.iter().enumerate() {
+                if vip.addresses.iter().any(|net| is_of_service(net.addr())) {
+                    missing.insert(MissingDrain { peer, vip: index });
+                }
+            }
+        }
+        missing
     }
 
     /// Records the VIPs that this director owns, and forgets those that have left more than [`HANDOVER_TIME`] ago.

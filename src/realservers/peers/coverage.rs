@@ -1,5 +1,6 @@
 //! Compares what this director can serve of each VIP with what the other directors can serve.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use failover::{Coverage, Deficit, NodeId, VipId};
@@ -22,13 +23,26 @@ struct Comparison {
     deficits: Vec<(NodeId, Deficit)>,
 }
 
+/// Another director forwards connections to a deleted realserver that this director lacks. They would break if their VIP came here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MissingDrain {
+    pub peer: NodeId,
+    /// The position of the VIP in the configuration.
+    pub vip: usize,
+}
+
 impl PeerHealth {
-    /// The coverage of each VIP. Empty if nothing fails, or if a node has an earlier release.
+    /// The coverage of each VIP. Empty if nothing fails or is missing, or if a node has an earlier release.
     #[must_use]
-    pub fn coverage(&self, config: &Config, health: &HealthTracker) -> Vec<Coverage> {
+    pub fn coverage(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        missing_drains: &BTreeSet<MissingDrain>,
+    ) -> Vec<Coverage> {
         let has_faults = !self.failures.is_empty() || !self.report.unserved.is_empty();
         let Some(directors) = &self.directors else { return Vec::new() };
-        if !has_faults {
+        if !has_faults && missing_drains.is_empty() {
             return Vec::new();
         }
 
@@ -48,7 +62,11 @@ impl PeerHealth {
             let is_in_group = |other: usize| {
                 other == index || (groups.get(other) == groups.get(index) && !is_pinned(other))
             };
-            coverages.push(vip_coverage(vip, &comparisons, is_in_group));
+            let mut coverage = vip_coverage(vip, &comparisons, is_in_group);
+            for drain in missing_drains.iter().filter(|drain| is_in_group(drain.vip)) {
+                coverage.add(drain.peer, Deficit::Realserver);
+            }
+            coverages.push(coverage);
         }
         coverages
     }

@@ -131,7 +131,7 @@ impl Pair {
     fn coverage(&self, index: usize) -> Vec<(u8, Deficit)> {
         let (health, peers) = &self.directors[index];
         peers
-            .coverage(&self.config, health)
+            .coverage(&self.config, health, &BTreeSet::new())
             .iter()
             .map(|it| (it.realservers, it.deficit(node(1 - index))))
             .collect()

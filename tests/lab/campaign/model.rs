@@ -273,6 +273,12 @@ impl Model {
             && self.has_path(director, realserver)
     }
 
+    /// Whether the realserver fails the checks of this director, and passes those of another.
+    pub(super) fn passes_only_elsewhere(&self, director: usize, realserver: usize) -> bool {
+        !self.passes(director, realserver)
+            && (0..self.scenario.directors).any(|other| self.passes(other, realserver))
+    }
+
     fn has_failing_checks(&self, director: usize, realserver: usize) -> bool {
         !self.passes(director, realserver)
             || self.outage(director).is_some_and(|it| it.has_daemon() && !it.has_uplink())

@@ -17,6 +17,7 @@ use super::action::{Action, Fault, Outage};
 use super::config::{DEADTIME, FALL, INTERVAL, TIMEOUT};
 use super::forwarders::Forwarders;
 use super::model::Model;
+use super::runs_release;
 use super::scenario::Monitor;
 
 /// The time in which checks notice a change (docs/concepts/health.md, "Rise and fall").
@@ -63,6 +64,8 @@ pub(super) struct Phase {
 pub(super) struct History {
     pub(super) before: Model,
     pub(super) phases: Vec<Phase>,
+    /// Whether the dry run of the step's command has warned that the next owner lacks a realserver.
+    pub(super) was_warned: bool,
 }
 
 impl Rule {
@@ -111,6 +114,24 @@ impl History {
             Some(Action::LoseMajority(_)) | None => true,
             _ => false,
         })
+    }
+
+    /// Whether a VIP may go to a director that cannot continue a drain (docs/concepts/kernel.md, "Draining"). That needs a warning, an owner
+    /// that cannot keep the VIP, or a director that reaches more.
+    fn may_give_up_drain(&self, vip: usize) -> bool {
+        let scenario = &self.before.scenario;
+        if runs_release() || self.was_warned || scenario.vips[vip].is_routed {
+            return true;
+        }
+        let Some(&owner) = self.phases[0].forwarders[vip].first.first() else { return true };
+        let is_hindered = |model: &Model| {
+            let misses =
+                |realserver| model.is_in_file(realserver) && model.passes_only_elsewhere(owner, realserver);
+            model.outage(owner).is_some()
+                || !model.program_runs(owner)
+                || (0..scenario.realservers.len()).any(misses)
+        };
+        self.before.standby.contains(&owner) || self.models().any(is_hindered)
     }
 
     fn has_outdated_forwarder(&self, service: usize) -> bool {

@@ -185,7 +185,7 @@ impl Run {
     }
 
     fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {
-        let mut history = History { before: self.model.clone(), phases: Vec::new() };
+        let mut history = History { before: self.model.clone(), phases: Vec::new(), was_warned: false };
         let phase = |action, began, model: &Model| Phase {
             action,
             began,
@@ -198,6 +198,7 @@ impl Run {
                 previous.forwarders = self.forwarders.take();
             }
             println!("{:.3} {action}", Timestamp::now());
+            history.was_warned |= self.testbed.warns_of_realserver(action);
             let began = Instant::now();
             self.model.apply(action);
             let is_settled = history.phases.is_empty() && self.model.faults.is_empty();

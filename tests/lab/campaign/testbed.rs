@@ -201,11 +201,11 @@ impl Testbed {
             format!("/v1/realserver?service={}&realserver={}", service.name, realserver.name)
         };
         let path = match command {
-            Command::Move { vip, node } => format!("/v1/vip/move?vip=vip{vip}&node={}", NAMES[node]),
+            Command::Move { vip, node } => move_path(vip, node),
             Command::Release(vip) => format!("/v1/vip/release?vip=vip{vip}"),
             Command::Unmanage(vip) => format!("/v1/vip/unmanage?vip=vip{vip}"),
             Command::Manage(vip) => format!("/v1/vip/manage?vip=vip{vip}"),
-            Command::Standby(node) => format!("/v1/node?node={}&standby=true", NAMES[node]),
+            Command::Standby(node) => standby_path(node),
             Command::Online(node) => format!("/v1/node?node={}&standby=false", NAMES[node]),
             Command::Override(index, kind) => {
                 // Without faults, the model knows how many realservers remain.
@@ -231,6 +231,19 @@ impl Testbed {
             let result = self.post(node, &path);
             disk.fill();
             result
+        })
+    }
+
+    /// Whether the dry run of a command that moves VIPs warns that the next owner lacks a realserver or a service.
+    pub(super) fn warns_of_realserver(&self, action: Action) -> bool {
+        let (receiver, path) = match action {
+            Action::Command(receiver, Command::Move { vip, node }) => (receiver, move_path(vip, node)),
+            Action::Command(receiver, Command::Standby(node)) => (receiver, standby_path(node)),
+            _ => return false,
+        };
+        let answer = self.cluster.directors[receiver].request("POST", &format!("{path}&dry_run=true"));
+        answer.is_ok_and(|(_, text)| {
+            text.contains("does not have a realserver") || text.contains("does not serve a service")
         })
     }
 
@@ -291,4 +304,12 @@ impl Testbed {
             println!("{name} {line}");
         }
     }
+}
+
+fn move_path(vip: usize, node: usize) -> String {
+    format!("/v1/vip/move?vip=vip{vip}&node={}", NAMES[node])
+}
+
+fn standby_path(node: usize) -> String {
+    format!("/v1/node?node={}&standby=true", NAMES[node])
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use harness::client::{Activity, Client, Load};
 use harness::realserver::Forward;
 use harness::responder::Responder;
-use harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, accept_all, drop_packets};
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets};
 use harness::topology::named_service;
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
@@ -128,4 +128,67 @@ fn the_drain_of_the_owner_does_not_undo_a_cut_on_a_standby() {
     throughout(Duration::from_secs(2), "the standby lacks the deleted realservers", || {
         !has_deleted_realserver(&cluster, 1)
     });
+}
+
+/// The second director owns the VIP and has connections that the first director, which is preferred, cannot continue.
+fn assert_only_a_warned_move_breaks(cluster: &ThreeDirectors, connections: &Load) {
+    until("the first director is ready", || cluster.status(1).cluster.unwrap().nodes[0].not_ready.is_none());
+    throughout(Duration::from_secs(5), "the VIP stays for the drain", || cluster.has_vip(1));
+    connections.assert_alive("the return of the preferred director");
+
+    let output = cluster.directors[2].on_terminal(&format!("vip move web {}", NAMES[0]));
+    let (before, after) = output.split_once("Press Ctrl-C").expect(&output);
+    assert!(
+        before.contains("litsha21 does not have a realserver of web that litsha22 reaches or drains"),
+        "{output}"
+    );
+    let all_survived = format!("{CONNECTIONS} of {CONNECTIONS} connections");
+    assert!(
+        after.contains(&format!(" of {CONNECTIONS} connections")) && !after.contains(&all_survived),
+        "{output}"
+    );
+    cluster.until_owner(0);
+}
+
+#[test]
+fn a_vip_does_not_return_to_a_director_that_has_booted_without_a_draining_service() {
+    let mut cluster = network();
+    let file = file(3, 223);
+    cluster.start_with(&file);
+    cluster.until_settled();
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.until_owner(1);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:81"), CONNECTIONS);
+
+    let first_service = file.find("[[service]]").unwrap()..file.rfind("[[service]]").unwrap();
+    let file = file.replace(&file[first_service], "");
+    for index in [1, 2] {
+        assert!(cluster.directors[index].reload(&file).status.success());
+    }
+    cluster.cut_off(0);
+    cluster.replace_node(0);
+    boot(&mut cluster, 0, &file);
+    cluster.until_dc(&[0, 1, 2]);
+    assert_only_a_warned_move_breaks(&cluster, &connections);
+}
+
+#[test]
+fn a_vip_does_not_return_to_a_director_where_a_realserver_was_down_at_its_deletion() {
+    let mut cluster = network();
+    let checked =
+        |tunnels| file(tunnels, 223).replacen("'none'", "{ type = 'tcp', port = 80, interval = '1s' }", 1);
+    cluster.start_with(&checked(3));
+    cluster.until_settled();
+    cluster.run(0, ["node", "standby", NAMES[0]]);
+    cluster.until_owner(1);
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:81"), CONNECTIONS);
+
+    drop_packets(&cluster.nodes[0], "output", "ip daddr 192.168.71.221");
+    until("the realserver is down on the standby", || cluster.has_event(0, "realserver_down", ""));
+    for director in &cluster.directors {
+        assert!(director.reload(&checked(1)).status.success());
+    }
+    accept_all(&cluster.nodes[0]);
+    cluster.run(0, ["node", "online", NAMES[0]]);
+    assert_only_a_warned_move_breaks(&cluster, &connections);
 }

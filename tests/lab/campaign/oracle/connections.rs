@@ -119,7 +119,7 @@ impl Tracked {
         if self.must_end(now) {
             return Expectation::Ends;
         }
-        let exemption = history.phases.iter().find_map(|phase| self.exemption_in(phase));
+        let exemption = history.phases.iter().find_map(|phase| self.exemption_in(history, phase));
         if let Some(exemption) = exemption.or_else(|| self.exemption_in_move(history)) {
             return Expectation::MayEnd(exemption);
         }
@@ -177,7 +177,7 @@ impl Tracked {
         is_removed && is_visible && !lacks_reset && !model.is_standalone && !now.has_outdated_forwarder(index)
     }
 
-    fn exemption_in(&self, phase: &Phase) -> Option<Exemption> {
+    fn exemption_in(&self, history: &History, phase: &Phase) -> Option<Exemption> {
         let (model, realserver) = (&phase.model, self.slot.realserver);
         let (entry, service) =
             (&model.scenario.realservers[realserver], model.scenario.service_of(realserver));
@@ -192,8 +192,12 @@ impl Tracked {
         let misses_realserver =
             |it: &usize| !model.has_path(*it, realserver) && (is_persistent || !has_handed_over(it));
         let has_other_server = |it: &usize| !model.serving(*it, entry.service).is_empty();
-        let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver));
-        let forgot_drain = |it: &usize| model.forgotten_drains.contains(&(*it, realserver));
+        let first_forwarders = &history.phases[0].forwarders[service.vip].first;
+        let may_forward =
+            |it: &usize| first_forwarders.contains(it) || history.may_give_up_drain(service.vip);
+        let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver)) && may_forward(it);
+        let forgot_drain =
+            |it: &usize| model.forgotten_drains.contains(&(*it, realserver)) && may_forward(it);
         let cases = [
             (Exemption::DeadRealserver, model.is_dead(realserver)),
             (Exemption::DisabledRealserver, model.overrides.get(&realserver) == Some(&Override::Disable)),

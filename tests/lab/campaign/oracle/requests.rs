@@ -17,12 +17,18 @@ pub(crate) fn after_step(history: &History, request: &Request) -> Option<Violati
             .iter()
             .any(|it| now.model.answering(*it, service).contains(realserver))
     };
+    // A director that has booted during the drain of a deleted service lacks that service, so its own server answers at the VIP.
+    let is_own_server = |realserver: usize| {
+        let host = now.model.scenario.realservers[realserver].host;
+        now.forwarders_of(service).last.contains(&host)
+            && now.model.forgotten_drains.contains(&(host, realserver))
+    };
     let what = match &request.answer {
         Err(error) if now.has_answer(service) => {
             format!("a new client of service{service} fails: {}", error.kind())
         }
         // `during_step` reports realservers with an override.
-        Ok(it) if !is_right(it) && !now.model.overrides.contains_key(it) => {
+        Ok(it) if !is_right(it) && !is_own_server(*it) && !now.model.overrides.contains_key(it) => {
             format!("rs{it} gets a new client, but should not serve")
         }
         _ => return None,
