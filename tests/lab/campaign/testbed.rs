@@ -52,16 +52,17 @@ impl Testbed {
             printed: [0; NODES],
             cluster,
         };
-        testbed.cluster.directors = (0..NODES).map(|node| testbed.install(model, node)).collect();
+        testbed.cluster.directors =
+            (0..NODES).map(|node| testbed.install(model, node, &config::file(model))).collect();
         testbed.update_servers(model);
         testbed.cluster.launch();
         testbed
     }
 
-    fn install(&self, model: &Model, node: usize) -> Director {
+    fn install(&self, model: &Model, node: usize, file: &str) -> Director {
         network::prepare_node(&model.scenario, node, &self.cluster.nodes[node]);
         tokens::write_file(&self.cluster.nodes[node]);
-        let mut director = Director::new(&self.cluster.nodes[node], &config::file(model));
+        let mut director = Director::new(&self.cluster.nodes[node], file);
         director.install(&self.program);
         director.set_env("RUNTIME_DIRECTORY", &self.runtime_disks[node].path);
         director.set_env("LVSD_RESTART_SIGNAL", "SIGINT".as_ref());
@@ -145,7 +146,10 @@ impl Testbed {
                 // The lab's addresses skip duplicate address detection, but the kernel's link-local address does not. For 2 s, the machine
                 // would pass checks, yet lack a source from which to solicit its router for the answers of a VIP on `lo`.
                 self.cluster.nodes[node].add_address("eth0", &format!("fe80::{}/64", host_number(node)));
-                self.cluster.directors[node] = self.install(model, node);
+                // A join gives a witness a reduced file. The model's text would count as an edit by hand there.
+                let is_witness = node >= model.scenario.directors;
+                let file = if is_witness { self.cluster.directors[node].file() } else { config::file(model) };
+                self.cluster.directors[node] = self.install(model, node, &file);
                 self.cluster.directors[node].use_new_boot_id();
                 if !runs_release() {
                     saved_rules::load(&self.cluster.nodes[node], &format!("flush ruleset\n{firewall}"));

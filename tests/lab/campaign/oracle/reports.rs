@@ -128,6 +128,14 @@ pub(crate) fn incidents(history: &History, open: &[Value]) -> Vec<Violation> {
     wrong.into_iter().map(|what| Rule::Reports.violated_after(history.grace() + ALERT, what)).collect()
 }
 
+/// docs/guides/alerts.md, "Alerts of a cluster": each part of a divided cluster sends its own messages. A director without a majority is
+/// cut off only if it has no VIP, and routed VIPs need no majority.
+fn has_two_sending_parts(now: &Phase) -> bool {
+    let scenario = &now.model.scenario;
+    let is_partitioned = |director| now.model.outage(director) == Some(Outage::Partitioned);
+    (0..scenario.directors).any(is_partitioned) && scenario.vips.iter().any(|vip| vip.is_routed)
+}
+
 fn has_same_content(one: &Value, other: &Value) -> bool {
     ["service", "occasion", "summary"].iter().all(|key| one[key] == other[key])
 }
@@ -175,7 +183,7 @@ impl Alerts {
             let Some(service) = services.iter().position(|it| message["service"] == *it.name) else {
                 continue;
             };
-            let is_allowed_copy = returned.is_some()
+            let is_allowed_copy = (returned.is_some() || has_two_sending_parts(now))
                 && messages[..index]
                     .iter()
                     .any(|it| has_same_content(it, message) && it["node"] != message["node"]);
