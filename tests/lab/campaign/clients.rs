@@ -9,10 +9,13 @@ use harness::realserver::endpoint;
 use harness::runtime;
 use harness::shared_host::Way;
 
+use super::action::{Action, Command, Fault, Outage, Step};
 use super::scenario::{Scenario, Service, host_name};
 
 /// The time between two requests of a busy client, and between two new clients of a service.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// The time between two new clients in a step that is meant to move VIPs without a loss. Its gaps are shorter than [`PAUSE`].
+const PAUSE_IN_MOVES: Duration = Duration::from_millis(100);
 /// Within this time, TCP repeats a SYN twice.
 const TIMEOUT: Duration = Duration::from_millis(3500);
 
@@ -90,9 +93,9 @@ impl Clients {
         Self { client, service: index, has_source_nat: service.way == Way::SourceNat, names }
     }
 
-    /// Starts a new client after each [`PAUSE`].
-    pub(super) fn start(&self) -> Load {
-        Load::new(self.client.clone()).with_requests(Pace::Every(PAUSE))
+    /// Starts a new client after each `pause`.
+    pub(super) fn start(&self, pause: Duration) -> Load {
+        Load::new(self.client.clone()).with_requests(Pace::Every(pause))
     }
 
     /// Opens a session for each slot, as far as the scheduler selects the realservers within some attempts.
@@ -129,6 +132,17 @@ impl Clients {
         let found = self.names.iter().find(|(_, name)| name == host);
         found.unwrap_or_else(|| panic!("{host} answers for service{}", self.service)).0
     }
+}
+
+/// The time between two new clients of a service during a step.
+pub(super) fn pause_in(step: &Step) -> Duration {
+    let plans_move = |action: &Action| match action {
+        Action::Command(_, command) => !matches!(command, Command::Override(..) | Command::Enable(_)),
+        Action::Begin(Fault::Node(_, outage), _) => matches!(outage, Outage::Stopped | Outage::Restarted),
+        Action::End(Fault::Node(..)) => true,
+        _ => false,
+    };
+    if step.0.first().is_some_and(plans_move) { PAUSE_IN_MOVES } else { PAUSE }
 }
 
 /// Sends `count` requests to each service at the same time.

@@ -133,7 +133,8 @@ impl Run {
     pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
         self.let_sessions_age(step);
         let oldest_handshake = self.oldest_handshake_beside_filler(step);
-        let traffic: Vec<Load> = self.clients.iter().map(Clients::start).collect();
+        let pause = clients::pause_in(step);
+        let traffic: Vec<Load> = self.clients.iter().map(|clients| clients.start(pause)).collect();
         let mut violations = Vec::new();
         let mut counts = Counts::begin(self.filler_connections(), oldest_handshake);
         let mut history = self.apply(number, step, &mut violations);
@@ -147,7 +148,7 @@ impl Run {
         let reports: Vec<_> = traffic.into_iter().map(Load::stop).collect();
         history.phases.last_mut().unwrap().forwarders = self.forwarders.take();
         for (service, report) in reports.into_iter().enumerate() {
-            violations.extend(self.gaps.judge_new_clients(&history, service, report.longest_gap()));
+            violations.extend(self.gaps.judge_new_clients(&history, service, report.longest_gap(), pause));
             for request in report.requests {
                 let request = self.clients[service].identify(request);
                 violations.extend(requests::during_step(&history, &request, &mut self.exemptions));

@@ -79,12 +79,13 @@ impl Impact {
 }
 
 impl Gaps {
-    /// Judges the longest time between two answers to new clients of a service.
+    /// Judges the longest time between two answers to new clients of a service, which begin after each `pause`.
     pub(crate) fn judge_new_clients(
         &mut self,
         history: &History,
         service: usize,
         gap: Duration,
+        pause: Duration,
     ) -> Option<Violation> {
         if !history.now().has_answer(service) || history.has_outdated_forwarder(service) {
             return None;
@@ -94,7 +95,7 @@ impl Gaps {
         let gap = gap.saturating_sub(time_without_servers(history, service));
         let longest = &mut self.0.entry(impact).or_default().new_clients;
         *longest = gap.max(*longest);
-        let limit = impact.outage(history, vip) + PAUSE + SCHEDULING;
+        let limit = impact.outage(history, vip) + pause + SCHEDULING;
         judge(&format!("service{service}"), gap, limit, impact)
     }
 
