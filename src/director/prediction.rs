@@ -3,6 +3,7 @@
 use std::iter::zip;
 use std::time::Instant;
 
+use failover::{NodeState, Role};
 use jiff::Timestamp;
 
 use super::overrides::shared_overrides;
@@ -73,6 +74,9 @@ impl Director {
         let mut health_after = health_before.clone();
         health_after.update(Instant::now(), affected_services.clone(), &overrides);
 
+        if !batch.is_local() {
+            prediction.warnings.extend(self.unreachable_advertisers(affected_services.clone()));
+        }
         for service in affected_services {
             let lowest_capacity = |health| {
                 Capacity::of(service, &new, health)
@@ -85,6 +89,27 @@ impl Director {
             }
         }
         Ok(prediction)
+    }
+
+    /// Warns of the silent directors that may still get clients of these services. A routed VIP needs no contact with the cluster.
+    fn unreachable_advertisers<'a>(
+        &self,
+        mut services: impl Iterator<Item = &'a VirtualService>,
+    ) -> Vec<String> {
+        let Some(member) = &self.cluster else { return Vec::new() };
+        let routed_vip_of = |service| self.config.routed_vips.iter().find(|vip| vip.has_service(service));
+        let Some(vip) = services.find_map(routed_vip_of) else { return Vec::new() };
+        let report = member.handle.report.borrow();
+        let mut warnings = Vec::new();
+        for (_, node) in report.view.nodes() {
+            if node.role == Role::Director && node.state == NodeState::Dead {
+                warnings.push(format!(
+                    "{} is not heard; if it still advertises {}, it serves clients without this override until it returns",
+                    node.name, vip.name
+                ));
+            }
+        }
+        warnings
     }
 }
 

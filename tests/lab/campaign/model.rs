@@ -22,6 +22,8 @@ pub(super) struct Model {
     pub(super) forgotten_drains: BTreeSet<(usize, usize)>,
     /// The services that actions have concerned since the last outage of a node began.
     pub(super) changed_in_outage: BTreeSet<usize>,
+    /// The services among them in which an override has changed.
+    pub(super) overridden_in_outage: BTreeSet<usize>,
     /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
     pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
@@ -45,6 +47,7 @@ impl Model {
             missing_drains: BTreeSet::new(),
             forgotten_drains: BTreeSet::new(),
             changed_in_outage: BTreeSet::new(),
+            overridden_in_outage: BTreeSet::new(),
             early_failures: BTreeSet::new(),
             is_standalone: false,
             has_status_page: true,
@@ -57,6 +60,10 @@ impl Model {
     pub(super) fn apply(&mut self, action: Action) {
         if let Action::Begin(Fault::Node(..), _) = action {
             self.changed_in_outage.clear();
+            self.overridden_in_outage.clear();
+        }
+        if let Action::Command(_, Command::Override(realserver, _) | Command::Enable(realserver)) = action {
+            self.overridden_in_outage.insert(self.scenario.realservers[realserver].service);
         }
         self.changed_in_outage.extend(self.scope(action).unwrap_or_default());
         self.note_early_failures();

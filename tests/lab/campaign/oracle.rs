@@ -66,6 +66,8 @@ pub(super) struct History {
     pub(super) phases: Vec<Phase>,
     /// Whether the dry run of the step's command has warned that the next owner lacks a realserver.
     pub(super) was_warned: bool,
+    /// When the last outage of a node began.
+    pub(super) outage_began: Instant,
 }
 
 impl Rule {
@@ -197,15 +199,17 @@ impl Phase {
         self.forwarders_of(service).last.iter().all(|it| !self.model.answering(*it, service).is_empty())
     }
 
-    /// Whether a director has advertised the service's routed VIP and can have missed a change of the service. Its kernel continues to
-    /// forward (docs/concepts/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/concepts/failover.md).
+    /// Whether a director has advertised the service's routed VIP and can have missed a change of the service. Without a daemon, its kernel
+    /// forwards until the route expires (docs/concepts/routed-vips.md, "Maintenance and failures"). Without a majority, it still checks and
+    /// reloads, but uses the overrides of the last document (docs/concepts/failover.md).
     fn has_outdated_forwarder(&self, service: usize) -> bool {
         let scenario = &self.model.scenario;
-        let is_outdated = |node: &usize| {
-            matches!(self.model.outage(*node), Some(Outage::Killed | Outage::Frozen | Outage::Partitioned))
+        let is_outdated = |node: &usize| match self.model.outage(*node) {
+            Some(Outage::Killed | Outage::Frozen) => self.model.changed_in_outage.contains(&service),
+            Some(Outage::Partitioned) => self.model.overridden_in_outage.contains(&service),
+            _ => false,
         };
         scenario.vips[scenario.services[service].vip].is_routed
-            && self.model.changed_in_outage.contains(&service)
             && self.forwarders_of(service).seen.iter().any(is_outdated)
     }
 }

@@ -54,6 +54,8 @@ pub(super) struct Run {
     gaps: Gaps,
     /// The violations of the previous step. Those that continue are neither waited for nor reported again.
     known: BTreeSet<String>,
+    /// When the last outage of a node began.
+    outage_began: Instant,
     operator: Option<Operator>,
     testbed: Testbed,
 }
@@ -81,6 +83,7 @@ impl Run {
             exemptions: Exemptions::default(),
             gaps: Gaps::default(),
             known: BTreeSet::new(),
+            outage_began: Instant::now(),
             operator: None,
             testbed,
             model,
@@ -186,7 +189,12 @@ impl Run {
     }
 
     fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {
-        let mut history = History { before: self.model.clone(), phases: Vec::new(), was_warned: false };
+        let mut history = History {
+            before: self.model.clone(),
+            phases: Vec::new(),
+            was_warned: false,
+            outage_began: self.outage_began,
+        };
         let phase = |action, began, model: &Model| Phase {
             action,
             began,
@@ -211,6 +219,10 @@ impl Run {
                 .and_then(|it| it.carry_out(number, &mut self.testbed.cluster, &mut self.model, action));
             if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&mut self.model, action)) {
                 violations.push(Rule::Commands.violated(format!("lvsd has answered {answer}")));
+            }
+            if let Action::Begin(Fault::Node(..), _) = action {
+                self.outage_began = Instant::now();
+                history.outage_began = self.outage_began;
             }
             self.forwarders.update(&self.model, &self.testbed.cluster);
             history.phases.push(phase(Some(action), began, &self.model));
@@ -238,6 +250,7 @@ impl Run {
             |it: &Tracked| it.is_due(history, is_last).then(|| it.session.send_request()).map(|()| began);
         let mut asked = self.sessions.iter().map(ask).collect::<Vec<_>>().into_iter();
         let mut found = placement::owners(history);
+        found.extend(placement::expired_routes(history));
         found.extend(placement::assignments(history, |vip| provider::assignee(&self.testbed.cluster, vip)));
         let requests = clients::burst(&self.clients, BURST);
         sleep(ROUND_TRIP);

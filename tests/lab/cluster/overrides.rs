@@ -1,6 +1,6 @@
 //! `lvsd realserver` applies to all directors.
 
-use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
+use harness::three_directors::{BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
 use harness::wait::until;
 use nix::sys::signal::Signal;
 
@@ -178,4 +178,25 @@ fn a_rename_undoes_no_enable() {
     cluster.start_again(2);
     until("no problem is left", || cluster.status(2).problems.is_empty());
     until_weights(&cluster, [Some(1); 3]);
+}
+
+#[test]
+fn a_drain_warns_before_it_misses_a_silent_director_with_a_routed_vip() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let vip = "[[vip]]\nname = 'web'\naddresses = ['192.0.2.1']\nrouted = true\n";
+    let service = "[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nscheduler = 'mh'\nforward = 'dr'\nmonitor = 'none'\n\
+                   realservers = ['192.168.71.220', '192.168.71.221']\n";
+    cluster.start_with(&format!("{CLUSTER}{vip}{service}"));
+    cluster.until_dc(&[0, 1, 2]);
+    let drain = || cluster.directors[0].on_terminal("realserver drain 192.168.71.220");
+    let output = drain();
+    assert!(!output.contains("warning"), "{output}");
+    cluster.run(0, ["realserver", "enable", "192.168.71.220"]);
+
+    cluster.drop_heartbeats(2, BOTH_WAYS);
+    until("the third director is dead", || cluster.has_event(0, "node_dead", ""));
+    cluster.until_dc(&[0, 1]);
+    let output = drain();
+    let (before, _) = output.split_once("Press Ctrl-C").expect(&output);
+    assert!(before.contains("litsha23 is not heard; if it still advertises web"), "{output}");
 }

@@ -10,7 +10,7 @@ use harness::shared_host::Way;
 use super::exemptions::{Exemption, Exemptions};
 use super::gaps::Gaps;
 use super::{History, Phase, Rule, Violation};
-use crate::campaign::action::Override;
+use crate::campaign::action::{Outage, Override};
 use crate::campaign::clients::{Kind, Slot};
 use crate::campaign::model::Model;
 
@@ -174,7 +174,13 @@ impl Tracked {
         };
         // With the `sloppy_tcp` of routed VIPs, the reset comes from the next server.
         let lacks_reset = model.scenario.vips.iter().any(|it| it.is_routed) && !now.has_answer(index);
-        is_removed && is_visible && !lacks_reset && !model.is_standalone && !now.has_outdated_forwarder(index)
+        // docs/concepts/health.md, "Dead realservers in a cluster": a director that cannot ask the others may keep the connections.
+        let is_partitioned = |director: &usize| model.outage(*director) == Some(Outage::Partitioned);
+        let is_postponed = model.scenario.vips[service.vip].is_routed
+            && model.changed_in_outage.contains(&index)
+            && now.forwarders_of(index).seen.iter().any(is_partitioned);
+        let may_keep = is_postponed || now.has_outdated_forwarder(index);
+        is_removed && is_visible && !lacks_reset && !model.is_standalone && !may_keep
     }
 
     fn exemption_in(&self, history: &History, phase: &Phase) -> Option<Exemption> {

@@ -6,12 +6,14 @@ use harness::shared_host::Way;
 use harness::three_directors::NAMES;
 
 use super::{History, Phase, REACTION, Rule, Violation};
-use crate::campaign::action::{Action, Command};
+use crate::campaign::action::{Action, Command, Outage};
 use crate::campaign::model::Model;
 use crate::campaign::scenario::{Monitor, Vip};
 
 /// docs/concepts/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
 pub(super) const WITHDRAWAL: Duration = Duration::from_secs(5);
+/// The same page: the route of a killed or frozen daemon expires after 30 s. The kernel looks for expired addresses once per second.
+const ROUTE_LIFETIME: Duration = Duration::from_secs(32);
 /// The first pause after a failure of `on_acquire`.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -63,6 +65,24 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
                     ));
                 }
             }
+        }
+    }
+    violations
+}
+
+/// A director without a working daemon gets clients only for a limited time, which also limits the exemption for outdated directors.
+pub(crate) fn expired_routes(history: &History) -> Vec<Violation> {
+    let now = history.now();
+    let mut violations = Vec::new();
+    if history.outage_began.elapsed() < ROUTE_LIFETIME {
+        return violations;
+    }
+    let lacks_daemon =
+        |node: &&usize| matches!(now.model.outage(**node), Some(Outage::Killed | Outage::Frozen));
+    for (vip, forwarders) in now.forwarders.iter().enumerate() {
+        for &node in forwarders.last.iter().filter(lacks_daemon) {
+            let what = format!("{} still advertises vip{vip} without a working daemon", NAMES[node]);
+            violations.push(Rule::Placement.violated(what));
         }
     }
     violations
