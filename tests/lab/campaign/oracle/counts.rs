@@ -112,8 +112,11 @@ impl Counts {
             .any(|service| service.vip == 0 && (service.is_udp || service.form == Form::Protocols));
         let report = self.reports.get(&(0, from)).unwrap_or(&Value::Null);
         let may_be_unverified = has_flows || self.has_old_handshake(report);
+        // Such a report still has to confirm each connection that it knows, or the UDP flows in its number could hide lost TCP connections.
+        let confirms_all_known =
+            report["connections"] == report["connections_total"] || !has_all_realservers(&phase.model, 0);
         if report["connections"].as_u64() >= Some(count.into())
-            && (may_be_unverified || report["verified"] != false)
+            && (report["verified"] != false || (may_be_unverified && confirms_all_known))
         {
             return None;
         }
