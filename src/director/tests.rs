@@ -118,7 +118,7 @@ impl Machine {
         let reports = watch::Sender::new(Arc::new(report));
         (handle.names, handle.report) = (Names::of(&config), reports.subscribe());
         let parts = DirectorParts { cluster: Some(handle), node: "a".into(), ..self.parts() };
-        (Director::start(config, parts).await.unwrap(), reports)
+        (Box::pin(Director::start(config, parts)).await.unwrap(), reports)
     }
 
     /// The saved addresses of the cluster's VIPs.
