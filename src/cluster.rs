@@ -34,6 +34,7 @@ pub(crate) mod history;
 mod key_check;
 mod leases;
 mod links;
+mod memory_lock;
 mod names;
 mod os;
 pub mod peers;
@@ -133,8 +134,8 @@ impl Handle {
         let (event_queue, events) = mpsc::channel(EVENT_QUEUE);
         let witness = settings.is_witness();
         let calls = peers::Calls::load(directory, &settings.sync);
-        let sync =
-            SyncThread::start(events_log, calls).context("start the thread that synchronises connections")?;
+        let sync = SyncThread::start(events_log, calls, watchdog.clone())
+            .context("start the thread that synchronises connections")?;
         let sync_settings = Some(settings.sync.clone());
         let received_keys = settings.received_keys.clone();
         let (driver, report) = Driver::prepare(

@@ -31,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 35] = [
+const BROKEN: [(&str, &str); 38] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -67,7 +67,11 @@ const BROKEN: [(&str, &str); 35] = [
     ("777ffa7: a standby has no qdisc `clsact` before its first takeover", SLOW_TAKEOVER),
     ("777ffa7: a node of a joined cluster votes at once after it has lost its state", LOST_VOTES),
     ("777ffa7: `reaches` of `lvsd vip explain` says `few` or `most realservers`", EXACTLY_HALF),
+    ("928e853: `migration_threshold` bars a director, also the last one", LAST_DIRECTOR),
+    ("928e853: a director without a vote never owns a VIP", LAST_DIRECTOR),
+    ("928e853: a director adds all addresses of a VIP, or none", LAST_DIRECTOR),
 ];
+const LAST_DIRECTOR: &str = "the VIP had no owner although a director could serve clients";
 const STOPS_CLIENTS: &str = "the change stops clients, and a line that is missing by mistake looks the same";
 const HEALTHY_REPLICA: &str = "each healthy pair of databases was a lasting problem, which hid real failures";
 const TWO_OWNERS: &str = "files that give one address to different VIPs caused two owners";

@@ -292,6 +292,15 @@ pub struct Vip {
     /// The directors on which such an `on_acquire` has failed `migration_threshold` times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assignment_failed: Vec<String>,
+    /// The addresses that the owner lacks. A node that has no summary of the owner knows them only if the owner lacks all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_addresses: Vec<String>,
+    /// The directors that cannot add some of the addresses, for example because IPv6 is turned off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incomplete_on: Vec<String>,
+    /// The directors that have failed `migration_threshold` times to add the addresses. They get the VIP only if no other director can.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_on: Vec<String>,
 }
 
 impl Vip {
@@ -310,6 +319,18 @@ impl Vip {
     #[must_use]
     pub fn is_isolated(&self) -> bool {
         self.owner.as_ref().is_some_and(|owner| self.isolated.contains(owner))
+    }
+
+    /// Whether the owner has none of the addresses.
+    #[must_use]
+    pub fn lacks_all_addresses(&self) -> bool {
+        !self.missing_addresses.is_empty() && self.missing_addresses.len() == self.addresses.len()
+    }
+
+    /// Whether the owner cannot add some of the addresses.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| self.incomplete_on.contains(owner))
     }
 
     /// Whether the VIP was on a node when that node fell silent.

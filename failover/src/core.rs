@@ -18,12 +18,14 @@
 //! connections over. After `Event::Released`, its heartbeats omit the VIP, and the grantors can grant the VIP to the next owner.
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
-//! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions). Majorities count only
-//! the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state out of all majorities. `addresses`
-//! settles conflicts between files that give an address to different VIPs.
+//! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `trust` (flap damping) and `coordinator`
+//! (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state
+//! out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs. `resignation` replaces a DC
+//! that cannot reach a director that is needed.
 
 mod abstention;
 mod addresses;
+mod confirmations;
 mod coordinator;
 mod election;
 mod env;
@@ -41,6 +43,7 @@ mod quorum;
 mod reach;
 mod recovery;
 mod replica;
+mod resignation;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -56,7 +59,9 @@ use crate::guard::Guard;
 use crate::lease_duration::{leader_lease, longest_grant};
 use crate::message::{Ack, Heartbeat, Message, Origin};
 use crate::placement::Constraints;
-use crate::types::{NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId};
+use crate::types::{
+    Lack, NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId,
+};
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
 pub use recovery::Missing;
@@ -66,6 +71,7 @@ pub use view::{LeaseState, LinkView, NodeView, View, VipView};
 
 use abstention::Abstention;
 use addresses::AddressConflicts;
+use confirmations::Confirmations;
 use coordinator::{Coordinator, Nodes};
 use election::{Election, ElectionContext, Leadership};
 use env::Env;
@@ -77,6 +83,7 @@ use membership::{Arrival, Membership};
 use placements::LatestPlacements;
 use quorum::{Electorate, Quorum};
 use replica::Replica;
+use resignation::Resignation;
 use trust::FlapDamping;
 
 /// The failover state machine of one node. See the [module](self).
@@ -100,11 +107,13 @@ pub struct Core {
     leases: Leases,
     grantor: Grantor,
     replica: Replica,
+    confirmations: Confirmations,
     fail_counts: FailCounts,
     /// The fault that was last reported for each VIP, kept so that only changes are reported.
     notified_faults: BTreeMap<VipId, VipFault>,
     trust: FlapDamping,
     coordinator: Coordinator,
+    resignation: Resignation,
     out: Outbox,
     /// When the earliest timer of the failover state machine expires.
     timeout: Option<BootTime>,
@@ -156,10 +165,12 @@ impl Core {
             leases: Leases::default(),
             grantor: Grantor::new(now + hold_off),
             replica,
+            confirmations: Confirmations::default(),
             fail_counts: FailCounts::default(),
             notified_faults: BTreeMap::new(),
             trust: FlapDamping::default(),
             coordinator: Coordinator::default(),
+            resignation: Resignation::default(),
             out: Outbox::new(),
             timeout: Some(now),
             env,
@@ -175,6 +186,7 @@ impl Core {
     /// Resumes a VIP whose addresses the previous process of this node left on its interface, until its lease ends.
     pub fn resume(&mut self, vip: VipId, end: BootTime) {
         self.leases.resume(&self.env, vip, end);
+        self.update_confirmations();
     }
 
     /// Removes a safeguard of the failover protocol, so that the simulation can show that it is needed.
@@ -233,11 +245,9 @@ impl Core {
                 self.out.urgent = true;
             }
             Event::Released(vip) => self.leases.released(vip, &mut self.out),
-            Event::AcquireFailed(vip) => {
-                if self.leases.acquire_failed(vip, &mut self.out) {
-                    self.fail_counts.failed(&self.env, vip, &self.constraints, &mut self.out);
-                }
-            }
+            Event::Serving(vip, is_serving) => self.confirmations.set_serving(&self.env, vip, is_serving),
+            Event::TakeoverBegun => self.confirmations.begun(),
+            Event::AcquireFailed(vip) => self.on_acquire_failed(vip),
             Event::Reconfigured { settings, config_digest } => {
                 self.on_local_status(LocalStatus { config_digest, ..self.status.clone() });
                 self.on_reconfigured(*settings);
@@ -248,11 +258,14 @@ impl Core {
         self.update_abstention();
         self.update_election();
         self.update_replica();
+        self.update_confirmations();
         self.notify_faults();
         self.coordinate();
         self.revise_voters();
+        self.update_resignation();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
         self.update_leases();
+        self.confirmations.follow(&self.env, &self.leases);
         self.election.update_quorum(&self.env, &mut self.out);
         self.send_heartbeats();
         self.timeout = self.next_timeout();
@@ -275,10 +288,10 @@ impl Core {
         let timeouts = timeouts.chain(self.election.timeouts(env, quorum.acquire));
         let timeouts =
             timeouts.chain(self.leases.timeouts(quorum)).chain(self.grantor.timeouts(&self.placements));
-        let timeouts = timeouts.chain(self.replica.timeouts(env)).chain(self.fail_counts.timeouts(env));
+        let timeouts = timeouts.chain(self.replica.timeouts(env)).chain(self.confirmations.timeouts(env));
         let timeouts =
             timeouts.chain(self.coordinator.timeouts(env, &self.constraints)).chain(self.next_broadcast());
-        let timeouts = timeouts.chain(self.trust.timeouts());
+        let timeouts = timeouts.chain(self.trust.timeouts()).chain(self.resignation.timeout(env));
         timeouts.filter(|at| *at > env.now).min()
     }
 
@@ -306,6 +319,11 @@ impl Core {
         };
         match self.placements.get(vip).map(|placement| placement.reason) {
             Some(Left(_) | Standby(_) | Connectivity(_) | Preferred | Moved) => true,
+            // An owner without addresses may not have finished its own probe.
+            Some(Fault(owner, VipFault::FailedTooOften)) => {
+                let reported = self.membership.last_heartbeat(owner).map(|last| &last.status.lacks);
+                reported.is_some_and(|lacks| Lack::find(lacks, vip) != Some(Lack::Total))
+            }
             // With `AddressInUse`, a host outside the cluster has the address and will not release it.
             Some(Fault(_, fault)) => !matches!(fault, VipFault::AddressInUse | VipFault::Other),
             None | Some(Unowned | Dead(_) | NoCandidate) => false,
@@ -316,6 +334,12 @@ impl Core {
     #[must_use]
     pub fn awaits_lease(&self) -> bool {
         self.leases.await_acquisition()
+    }
+
+    /// Whether a peer reports that its thread for the copies of connections hangs.
+    #[must_use]
+    pub fn is_sync_hung(&self, node: NodeId) -> bool {
+        self.membership.last_heartbeat(node).is_some_and(|last| last.status.is_sync_hung)
     }
 
     /// The next owner of a VIP that this node is releasing.
@@ -351,6 +375,12 @@ impl Core {
         let leader_lease = leader_lease(settings.deadtime, settings.keepalive);
         ElectionContext {
             recently_heard: self.membership.heard_within(&self.env, leader_lease),
+            directors: if self.election.is_succession(&self.env) {
+                self.heard_directors()
+            } else {
+                NodeSet::default()
+            },
+            heard: self.membership.alive(&self.env),
             alive: self.env.voters.among(self.membership.alive(&self.env)),
             majority: self.quorum().acquire,
             may_vote: self.abstention.is_none() && self.grantor.may_grant(self.env.now),
@@ -371,19 +401,25 @@ impl Core {
         }
     }
 
-    fn on_heartbeat(&mut self, origin: Origin, heartbeat: Heartbeat) -> Arrival {
+    fn on_heartbeat(&mut self, origin: Origin, mut heartbeat: Heartbeat) -> Arrival {
+        membership::add_earlier_lacks(origin, &mut heartbeat.status);
         let Origin { from, sequence, .. } = origin;
         let former_routed_vips =
             self.membership.last_heartbeat(from).map(|last| &last.status.routed_vips[..]);
         let has_other_routed_vips = former_routed_vips.unwrap_or_default() != heartbeat.status.routed_vips;
+        let former_lacks = self.membership.last_heartbeat(from).map(|last| &last.status.lacks[..]);
+        let has_other_lacks = former_lacks.unwrap_or_default() != heartbeat.status.lacks;
         let arrival = self.membership.receive(&self.env, origin, &heartbeat, &mut self.out);
         match arrival {
             Arrival::Copy => return arrival,
-            Arrival::Restarted => self.heartbeats.restarted(from),
+            Arrival::Restarted => {
+                self.heartbeats.restarted(from);
+                self.election.drop_vote(from);
+            }
             Arrival::Overtaken | Arrival::Unchanged | Arrival::Changed => {}
         }
 
-        // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement that it carries counts.
+        // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement or vote that it carries counts.
         if heartbeat.wants_ack && self.abstention.is_none() {
             // Delay the acknowledgement if the sender is a cluster leader (DC) without VIPs that is answering this node and has a majority
             // without it. The acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
@@ -393,12 +429,16 @@ impl Core {
             self.heartbeats.request_ack(from, AckRequest { sequence, lease: heartbeat.lease, can_wait });
         }
         self.on_ack(from, &heartbeat);
+        self.election.count(&self.env, from, &heartbeat, &mut self.out);
         if arrival == Arrival::Overtaken {
             return arrival;
         }
 
         if has_other_routed_vips {
             self.out.push(Output::RoutedVipsChanged);
+        }
+        if has_other_lacks {
+            self.out.push(Output::LacksChanged);
         }
         self.announce_to_outdated(from, &heartbeat);
         self.grantor.retain_requested(from, &heartbeat.lease_requests);
@@ -430,11 +470,16 @@ impl Core {
     /// Processes the acknowledgement in a peer's heartbeat, which extends this node's VIP leases and leader lease.
     fn on_ack(&mut self, from: NodeId, heartbeat: &Heartbeat) {
         let Some(ack) = &heartbeat.ack else { return };
-        let Some(sent) = self.heartbeats.sent(from, ack.sequence) else { return };
+        let Some(sent) = self.heartbeats.sent(from, ack.sequence) else {
+            // The heartbeat is so old that this node has forgotten it.
+            self.heartbeats.time_ack(&self.env, from, ack, self.env.now);
+            return;
+        };
         let since = if self.env.guards(Guard::SendTime) { sent.at } else { self.env.now };
         self.election.acknowledged(&self.env, from, heartbeat, since, sent.lease);
         let until = since + lease::usable(&self.env, sent.lease);
         self.leases.granted(&self.env, from, sent.number, &ack.vips, until);
+        self.heartbeats.time_ack(&self.env, from, ack, until);
     }
 
     /// Announces this node's VIPs again if a peer acts in an old election term, since the peer may have announced the same VIPs.
@@ -444,6 +489,33 @@ impl Core {
         let acts = has_other_dc || heartbeat.lease_requests.iter().any(|vip| self.leases.contains(*vip));
         if heartbeat.term < term && acts && self.membership.note_outdated(from, heartbeat.term) {
             self.out.push(Output::Announce);
+        }
+    }
+
+    fn on_acquire_failed(&mut self, vip: VipId) {
+        let has_lease = matches!(self.leases.state(vip), Some(lease::State::Held { .. }));
+        // For these failures, a DC of an earlier release would bar all directors from a VIP that is served.
+        let is_mixed = self.membership.format_level(&self.env) < membership::LAST_CANDIDATE_LEVEL;
+        if !has_lease || (is_mixed && self.confirmations.is_serving(vip)) {
+            return;
+        }
+        self.confirmations.failed(vip);
+        self.fail_counts.failed(&self.env, vip, &self.constraints, &mut self.out);
+    }
+
+    /// Updates what this node lacks. A takeover that has timed out counts as a failure.
+    fn update_confirmations(&mut self) {
+        self.confirmations.follow(&self.env, &self.leases);
+        let owner_has_address = |vip| {
+            let owner =
+                self.placements.owner(vip).and_then(|owner| self.membership.heartbeat(&self.env, owner));
+            let has_address = |lacks| matches!(Lack::find(lacks, vip), None | Some(Lack::Partial));
+            owner.is_some_and(|last| last.lease_requests.contains(&vip) && has_address(&last.status.lacks))
+        };
+        let has_failures = |vip| self.fail_counts.count(&self.env, vip, &self.constraints) > 0;
+        self.confirmations.observe(&self.env, owner_has_address, has_failures);
+        for vip in self.confirmations.expire(&self.env, &self.fail_counts, &mut self.out) {
+            self.fail_counts.failed(&self.env, vip, &self.constraints, &mut self.out);
         }
     }
 
@@ -622,7 +694,7 @@ impl Core {
             self.configured.contains(vip)
                 && !barred.contains(vip)
                 && !self.status.faults.contains_key(vip)
-                && !self.fail_counts.blocks(&self.env, *vip)
+                && (self.env.guards(Guard::LastCandidate) || !self.fail_counts.is_exceeded(*vip))
         };
         let mut wanted: Vec<VipId> = if self.placements.revision == PlacementRevision::default() {
             // After a restart, keep the VIPs inherited from the previous process until this node knows the cluster's VIP placements.
@@ -662,7 +734,7 @@ impl Core {
         let is_broadcast = is_urgent
             || self.next_broadcast().is_none_or(|at| at <= self.env.now)
             || (wants_ack && self.can_broadcast_with_ack());
-        let election = if is_broadcast { self.election.request(&self.env) } else { None };
+        let election = if is_broadcast { self.election.request() } else { None };
         if is_broadcast {
             self.election.on_broadcast(&self.env);
             self.heartbeats.on_broadcast(&self.env);
@@ -719,9 +791,11 @@ impl Core {
         self.membership.last_heartbeat(node).is_some_and(|last| self.replica.is_fenced(last.document.id))
     }
 
-    /// Whether this node has leases or votes to renew.
+    /// Whether this node has leases or votes to renew, or must find out whether its links are still too slow.
     fn needs_acks(&self) -> bool {
-        !self.leases.is_empty() || self.election.is_campaigning()
+        !self.leases.is_empty()
+            || self.election.is_campaigning()
+            || self.heartbeats.is_any_late(self.membership.alive(&self.env))
     }
 
     /// Whether this node has to send an acknowledgement, and the next heartbeat is due so soon that both can be one message.

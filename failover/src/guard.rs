@@ -70,6 +70,29 @@ pub enum Guard {
     /// Prevents a node that has lost its stored state from forming a majority with nodes that have missed a change. In
     /// `core/abstention.rs`.
     Abstention,
+    /// Prevents slow disks from beginning one term after another: a node that is writing neither stands nor gives a pre-vote. In
+    /// `core/election.rs`.
+    QuietWriter,
+    /// Prevents each candidacy from timing out before its votes are on disk. In `core/election.rs`.
+    LateVote,
+    /// Prevents each round of pre-votes from timing out on slow links. In `core/election.rs`.
+    Patience,
+    /// Prevents a node with slow links from winning each election, and losing its majority at once. In `core/election.rs`.
+    Deference,
+    /// Prevents a VIP from staying on a node whose links are too slow for a lease. In `core/view.rs`.
+    TimelyGrants,
+    /// Prevents fail counts from leaving a VIP without an owner. In `core.rs`.
+    LastCandidate,
+    /// Prevents an owner without addresses from keeping its VIP. In `core/confirmations.rs`.
+    Confirmation,
+    /// Prevents a VIP from staying on a failing director after another director was repaired. In `core/confirmations.rs`.
+    Turns,
+    /// Prevents directors that are all slow from taking a VIP from each other for ever. In `core/confirmations.rs`.
+    LongerTurns,
+    /// Prevents a director from waiting for a copy from a thread that hangs. In `core/recovery.rs`.
+    HungCopy,
+    /// Prevents a DC from keeping a VIP from the only director that can serve it, but that the DC does not hear. In `core/resignation.rs`.
+    Resignation,
 }
 
 impl Guard {

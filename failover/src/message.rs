@@ -10,7 +10,7 @@ use crate::cib::{self, Digest, DocumentId};
 use crate::coverage::Coverage;
 use crate::reachability::Reachabilities;
 use crate::types::{
-    Connectivity, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
+    Connectivity, Lack, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
 };
 use crate::verdicts::Verdicts;
 
@@ -107,6 +107,10 @@ pub struct NodeStatus {
     pub reachability: Reachabilities,
     /// The committed document gives a VIP an address that this VIP does not have in the node's file.
     pub lacks_committed_address: bool,
+    /// The node's thread that copies connections hangs.
+    pub is_sync_hung: bool,
+    /// The VIPs whose addresses the node lacks, sorted by id. Heartbeats carry only those that have a placement.
+    pub lacks: Vec<(VipId, Lack)>,
 }
 
 /// What a node knows about the machines that run as the other nodes.

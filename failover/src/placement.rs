@@ -11,6 +11,7 @@
 mod constraints;
 mod priority;
 mod scores;
+mod standing;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use crate::types::{Placement, PlacementReason, Placements, VipFault};
 pub use constraints::{Constraints, Vip};
 pub use priority::{Fitness, Priority};
 pub use scores::{AllocationInput, NodeFacts, Readiness, Reason, ScoreTerm};
+pub use standing::Standing;
 
 /// Which node gets a VIP, and how all nodes compare.
 #[derive(Debug)]
@@ -154,6 +156,7 @@ impl<'a> Allocation<'a> {
                 candidate.is_assignable,
                 candidate.failing_monitors,
                 candidate.readiness,
+                candidate.standing,
             )
         };
         let best_ranked = || eligible().filter(|candidate| rank(candidate) == rank(best));
@@ -207,7 +210,6 @@ impl<'a> Allocation<'a> {
             Reason::Left => Some(PlacementReason::Left(from)),
             Reason::Standby | Reason::NoVote => Some(PlacementReason::Standby(from)),
             Reason::Fault(fault) => Some(PlacementReason::Fault(from, fault)),
-            Reason::Failed(_) => Some(PlacementReason::Fault(from, VipFault::FailedTooOften)),
             Reason::MonitorFails { .. } | Reason::NoResult { .. } => {
                 Some(PlacementReason::Fault(from, VipFault::Monitor))
             }
@@ -229,7 +231,8 @@ impl<'a> Allocation<'a> {
             if old.fitness.faulty_followers < new.fitness.faulty_followers {
                 return PlacementReason::Fault(from, VipFault::Follower);
             }
-            if !old.is_assignable && new.is_assignable {
+            let has_failed = old.fitness.takeover < new.fitness.takeover || old.standing < new.standing;
+            if has_failed || (!old.is_assignable && new.is_assignable) {
                 return PlacementReason::Fault(from, VipFault::FailedTooOften);
             }
             if old.failing_monitors < new.failing_monitors {

@@ -283,7 +283,7 @@ pub enum NotReady {
     Other,
 }
 
-/// Why a node cannot own a VIP.
+/// Why a node cannot own a VIP, or ranks below the others for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum VipFault {
     /// The interface has no carrier or is down. Below format level 5, the interface can also be missing.
@@ -294,7 +294,7 @@ pub enum VipFault {
     /// A host that is not a director answers for one of the VIP's addresses.
     #[strum(to_string = "another host uses an address of the vip")]
     AddressInUse,
-    /// The VIP has failed `migration_threshold` times on the node.
+    /// The VIP has failed `migration_threshold` times on the node. Unlike the other faults, this one only lowers the node's rank.
     #[strum(to_string = "too many failures of the vip")]
     FailedTooOften,
     /// The node's configuration does not declare the VIP.
@@ -309,6 +309,26 @@ pub enum VipFault {
     /// The node cannot own the VIP, because of a fault that only a later release of lvsd knows.
     #[strum(to_string = "only a later version of lvsd knows the reason")]
     Other,
+}
+
+/// Which addresses of a VIP a director lacks. A lease is not yet service, so an owner reports that it has no addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[repr(u8)]
+pub enum Lack {
+    /// The director is taking the VIP over, and has no address yet, although a takeover usually has ended by now.
+    Pending = 1,
+    /// The director cannot add some of the addresses. It can know that without owning the VIP.
+    Partial = 2,
+    /// The director has got no address in time. It still reports that for a while after it has lost the VIP.
+    Total = 3,
+}
+
+impl Lack {
+    /// Looks a VIP up in what a node has reported.
+    #[must_use]
+    pub fn find(reported: &[(VipId, Self)], vip: VipId) -> Option<Self> {
+        reported.iter().find(|(id, _)| *id == vip).map(|(_, lack)| *lack)
+    }
 }
 
 /// What a node reports about a routed VIP. Several nodes have such a VIP at the same time, so it has no placement and no lease.

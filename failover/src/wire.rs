@@ -49,7 +49,8 @@
 //! From level 5 on, the answer to the trial of a file names the VIPs whose interface the node lacks, and directors can recall the
 //! copies of their connections. Heartbeats have the fault `NoInterface`, the `reachability` of VIPs and `lacks_committed_address`.
 //! A node of that level also asks again if a peer answers that its copy after a rotation of the key is still running, and the owner of a
-//! VIP reports its drains.
+//! VIP reports its drains. From level 6 on, heartbeats have `is_sync_hung` and `lacks`, and a node with the fault `FailedTooOften` still
+//! takes a VIP that the DC places on it.
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
@@ -84,7 +85,7 @@ const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
 /// The level of optional protocol features (format level) that this release can read, and announces to its peers.
-pub(crate) const FORMAT_LEVEL: u8 = 5;
+pub(crate) const FORMAT_LEVEL: u8 = 6;
 /// The initial sequence counter, with the protocol feature level in its top byte. The first message of a session has this value plus 1.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 

@@ -85,7 +85,7 @@ pub(super) enum VipCommand {
     ///
     /// For its state, problems and events, see `lvsd explain vip`.
     Explain(explain::VipOptions),
-    /// Reset the fail counts of a VIP, so that nodes where it failed can own it again.
+    /// Reset the fail counts of a VIP, so that it no longer avoids the nodes where it failed.
     Cleanup {
         /// The name of the VIP.
         vip: String,

@@ -129,7 +129,7 @@ impl Driver {
             BTreeSet::new()
         };
         let StartedTakeover { leases, takeover, lease_filter_error } =
-            start_takeover(&settings, &foreign, rules, waker.clone())?;
+            start_takeover(&settings, &foreign, rules, waker.clone(), watchdog.clone())?;
 
         let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
         let (storage, recovered) = Storage::open(directory, &identity, &waker)
@@ -153,6 +153,7 @@ impl Driver {
             view: core.view(now),
             announced: resumed.clone(),
             enforced: Vec::new(),
+            refused: Vec::new(),
             yielded: Vec::new(),
             enforcement_error: None,
             rejections: Vec::new(),
@@ -352,7 +353,7 @@ impl Driver {
                 Output::Release(vip) => self.stop_serving(vip),
                 Output::Probe(vip) => self.send_to_takeover(takeover::Command::Probe(vip)),
                 Output::Announce => self.send_to_takeover(takeover::Command::AnnounceAll),
-                Output::RoutedVipsChanged => self.request_report(),
+                Output::RoutedVipsChanged | Output::LacksChanged => self.request_report(),
                 Output::Notice(notice) => self.on_notice(notice),
             }
         }
@@ -409,6 +410,11 @@ impl Driver {
     /// Handles a VIP that this node has stopped serving: starts the handover if the VIP has a successor, and otherwise releases it.
     fn on_stopped(&mut self, vip: VipId) {
         match self.core.successor(vip) {
+            // Nobody serves the VIP during a handover, which a thread that hangs would never complete.
+            Some(to) if self.watchdog.is_hung(Component::Sync) || self.core.is_sync_hung(to) => {
+                self.send_event(ClusterEvent::ConnectionsLate(vip));
+                self.release(vip);
+            }
             Some(to) => {
                 let level = self.steady_report.view.format_level;
                 self.handovers.begin(vip, to, level, now(), self.settings.core.deadtime)
@@ -569,9 +575,15 @@ impl Driver {
 
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
-        if self.watchdog.hung().is_some() {
+        // If neither the kernel nor the takeover thread can silence an address, a move would cause two owners.
+        let has_unenforced_vip = self.takeover_status.enforced.len() < self.takeover_status.announced.len();
+        let cannot_release = has_unenforced_vip && self.watchdog.is_hung(Component::Takeover);
+        if self.watchdog.hung().is_some() && !cannot_release {
             status.not_ready = Some(NotReady::Hung);
         }
+        status.is_sync_hung = self.watchdog.is_hung(Component::Sync);
+        status.incomplete.clone_from(&self.takeover_status.without_ipv6);
+        status.incomplete.extend(self.takeover_status.refused.iter().map(|(vip, _)| *vip));
         status.verdicts = self.monitors.verdicts(now());
         status.config_digest = self.settings.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
@@ -596,17 +608,17 @@ impl Driver {
                     self.on_stopped(vip);
                     self.process_outputs();
                 }
-                Reply::Outcome(Outcome::AcquireFailed(vip), _) => {
-                    self.leases.remove(vip);
-                    self.handovers.released(vip);
-                    self.handle(Event::AcquireFailed(vip));
+                Reply::Begun => self.handle(Event::TakeoverBegun),
+                Reply::Outcome(Outcome::Serving(vip, is_serving), _) => {
+                    self.handle(Event::Serving(vip, is_serving))
                 }
+                Reply::Outcome(Outcome::AcquireFailed(vip), _) => self.handle(Event::AcquireFailed(vip)),
                 Reply::Event(event) => self.send_event(event),
                 Reply::Status(status) => {
                     let announced = status.announced.iter().map(|(vip, _)| vip);
                     let announced_before = self.takeover_status.announced.iter().map(|(vip, _)| vip);
                     let have_acquired_vips_changed = !announced.eq(announced_before);
-                    if have_acquired_vips_changed {
+                    if have_acquired_vips_changed || status.refused != self.takeover_status.refused {
                         self.request_report();
                     }
                     self.takeover_status = status;
@@ -677,6 +689,7 @@ impl Driver {
             view: self.core.view(at),
             announced: self.takeover_status.announced.clone(),
             enforced: self.takeover_status.enforced.clone(),
+            refused: self.takeover_status.refused.clone(),
             yielded: self.yielded.iter().copied().collect(),
             enforcement_error: self.enforcement_error().cloned(),
             rejections: rejections.chain([("overrun", dropped.overrun)]).collect(),
@@ -739,6 +752,7 @@ fn start_takeover(
     foreign: &BTreeSet<NodeId>,
     rules: Rules,
     waker: Waker,
+    watchdog: Watchdog,
 ) -> anyhow::Result<StartedTakeover> {
     if settings.is_witness() {
         let leases = HeldLeases::new(Leases::unenforced(), Vec::new());
@@ -771,6 +785,6 @@ fn start_takeover(
         })
         .context("remove the addresses of all vips")?;
     let leases = HeldLeases::new(lease_table, takeover.leases());
-    let thread = TakeoverThread::start(takeover, waker).context("start a thread")?;
+    let thread = TakeoverThread::start(takeover, waker, watchdog).context("start a thread")?;
     Ok(StartedTakeover { leases, takeover: Some(thread), lease_filter_error })
 }

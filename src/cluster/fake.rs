@@ -25,7 +25,12 @@ pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
         report: watch::channel(Arc::new(report)).1,
         names: Names::default(),
         witness: false,
-        sync: SyncThread::start(Events::default(), Calls::default()).unwrap(),
+        sync: SyncThread::start(
+            Events::default(),
+            Calls::default(),
+            crate::support::watchdog::Watchdog::default(),
+        )
+        .unwrap(),
         sync_settings: None,
         received_keys: None,
         old_rejections: Arc::default(),

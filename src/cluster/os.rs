@@ -10,10 +10,10 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout};
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 
+use super::memory_lock::lock_memory;
 use crate::support::heap;
 
 /// The lowest of the 99 real-time priorities: above all ordinary threads, below the kernel's own real-time threads.
@@ -97,15 +97,15 @@ pub(super) fn poll(fds: &[&dyn AsFd]) -> io::Result<Vec<bool>> {
 /// threads nor swapping delay heartbeats. Returns a description of each step that is not permitted.
 pub(super) fn use_realtime() -> Vec<String> {
     let mut denied = Vec::new();
+    // The thread that reads the program would inherit the priority.
+    let locked = lock_memory();
     if let Err(error) = raise_priority() {
         denied.push(format!("no real-time priority for heartbeats (CAP_SYS_NICE): {error}"));
     }
-    // `MCL_ONFAULT` locks only pages that are in use, not all that is mapped.
-    let flags = MlockAllFlags::MCL_CURRENT
-        | MlockAllFlags::MCL_FUTURE
-        | MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
-    if let Err(error) = mlockall(flags) {
-        denied.push(format!("memory can be swapped out (CAP_IPC_LOCK): {error}"));
+    if let Err(error) = locked {
+        denied.push(format!(
+            "memory can be swapped out (CAP_IPC_LOCK), so a takeover may wait for the disk: {error}"
+        ));
     }
     denied
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use failover::cib::{Document, Version};
 use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, Shutdown, View};
@@ -101,6 +102,8 @@ pub struct ClusterReport {
     pub duplicates: NodeSet,
     /// The VIPs of this node whose leases the kernel enforces.
     pub enforced: Vec<VipId>,
+    /// The addresses of this node's VIPs that the kernel has refused.
+    pub refused: Vec<(VipId, IpAddr)>,
     /// The configured addresses that another director has as part of another VIP.
     pub yielded: Vec<IpAddr>,
     /// Why the kernel does not enforce some VIP leases, and what it does instead.
@@ -127,6 +130,7 @@ impl ClusterReport {
     /// are notified only if the rest has changed.
     pub(super) fn steady(mut self) -> Self {
         self.at = BootTime::default();
+        self.view.slow_write = self.view.slow_write.map(|_| Duration::ZERO);
         self.rejections = Vec::new();
         self.unknown_senders = 0;
         for (_, progress) in &mut self.announced {
@@ -164,8 +168,6 @@ pub struct Announced {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use failover::core::LinkView;
 
     use super::*;

@@ -78,6 +78,7 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 use crate::kernel::{Destinations, KernelState};
 use crate::support::events::Events;
 use crate::support::threads;
+use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 
 pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, is_dummy, remove};
 pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
@@ -205,7 +206,7 @@ pub struct SyncThread {
 }
 
 impl SyncThread {
-    pub fn start(events: Events, calls: Calls) -> io::Result<Self> {
+    pub fn start(events: Events, calls: Calls, watchdog: Watchdog) -> io::Result<Self> {
         let (settings, current_settings) = watch::channel(Mode::default());
         let (requests, inbox) = mpsc::unbounded_channel();
         let (mirror, mirror_requests) = MirrorHandle::channel();
@@ -226,7 +227,13 @@ impl SyncThread {
             inputs: inputs.subscribe(),
             connections: watch::Sender::default(),
         };
-        let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
+        let run = async move {
+            let reports = tokio::spawn(report_progress(watchdog.clone()));
+            worker.run().await;
+            reports.abort();
+            watchdog.end(Component::Sync);
+        };
+        let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, run)?);
         Ok(Self {
             settings: Some(settings),
             vips: Vips(requests),
@@ -274,6 +281,14 @@ impl SyncThread {
         if tokio::time::timeout(STOP_TIMEOUT, removed).await.is_err() {
             tracing::warn!("the synchronisation daemons are not removed yet");
         }
+    }
+}
+
+/// Reports to the watchdog as long as no task blocks the thread.
+async fn report_progress(watchdog: Watchdog) {
+    loop {
+        watchdog.report(Component::Sync);
+        tokio::time::sleep(REPORT_INTERVAL).await;
     }
 }
 

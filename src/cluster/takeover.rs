@@ -6,6 +6,7 @@
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
 //! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links. `hosts` chooses whom it asks.
+//! - `retries` repeats a takeover that has added no address. If it has added some, the others are added like those of a reload.
 //! - `unheard` leaves VIPs to directors that answer for them, but that no node has ever heard.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
@@ -15,6 +16,7 @@ pub(super) mod adopt;
 mod hosts;
 pub(super) mod interfaces;
 pub(super) mod neighbours;
+mod retries;
 pub(super) mod stale;
 #[cfg(test)]
 mod tests;
@@ -29,6 +31,7 @@ use std::time::{Duration, Instant};
 use failover::{BootTime, NodeId, VipFault, VipId};
 use ipnet::IpNet;
 
+use super::os;
 use super::report::{Announced, ClusterEvent};
 use super::settings::{TakeoverConfig, v4};
 use crate::config::Interface;
@@ -37,10 +40,11 @@ use crate::kernel::lease_filter::Lease;
 use crate::kernel::nat::{Outcome as RulesOutcome, Revision, Rules};
 use crate::kernel::neighbour::watch::Claim;
 use crate::kernel::rtnetlink::Error;
-use addresses::{LinkChange, Outcome, VipAddresses};
+use addresses::{Acquisition, LinkChange, Outcome, VipAddresses};
 use hosts::Hosts;
 use interfaces::{Interfaces, Linux};
 use neighbours::{ArpEvent, Neighbours, ProbeResult};
+use retries::{Attempt, Retries};
 use unheard::{UnheardDirectors, Verdict};
 
 pub(super) use thread::{Command, Reply, Status, TakeoverThread};
@@ -52,7 +56,7 @@ const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(5);
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the result of an ARP probe for a VIP's addresses is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
-/// The time between two attempts to add an address that a reload gave to an acquired VIP.
+/// The time between two attempts to add an address that an acquired VIP lacks.
 const ADDITION_RETRY: Duration = Duration::from_secs(1);
 /// How often the default gateways are looked up while addresses stay the same. Routes can change too often to follow each change.
 const GATEWAY_INTERVAL: Duration = Duration::from_secs(10);
@@ -70,8 +74,13 @@ pub(super) struct Takeover<I = Linux> {
     rules_revisions: BTreeMap<VipId, Revision>,
     /// The VIPs whose addresses are added once their SNAT rules are in the kernel.
     awaiting_rules: BTreeSet<VipId>,
-    /// The acquired VIPs that still lack addresses which a reload added to their configuration.
+    retries: Retries,
+    /// The acquired VIPs that still lack addresses, because a reload has added these or the kernel has refused them.
     additions: BTreeMap<VipId, Addition>,
+    /// The VIPs that were last reported as serving.
+    serving: BTreeSet<VipId>,
+    /// See [`VipAddresses::vips_without_ipv6`].
+    without_ipv6: BTreeSet<VipId>,
     /// The VIPs with an address that an unknown host uses.
     in_use: BTreeMap<VipId, AddressInUse>,
     hosts: Hosts,
@@ -103,7 +112,7 @@ enum ProbeState {
 
 #[derive(Clone, Copy, Debug)]
 struct Addition {
-    /// When to probe again by ARP for the addresses that a reload added to the VIP. `None` during a probe.
+    /// When to probe again by ARP for the addresses that the VIP lacks. `None` during a probe.
     next_probe: Option<BootTime>,
     last_result: ProbeResult,
 }
@@ -126,7 +135,10 @@ impl<I: Interfaces> Takeover<I> {
             rules,
             rules_revisions: BTreeMap::new(),
             awaiting_rules: BTreeSet::new(),
+            retries: Retries::default(),
             additions: BTreeMap::new(),
+            serving: BTreeSet::new(),
+            without_ipv6: BTreeSet::new(),
             in_use: BTreeMap::new(),
             hosts: Hosts::default(),
             next_gateway_lookup: BootTime::default(),
@@ -135,8 +147,15 @@ impl<I: Interfaces> Takeover<I> {
         };
         takeover.set_config(config);
 
-        for (vip, _) in takeover.leases() {
+        for (vip, lease) in takeover.leases() {
             takeover.request_rules(vip);
+            // The resumed lease can be that of another VIP, from which the file has moved an address here. Further addresses therefore wait
+            // until the core has renewed or ended the lease.
+            let renewed =
+                if lease.end() == BootTime::MAX { os::now() + config.deadtime } else { lease.end() };
+            takeover
+                .additions
+                .insert(vip, Addition { next_probe: Some(renewed), last_result: ProbeResult::Free });
             for address in takeover.addresses.present(vip) {
                 takeover.neighbours.add_address(address.net.addr(), address.interface.clone());
             }
@@ -218,6 +237,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Acquires a VIP while this node has the lease, after an ARP probe unless its previous owner has `released` it.
     fn acquire(&mut self, vip: VipId, now: BootTime, released: bool, lease: Lease) {
         self.addresses.set_lease(vip, lease);
+        self.serving.remove(&vip);
         self.request_rules(vip);
         if self.unheard.links.is_empty() {
             self.continue_takeover(vip, now, released);
@@ -273,6 +293,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Releases a VIP, or aborts its takeover.
     fn release(&mut self, vip: VipId, now: BootTime) {
         self.probes.remove(&vip);
+        self.retries.cancel(vip);
         self.additions.remove(&vip);
         if let Some(in_use) = self.in_use.get_mut(&vip) {
             in_use.is_released = true;
@@ -306,6 +327,9 @@ impl<I: Interfaces> Takeover<I> {
                 }
             }
         }
+        for attempt in self.retries.take_due(now) {
+            self.retry(attempt, now + start.elapsed());
+        }
         self.rules.clear_outcome_fd();
         for vip in std::mem::take(&mut self.awaiting_rules) {
             self.add_addresses(vip, now + start.elapsed());
@@ -321,6 +345,7 @@ impl<I: Interfaces> Takeover<I> {
             self.next_gateway_lookup = now + GATEWAY_INTERVAL;
             self.hosts.default_gateways = self.addresses.default_gateways();
             self.update_segments();
+            self.without_ipv6 = self.addresses.vips_without_ipv6();
         }
 
         self.probe_additions(now);
@@ -332,6 +357,16 @@ impl<I: Interfaces> Takeover<I> {
         }
         links_changed?;
         Ok(())
+    }
+
+    fn retry(&mut self, Attempt { vip, needs_probe }: Attempt, now: BootTime) {
+        let outcome = self.rules_revisions.get(&vip).map(|revision| self.rules.outcome(*revision));
+        if matches!(outcome, Some(RulesOutcome::Failed(_))) {
+            // Only a new request makes the rules thread try again at once.
+            self.rules.remove_vip(vip);
+            self.request_rules(vip);
+        }
+        self.continue_takeover(vip, now, !needs_probe);
     }
 
     /// Reads the sockets for ARP and neighbour discovery. `start` is the instant that corresponds to `now`.
@@ -401,7 +436,7 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
     }
 
-    /// Probes the addresses that a reload added to acquired VIPs.
+    /// Probes the addresses that acquired VIPs lack.
     fn probe_additions(&mut self, now: BootTime) {
         let is_incomplete = |vip: &VipId| self.addresses.missing(*vip).next().is_some();
         let incomplete: BTreeSet<VipId> = self.addresses.acquired().filter(is_incomplete).collect();
@@ -418,7 +453,7 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// Adds the addresses that a reload gave to a VIP, unless the ARP probe found one on another host. The VIP stays acquired in any case.
+    /// Adds the addresses that an acquired VIP lacks, unless the ARP probe found one on another host. The VIP stays acquired in any case.
     fn on_addition_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
         let Some(addition) = self.additions.get_mut(&vip) else { return };
         addition.next_probe = Some(now + ADDITION_RETRY);
@@ -468,15 +503,25 @@ impl<I: Interfaces> Takeover<I> {
                 self.awaiting_rules.insert(vip);
                 return;
             }
+            // An acquired VIP stays, since it only lacks further addresses.
+            RulesOutcome::Failed(_) if self.addresses.is_acquired(vip) => {
+                self.addresses.leave_former_interface(vip, now);
+                return;
+            }
             RulesOutcome::Failed(error) => {
-                self.addresses.fail(vip, now, format!("rules: {error}"));
+                if !self.retries.has_failed(vip) {
+                    self.events.push(ClusterEvent::InterfaceError(format!("rules: {error}")));
+                }
+                self.addresses.report_failure(vip);
+                self.retries.schedule(vip, now);
                 return;
             }
         }
 
-        let has_added = self.addresses.acquire(vip, now);
-        if !has_added {
-            return;
+        match self.addresses.acquire(vip, now) {
+            Acquisition::Added => self.retries.cancel(vip),
+            Acquisition::Unchanged => return,
+            Acquisition::Refused => return self.retries.schedule(vip, now),
         }
         for address in self.addresses.present(vip) {
             self.neighbours.add_address(address.net.addr(), address.interface.clone());
@@ -500,6 +545,8 @@ impl<I: Interfaces> Takeover<I> {
         let interfaces = self.addresses.vip_interfaces();
         Status {
             faults: in_use.chain(self.addresses.faults()).collect(),
+            refused: self.addresses.refused().collect(),
+            without_ipv6: self.without_ipv6.clone(),
             announced: announced.collect(),
             enforced: self.addresses.acquired().filter(|vip| self.addresses.is_enforced(*vip)).collect(),
             enforcement_error: self.addresses.enforcement_error().cloned(),
@@ -512,10 +559,19 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn take_outcomes(&mut self) -> Vec<Outcome> {
-        let outcomes = self.addresses.take_outcomes();
-        for Outcome::Released(vip) | Outcome::AcquireFailed(vip) in &outcomes {
-            self.rules_revisions.remove(vip);
-            self.rules.remove_vip(*vip);
+        // The core must know that a VIP is served before it counts the failure of another address.
+        let serving: BTreeSet<VipId> =
+            self.addresses.acquired().filter(|vip| self.addresses.is_serving(*vip)).collect();
+        let changed = serving.symmetric_difference(&self.serving);
+        let mut outcomes: Vec<_> = changed.map(|vip| Outcome::Serving(*vip, serving.contains(vip))).collect();
+        self.serving = serving;
+
+        for outcome in self.addresses.take_outcomes() {
+            if let Outcome::Released(vip) = outcome {
+                self.rules_revisions.remove(&vip);
+                self.rules.remove_vip(vip);
+            }
+            outcomes.push(outcome);
         }
         outcomes
     }
@@ -532,6 +588,7 @@ impl<I: Interfaces> Takeover<I> {
             self.addresses.poll_timeout(),
             self.neighbours.poll_timeout(),
             self.unheard.poll_timeout(),
+            self.retries.poll_timeout(),
             self.in_use.values().map(|in_use| in_use.until).min(),
             self.additions.values().filter_map(|addition| addition.next_probe).min(),
         ];

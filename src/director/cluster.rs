@@ -511,6 +511,14 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
         Notice::LeaseExpired(id) => {
             (Kind::LeaseExpired, vip(id), format!("no majority renewed the lease of {me} in time; released"))
         }
+        Notice::Unconfirmed(id, time) => {
+            let text =
+                format!("{me} has had its lease for {} ms, but has added no address yet", time.as_millis());
+            (Kind::ClusterError, vip(id), text)
+        }
+        Notice::VipFault(id, Some(fault @ VipFault::FailedTooOften)) => {
+            (Kind::VipFault, vip(id), format!("this director owns it only if no other can: {fault}"))
+        }
         Notice::VipFault(id, Some(fault)) => {
             (Kind::VipFault, vip(id), format!("this director cannot own it: {fault}"))
         }

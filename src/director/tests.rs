@@ -227,7 +227,7 @@ async fn a_start_configures_the_kernel_and_a_restart_writes_nothing() {
 #[tokio::test]
 async fn a_problem_keeps_its_start_when_its_text_changes() {
     let report = |vips: &[&str]| {
-        let faults = vips.iter().map(|vip| (failover::VipId::of(vip), failover::VipFault::FailedTooOften));
+        let faults = vips.iter().map(|vip| (failover::VipId::of(vip), failover::VipFault::LinkDown));
         cluster_state(TEXT, |view| view.nodes[1].status.faults = faults.collect()).report
     };
     let machine = Machine::new();

@@ -54,6 +54,9 @@ pub struct Cluster {
     pub unknown_senders: u64,
     /// Why this node cannot write its state.
     pub storage_error: Option<String>,
+    /// How long a write of this node's vote takes, if that delays a failover. Absent a minute after such a write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_write_seconds: Option<f64>,
     /// Why this kernel does not enforce leases, and what lvsd does instead.
     pub enforcement_error: Option<String>,
     /// Why this director does not synchronise its connections.
@@ -135,7 +138,7 @@ pub struct Node {
     /// The nodes whose heartbeats the node receives, and the node itself.
     pub peers_heard: Vec<String>,
     pub connectivity: Connectivity,
-    /// Why the node cannot own a VIP, by VIP name.
+    /// Why the node cannot own a VIP, or is the last choice for it, by VIP name.
     pub faults: BTreeMap<String, String>,
     /// The heartbeat links to the node. Empty for the local node.
     pub links: Vec<Link>,

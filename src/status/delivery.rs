@@ -3,6 +3,9 @@
 //! The `state` of a service describes only its realservers, as this director checks them. Clients also need a director with the VIP, and
 //! depend on that director's checks. Only fields of the JSON are used here, so that `lvsd status` and the page agree.
 
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
 use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 
@@ -106,6 +109,8 @@ pub struct Deliveries<'a> {
     nearest: Location<'a>,
     /// Since when each managed VIP without a known owner lacks that owner.
     unowned: FxHashMap<&'a str, Timestamp>,
+    /// The VIPs whose owner cannot add all addresses, each with the addresses that it is known to lack.
+    incomplete: FxHashMap<&'a str, Vec<IpAddr>>,
     cluster: Option<&'a Cluster>,
 }
 
@@ -133,8 +138,10 @@ impl<'a> Deliveries<'a> {
             Location::Nowhere => 3,
         });
         let unowned = status.vips.iter().filter(|vip| vip.owner.is_none() && vip.unmanaged_at.is_none());
+        let incomplete = status.vips.iter().filter(|vip| vip.is_incomplete());
         Self {
             vips,
+            incomplete: incomplete.map(|vip| (vip.name.as_str(), missing_addresses(vip))).collect(),
             nearest: nearest.unwrap_or(Location::Here),
             unowned: unowned.map(|vip| (vip.name.as_str(), vip.last_change())).collect(),
             cluster: status.cluster.as_ref(),
@@ -198,11 +205,15 @@ impl<'a> Deliveries<'a> {
             None if service.protocol == "fwm" => self.nearest,
             None => Location::Here,
         };
-        match location {
+        let delivery = match location {
             Location::Here => here(service),
             Location::Peer(node) => at_peer(node, service),
             Location::Unknown => Delivery::Unknown,
             Location::Nowhere => Delivery::Unreachable,
+        };
+        match vip.and_then(|name| self.incomplete.get(name)) {
+            Some(missing) => delivery.max(without_addresses(service, missing)),
+            None => delivery,
         }
     }
 
@@ -222,10 +233,31 @@ impl<'a> Deliveries<'a> {
     #[must_use]
     pub fn of_vip(&self, name: &str) -> Delivery {
         match self.vips.get(name) {
+            Some(Location::Here | Location::Peer(_)) if self.incomplete.contains_key(name) => {
+                Delivery::Doubtful
+            }
             Some(Location::Here | Location::Peer(_)) => Delivery::Served,
             Some(Location::Nowhere) => Delivery::Unreachable,
             Some(Location::Unknown) | None => Delivery::Unknown,
         }
+    }
+}
+
+fn missing_addresses(vip: &Vip) -> Vec<IpAddr> {
+    vip.missing_addresses.iter().filter_map(|net| net.parse().ok()).map(|net: IpNet| net.addr()).collect()
+}
+
+/// The best that the clients of a service can get while its VIP lacks addresses. `missing` is empty if this node does not know which.
+fn without_addresses(service: &Service, missing: &[IpAddr]) -> Delivery {
+    let is_missing = |endpoint: SocketAddr| missing.contains(&endpoint.ip());
+    if missing.is_empty() || service.endpoints().next().is_none() {
+        Delivery::Doubtful
+    } else if service.endpoints().all(is_missing) {
+        Delivery::Unreachable
+    } else if service.endpoints().any(is_missing) {
+        Delivery::Doubtful
+    } else {
+        Delivery::Served
     }
 }
 
@@ -256,7 +288,7 @@ fn at_peer(node: &Node, service: &Service) -> Delivery {
 }
 
 fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
-    if vip.is_isolated() {
+    if vip.is_isolated() || vip.lacks_all_addresses() {
         return Location::Nowhere;
     }
     // The provider may still send the packets here, for example after a restart of the daemon.

@@ -374,7 +374,12 @@ impl Cluster {
             let state = link.state.into_str();
             (link.address.as_str(), format!("{state}, {} lost", count(link.lost, "heartbeat")))
         }));
-        facts.extend(node.faults.iter().map(|(vip, why)| (vip.as_str(), format!("cannot own it: {why}"))));
+        for (name, why) in &node.faults {
+            let has_failed =
+                status.vips.iter().any(|vip| vip.name == *name && vip.failed_on.contains(&node.name));
+            let effect = if has_failed { "owns it only if no other director can" } else { "cannot own it" };
+            facts.push((name.as_str(), format!("{effect}: {why}")));
+        }
         let state = node.state;
         Explanation::new(node.level(), state.into_str(), node.since, &self.remark(node), facts)
     }

@@ -198,7 +198,7 @@ const LINK: [Metric<Link>; 3] = [
 /// Metrics of each failover VIP, labelled with `vip`.
 const VIP: [Metric<Vip>; 2] = [
     (Gauge, "lvsd_vip_owned", "Whether this director owns the VIP", |out, vip, _| {
-        out.add(&[], u32::from(vip.mine))
+        out.add(&[], u32::from(vip.mine && !vip.lacks_all_addresses()))
     }),
     (
         Gauge,
@@ -212,7 +212,8 @@ const VIP: [Metric<Vip>; 2] = [
 const CLUSTER_VIP: [Metric<Vip>; 8] = [
     (Gauge, "lvsd_vip_owner", "Whether a node owns the VIP", |out, vip, status| {
         let mut nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| &node.name);
-        nodes.try_for_each(|node| out.add(&[("node", node)], u32::from(vip.owner.as_ref() == Some(node))))
+        let owner = vip.owner.as_ref().filter(|_| !vip.lacks_all_addresses());
+        nodes.try_for_each(|node| out.add(&[("node", node)], u32::from(owner == Some(node))))
     }),
     (
         Gauge,

@@ -20,6 +20,8 @@ use crate::support::format::truncated;
 
 /// The lowest format level at which a summary has `owned_vips` and `rates`.
 const OWNERS_AND_RATES_LEVEL: u8 = 5;
+/// The lowest format level at which a summary has `missing_addresses`.
+const MISSING_ADDRESSES_LEVEL: u8 = 6;
 const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
@@ -84,6 +86,9 @@ pub struct Summary {
     /// The VIPs whose connections `services` counts. Earlier releases do not tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owned_vips: Option<BTreeSet<String>>,
+    /// The addresses that the sending director cannot add although it owns their VIP, by the name of the VIP.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_addresses: BTreeMap<String, Vec<String>>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
     /// A copy of the director's report to its peers, for earlier releases, which do not get it as a separate message.
@@ -134,6 +139,8 @@ impl Summary {
             let left = node.distrusted_until?.duration_since(status.generated_at).as_secs();
             Some((node.name.clone(), u64::try_from(left).ok()?))
         });
+        let incomplete = status.vips.iter().filter(|vip| vip.mine && vip.is_incomplete());
+        let missing_addresses = incomplete.map(|vip| (vip.name.clone(), vip.missing_addresses.clone()));
         let local_node = nodes().find(|node| node.name == status.node);
         let not_ready = local_node.and_then(|node| node.not_ready.as_ref());
 
@@ -148,6 +155,7 @@ impl Summary {
             distrusts: distrusts.collect(),
             missing_connections: BTreeMap::new(),
             owned_vips: Some(status.vips.iter().filter(|vip| vip.mine).map(|vip| vip.name.clone()).collect()),
+            missing_addresses: missing_addresses.collect(),
             services,
             report: PeerReport::default(),
         }
@@ -155,6 +163,9 @@ impl Summary {
 
     /// Leaves out what nodes at this format level do not know.
     pub(crate) fn at_level(mut self, format_level: u8) -> Self {
+        if format_level < MISSING_ADDRESSES_LEVEL {
+            self.missing_addresses.clear();
+        }
         if format_level < OWNERS_AND_RATES_LEVEL {
             self.owned_vips = None;
             for service in self.services.values_mut() {

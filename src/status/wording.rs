@@ -301,6 +301,8 @@ impl Vip {
     pub fn location(&self) -> (Level, String) {
         match (&self.owner, self.lease) {
             (Some(owner), _) if self.is_isolated() => (Level::Bad, format!("cut off on {owner}")),
+            (Some(owner), _) if self.lacks_all_addresses() => (Level::Bad, format!("no address on {owner}")),
+            (Some(owner), _) if self.is_incomplete() => (Level::Warn, format!("in part on {owner}")),
             (Some(owner), _) if self.pending => (Level::Warn, format!("pending on {owner}")),
             _ if self.mine => (Level::Good, "here".to_owned()),
             (Some(_), LeaseState::Requested) => (Level::Warn, "acquiring".to_owned()),
@@ -313,7 +315,9 @@ impl Vip {
     /// Since when [`Self::location`] applies. `None` for the states that can begin without a change of the owner.
     #[must_use]
     pub fn state_since(&self) -> Option<Timestamp> {
-        let is_recorded = !self.is_isolated() && !self.pending && self.lease != LeaseState::Releasing;
+        let has_addresses = !self.lacks_all_addresses() && !self.is_incomplete();
+        let is_recorded =
+            has_addresses && !self.is_isolated() && !self.pending && self.lease != LeaseState::Releasing;
         is_recorded.then_some(self.last_change())
     }
 

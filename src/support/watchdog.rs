@@ -27,6 +27,8 @@ pub enum Component {
     Kernel,
     Checks,
     Cluster,
+    Takeover,
+    Sync,
 }
 
 impl Component {
@@ -69,6 +71,11 @@ impl Watchdog {
         if let Some(reports) = self.0.reports.get(component as usize) {
             reports.store(0, Ordering::Relaxed);
         }
+    }
+
+    #[must_use]
+    pub fn is_hung(&self, component: Component) -> bool {
+        component.is_in(self.0.hung.load(Ordering::Relaxed))
     }
 
     /// The first component that the watchdog considers hung, if any.
@@ -175,11 +182,11 @@ mod tests {
     #[test]
     fn a_component_hangs_after_ten_checks_without_a_report() {
         let mut silences = Silences::default();
-        assert_eq!(silences.update([1, 1, 0, 1]), 0);
+        assert_eq!(silences.update([1, 1, 0, 1, 0, 0]), 0);
         for check in 2..=10 {
-            assert_eq!(silences.update([check, 1, 0, check]), 0, "check {check}");
+            assert_eq!(silences.update([check, 1, 0, check, 0, 0]), 0, "check {check}");
         }
-        assert_eq!(silences.update([11, 1, 0, 11]), 0b0010, "the third has not started");
-        assert_eq!(silences.update([12, 2, 0, 12]), 0);
+        assert_eq!(silences.update([11, 1, 0, 11, 0, 0]), 0b0010, "the third has not started");
+        assert_eq!(silences.update([12, 2, 0, 12, 0, 0]), 0);
     }
 }

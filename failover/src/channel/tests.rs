@@ -57,6 +57,8 @@ fn message(term: u64) -> Message {
             routed_vips: Vec::new(),
             sightings: Sightings::default(),
             lacks_committed_address: false,
+            is_sync_hung: false,
+            lacks: Vec::new(),
             reachability: crate::Reachabilities::default(),
         },
         placements: Placements::default(),

@@ -64,10 +64,16 @@ impl Core {
         yielded.map(|(address, _)| *address).collect()
     }
 
-    /// Whether a peer says that it has or wants this VIP with the addresses of the document. Otherwise yielding would stop clients.
+    /// Whether a peer may have or want this VIP with the addresses of the document. This node gives an address only to such a peer;
+    /// otherwise nobody would serve it.
     fn is_served_as_committed(&self, vip: VipId) -> bool {
         if !self.compares_addresses() {
             return false;
+        }
+        // The DC can hear an owner that this node does not hear, and whose file is therefore unknown.
+        let alive = self.membership.alive(&self.env);
+        if self.placements.owner(vip).is_some_and(|owner| !alive.contains(owner)) {
+            return true;
         }
         let mut heartbeats =
             self.env.settings.others().filter_map(|node| self.membership.heartbeat(&self.env, node));

@@ -99,6 +99,7 @@ impl Nodes<'_> {
             reachability: sample.map_or(Reachabilities::UNKNOWN, |sample| &sample.reachability),
             is_dc: report.node == env.settings.me,
             faults: status.map_or(&[], |status| &status.faults),
+            lacks: status.map_or(&[], |status| &status.lacks),
             verdicts: status.map_or(&[], |status| &status.verdicts),
             readiness: self.readiness(env, reach, report, config, owner),
         }

@@ -1,12 +1,26 @@
 //! Election of the designated coordinator (DC): Raft's leader election with pre-votes and a leader lease.
 //!
 //! A node becomes the DC of a term with the votes of a majority, and stays the DC while a majority acknowledges its heartbeats. A node
-//! votes once per term, and writes its vote to disk before sending it. It votes for no rival of a DC that it hears, and for no candidate
+//! votes once per term, and its vote counts only once it is on disk. It votes for no rival of a DC that it hears, and for no candidate
 //! with an older document. Two DCs could delay a failover, but cannot cause two owners.
 //!
 //! An election begins when the leader lease expires: after two thirds of `deadtime` without the DC, so that a new DC is in place when the
 //! VIP leases end, but not before 2.25 × `keepalive` (capped at `deadtime`). Directors stand before witnesses, in the order of the
 //! configuration, a third of `keepalive` apart.
+//!
+//! After a DC has stepped down, the nodes that hear all directors go first, because they can place VIPs on each; see `resignation.rs`.
+//!
+//! # Slow disks and links
+//!
+//! No timeout may keep an election from ending, however long a write takes:
+//!
+//! - A candidate asks for votes while it writes its own vote, so that all disks work at the same time.
+//! - A node that is writing neither stands nor gives a pre-vote. A later term therefore begins only if a majority has finished writing.
+//! - A vote that arrives after the candidate's timeout resumes the candidacy. The timeout only lets faster nodes try.
+//! - The wait for pre-votes grows while there is no DC, because a round trip can be longer than `keepalive`.
+//! - A DC that has lost its majority lets the other nodes go first.
+//!
+//! # States
 //!
 //! [`State::advance`] makes all transitions. In an empty cell, the state stays.
 //!
@@ -15,6 +29,7 @@
 //! | `Timeout`        | `PreCandidate` |                |             |            |
 //! | `Majority`       |                | `Candidate`    | `Leader`    |            |
 //! | `NoMajority`     |                | `Follower`     | `Follower`  |            |
+//! | `LateVote`       | `Candidate`    | `Candidate`    |             |            |
 //! | `PreVoteGranted` |                | `Follower`     |             |            |
 //! | `OtherLeader`    |                | `Follower`     | `Follower`  | `Follower` |
 //! | `StepDown`       |                | `Follower`     | `Follower`  | `Follower` |
@@ -31,6 +46,9 @@ use crate::lease_duration::{holder_lease, leader_lease};
 use crate::message::{ElectionMessage, Heartbeat};
 use crate::types::{NodeId, NodeSet, Role, Term};
 
+/// How long a slow write of the vote is reported after it has ended.
+const SLOW_WRITE_REPORT: Duration = Duration::from_secs(60);
+
 #[derive(Debug)]
 pub(super) struct Election {
     hard_state: HardState,
@@ -38,11 +56,20 @@ pub(super) struct Election {
     stored: HardState,
     /// `false` while a write would hide the loss of the stored state from the next start.
     may_store: bool,
+    /// Since when `stored` lags behind `hard_state`.
+    writing_since: Option<BootTime>,
+    /// When the last write ended, and how long it took.
+    last_write: Option<(BootTime, Duration)>,
     state: State,
+    /// This process has stood in the present term, and knows of no winner. It can still be elected after a timeout.
+    /// The set has the nodes whose votes have arrived.
+    open_candidacy: Option<NodeSet>,
     /// The cluster leader (DC) of this term, if it is another node.
     leader: Option<Leader>,
     /// The election timeout: the earliest time at which this node may start a pre-vote.
     timeout: BootTime,
+    /// Until when the nodes that hear all directors go first, because the DC has stepped down.
+    succession_ends: BootTime,
     /// Since when there is no cluster leader (DC).
     leaderless_since: Option<BootTime>,
     has_quorum: bool,
@@ -66,7 +93,9 @@ enum State {
     },
     Candidate {
         votes: NodeSet,
-        since: BootTime,
+        /// Until when the latest acknowledgement of each node counts. A vote counts only until then, because a voter that loses its disk
+        /// forgets its vote; see `abstention.rs`.
+        followers: Grants,
         until: BootTime,
     },
     /// This node is the cluster leader (DC). `followers` holds the end of the leader lease that each node has granted.
@@ -84,6 +113,8 @@ enum Input {
     Majority,
     /// No majority of pre-votes or votes arrived in time.
     NoMajority,
+    /// A vote for this node has reached its disk or has arrived after the candidacy timed out.
+    LateVote,
     /// This node has given its pre-vote to another candidate.
     PreVoteGranted,
     /// Another node is the cluster leader (DC) of this term.
@@ -93,30 +124,26 @@ enum Input {
 }
 
 impl State {
-    fn advance(&mut self, input: Input, env: &Env) {
-        use Input::{Majority, NoMajority, OtherLeader, PreVoteGranted, StepDown, Timeout};
+    /// `patience` is the time for which a pre-candidate waits.
+    fn advance(&mut self, input: Input, env: &Env, patience: Duration) {
+        use Input::{LateVote, Majority, NoMajority, OtherLeader, PreVoteGranted, StepDown, Timeout};
         use State::{Candidate, Follower, Leader, PreCandidate};
         let now = env.now;
         let settings = &env.settings;
         *self = match (&*self, input) {
             (Follower, Timeout) => {
-                PreCandidate { votes: NodeSet::from_iter([settings.me]), until: now + settings.keepalive }
+                PreCandidate { votes: NodeSet::from_iter([settings.me]), until: now + patience }
             }
-            (PreCandidate { .. }, Majority) => {
-                Candidate { votes: NodeSet::default(), since: now, until: now + settings.deadtime }
-            }
-            (Candidate { votes, since, .. }, Majority) => {
-                let until = *since + usable_leader_lease(env, settings.deadtime);
-                let mut followers = Grants::default();
-                for (node, follower) in (0..).map_while(NodeId::new).zip(&mut followers) {
-                    *follower = votes.contains(node).then_some(until);
-                }
-                Leader { followers }
-            }
+            (PreCandidate { .. }, Majority) | (Follower | PreCandidate { .. }, LateVote) => Candidate {
+                votes: NodeSet::default(),
+                followers: Grants::default(),
+                until: now + settings.deadtime,
+            },
+            (Candidate { followers, .. }, Majority) => Leader { followers: *followers },
             (PreCandidate { .. } | Candidate { .. }, NoMajority)
             | (PreCandidate { .. }, PreVoteGranted)
             | (_, OtherLeader | StepDown) => Follower,
-            (_, Timeout | Majority | NoMajority | PreVoteGranted) => return,
+            (_, Timeout | Majority | NoMajority | LateVote | PreVoteGranted) => return,
         };
     }
 }
@@ -126,6 +153,10 @@ impl State {
 pub(super) struct ElectionContext {
     /// The nodes that were heard recently: within the time for which followers wait for a silent leader.
     pub(super) recently_heard: NodeSet,
+    /// During a [succession](Election::is_succession), the directors that this node or a live peer hears. Otherwise empty.
+    pub(super) directors: NodeSet,
+    /// The nodes that are alive.
+    pub(super) heard: NodeSet,
     /// Number of voters that are alive.
     pub(super) alive: usize,
     /// Number of votes that elect a cluster leader (DC).
@@ -138,6 +169,13 @@ pub(super) struct ElectionContext {
     pub(super) may_stand: bool,
     /// This node is about to stop, and all live nodes know that it owns no managed VIP.
     pub(super) handed_over: bool,
+}
+
+impl ElectionContext {
+    /// Whether a node that hears these nodes goes first in a succession.
+    fn hears_all_directors(&self, heard: NodeSet) -> bool {
+        heard.intersection(self.directors) == self.directors
+    }
 }
 
 /// The current term and its cluster leader (DC), as far as this node knows.
@@ -155,14 +193,36 @@ impl Election {
             hard_state: stored,
             stored,
             may_store: true,
+            writing_since: None,
+            last_write: None,
             state: State::Follower,
+            open_candidacy: None,
             leader: None,
             timeout: now,
+            succession_ends: now,
             leaderless_since: Some(now),
             has_quorum: false,
             // The xorshift generator never leaves the state 0.
             random: random | 1,
         }
+    }
+
+    fn advance(&mut self, input: Input, env: &Env) {
+        self.state.advance(input, env, self.patience(env));
+        if self.is_dc() || matches!(input, Input::OtherLeader | Input::StepDown) {
+            self.open_candidacy = None;
+        }
+        if self.is_dc() || matches!(input, Input::OtherLeader) {
+            self.succession_ends = env.now;
+        }
+    }
+
+    /// How long this node waits for the next step of an election: half of the time without a DC, from `keepalive` to `deadtime`.
+    fn patience(&self, env: &Env) -> Duration {
+        let settings = &env.settings;
+        let since = self.leaderless_since.filter(|_| env.guards(Guard::Patience));
+        let leaderless = since.map_or(Duration::ZERO, |since| env.now.since(since));
+        (leaderless / 2).min(settings.deadtime).max(settings.keepalive)
     }
 
     pub(super) fn leadership(&self, env: &Env) -> Leadership {
@@ -230,6 +290,20 @@ impl Election {
         self.stored == self.hard_state
     }
 
+    /// Whether this node must wait for its disk before it stands or gives a pre-vote.
+    fn is_writing(&self, env: &Env) -> bool {
+        !self.is_stored() && env.guards(Guard::QuietWriter)
+    }
+
+    /// How long the present or a recent write of the vote takes, if it delays a failover. An election begins a third of `deadtime` before
+    /// the leases of a dead DC end.
+    pub(super) fn slow_write(&self, env: &Env, now: BootTime) -> Option<Duration> {
+        let present = self.writing_since.map(|since| now.since(since));
+        let recent = self.last_write.filter(|(end, _)| now < *end + SLOW_WRITE_REPORT);
+        let longest = present.max(recent.map(|(_, duration)| duration))?;
+        (longest > env.settings.deadtime / 3).then_some(longest)
+    }
+
     /// Gives up the vote in all terms up to `term`. A follower's vote for itself elects nobody.
     pub(super) fn forfeit_vote(&mut self, env: &Env, term: Term, context: &ElectionContext) {
         if term > self.term() {
@@ -249,12 +323,31 @@ impl Election {
         if (stored.term, stored.lease) >= (self.stored.term, self.stored.lease) {
             self.stored = stored;
         }
+        if self.is_stored()
+            && let Some(since) = self.writing_since.take()
+        {
+            self.last_write = Some((env.now, env.now.since(since)));
+        }
+
         let vote = self.durable_vote(env).filter(|vote| former_vote != Some(*vote))?;
         if vote == env.settings.me {
+            self.resume_candidacy(env, out);
             out.urgent = true;
             return None;
         }
+        // The candidate's disk is probably as slow as this one.
+        let last_write = self.last_write.map(|(_, duration)| duration).unwrap_or_default();
+        self.wait_for(env, self.patience(env) + last_write.min(env.settings.deadtime * 4));
         Some((vote, ElectionMessage::Vote(self.term(), vote)))
+    }
+
+    /// Asks for the votes of this term again, if the candidacy has timed out and this node's own vote is on disk.
+    fn resume_candidacy(&mut self, env: &Env, out: &mut Outbox) {
+        let has_timed_out = self.open_candidacy.is_some() && !matches!(self.state, State::Candidate { .. });
+        if has_timed_out && self.durable_vote(env).is_some() && env.guards(Guard::LateVote) {
+            self.advance(Input::LateVote, env);
+            out.urgent = true;
+        }
     }
 
     /// This node's vote in this term, if it is on disk.
@@ -270,27 +363,42 @@ impl Election {
             && granted_by(followers, env.voters.nodes, context.majority) <= Some(env.now)
         {
             self.step_down(env, context);
+            // The links of this node may be too slow to keep a majority, but fast enough to win each election.
+            let others_suffice = context.alive > context.majority;
+            if others_suffice && env.guards(Guard::Deference) {
+                self.wait_for(env, env.settings.deadtime * 2);
+            }
         }
     }
 
     /// Drops the votes and the leadership of a former member.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.leader.take_if(|leader| leader.node == node);
+        self.drop_vote(node);
+        if let Some(grant) = self.grant_of(node) {
+            *grant = None;
+        }
+    }
+
+    /// Drops the vote of a node that has restarted or left. The next process can have lost the disk with that vote.
+    pub(super) const fn drop_vote(&mut self, node: NodeId) {
+        if let State::PreCandidate { votes, .. } | State::Candidate { votes, .. } = &mut self.state {
+            *votes = votes.without(node);
+        }
+    }
+
+    /// The end of the leader lease that a node has granted to this candidate or DC.
+    fn grant_of(&mut self, node: NodeId) -> Option<&mut Option<BootTime>> {
         match &mut self.state {
-            State::Follower => {}
-            State::PreCandidate { votes, .. } | State::Candidate { votes, .. } => {
-                *votes = votes.iter().filter(|voter| *voter != node).collect();
-            }
-            State::Leader { followers } => {
-                if let Some(grant) = followers.get_mut(node.index()) {
-                    *grant = None;
-                }
+            State::Follower | State::PreCandidate { .. } => None,
+            State::Candidate { followers, .. } | State::Leader { followers } => {
+                followers.get_mut(node.index())
             }
         }
     }
 
     pub(super) fn step_down(&mut self, env: &Env, context: &ElectionContext) {
-        self.state.advance(Input::StepDown, env);
+        self.advance(Input::StepDown, env);
         self.leader = None;
         self.restart_timeout(env, context);
     }
@@ -299,6 +407,17 @@ impl Election {
     pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext) {
         self.step_down(env, context);
         self.wait_for(env, env.settings.deadtime);
+        self.begin_succession(env);
+    }
+
+    /// A director without a DC pauses its requests for at most twice `deadtime`. So it is elected if no node hears all directors.
+    fn begin_succession(&mut self, env: &Env) {
+        self.succession_ends = env.now + env.settings.deadtime * 5 / 2;
+    }
+
+    /// Whether a DC has just stepped down.
+    pub(super) fn is_succession(&self, env: &Env) -> bool {
+        env.now < self.succession_ends
     }
 
     /// Restarts the election timeout, staggered by `priority` and with jitter, so that nodes do not stand at the same time.
@@ -361,7 +480,7 @@ impl Election {
         // the DC.
         let is_rival = self.is_dc() && from > env.settings.me;
         if heartbeat.leader == Some(from) && !is_rival {
-            self.state.advance(Input::OtherLeader, env);
+            self.advance(Input::OtherLeader, env);
             let until = env.now + leader_lease(heartbeat.lease, env.settings.keepalive);
             self.leader = Some(Leader { node: from, until });
             self.store_lease(heartbeat.lease, out);
@@ -372,11 +491,12 @@ impl Election {
         } else if was_leader && heartbeat.leader.is_none() {
             // The cluster leader (DC) has stepped down.
             self.leader = None;
+            self.begin_succession(env);
             self.restart_timeout(env, context);
         }
     }
 
-    /// Grants a peer's request for a pre-vote or vote, or records the peer's pre-vote or vote. Returns the reply to send now, if any.
+    /// Grants a peer's request for a pre-vote or vote. Returns the reply to send now, if any.
     fn answer(
         &mut self,
         env: &Env,
@@ -385,15 +505,15 @@ impl Election {
         context: &ElectionContext,
         out: &mut Outbox,
     ) -> Option<ElectionMessage> {
-        let me = env.settings.me;
         match heartbeat.election? {
             ElectionMessage::PreVoteRequest(term)
                 if term > self.term()
+                    && !self.is_writing(env)
                     && self.would_vote(env, from, heartbeat, context)
                     && !self.goes_first(env, from, heartbeat, context) =>
             {
-                self.state.advance(Input::PreVoteGranted, env);
-                self.wait_for(env, env.settings.keepalive);
+                self.advance(Input::PreVoteGranted, env);
+                self.wait_for(env, self.patience(env));
                 Some(ElectionMessage::PreVote(term, from))
             }
             ElectionMessage::VoteRequest(term)
@@ -402,7 +522,7 @@ impl Election {
                 if term > self.term() {
                     self.begin_term(env, term, context);
                 }
-                self.wait_for(env, env.settings.keepalive);
+                self.wait_for(env, self.patience(env));
                 if self.hard_state.vote.is_none() || !env.guards(Guard::OneVote) {
                     self.hard_state.vote = Some(from);
                     self.store(out);
@@ -410,19 +530,31 @@ impl Election {
                 // A vote that is not on disk yet is sent later, when `stored` returns it.
                 (self.durable_vote(env) == Some(from)).then_some(ElectionMessage::Vote(term, from))
             }
-            ElectionMessage::PreVote(term, node) if term == self.term().next() && node == me => {
+            _ => None,
+        }
+    }
+
+    /// Records a peer's pre-vote or vote. It names its term, and so also counts if a later heartbeat has overtaken it.
+    pub(super) fn count(&mut self, env: &Env, from: NodeId, heartbeat: &Heartbeat, out: &mut Outbox) {
+        let me = env.settings.me;
+        match heartbeat.election {
+            Some(ElectionMessage::PreVote(term, node)) if term == self.term().next() && node == me => {
                 if let State::PreCandidate { votes, .. } = &mut self.state {
                     votes.insert(from);
                 }
-                None
             }
-            ElectionMessage::Vote(term, node) if term == self.term() && node == me => {
+            Some(ElectionMessage::Vote(term, node)) if term == self.term() && node == me => {
+                // Each request causes another copy of a vote. If a copy resumed the candidacy, a split vote would never end.
+                if let Some(arrived) = self.open_candidacy.as_mut().filter(|arrived| !arrived.contains(from))
+                {
+                    arrived.insert(from);
+                    self.resume_candidacy(env, out);
+                }
                 if let State::Candidate { votes, .. } = &mut self.state {
                     votes.insert(from);
                 }
-                None
             }
-            _ => None,
+            _ => {}
         }
     }
 
@@ -434,18 +566,22 @@ impl Election {
             && (is_up_to_date || !env.guards(Guard::UpToDate))
     }
 
-    /// Whether this node is itself a pre-candidate, with the same CIB document as `candidate` and a higher priority.
+    /// Whether this node has the same CIB document as `candidate`, and hears more directors or is a pre-candidate with a higher priority.
     fn goes_first(&self, env: &Env, node: NodeId, candidate: &Heartbeat, context: &ElectionContext) -> bool {
-        matches!(self.state, State::PreCandidate { .. })
-            && priority(env, env.settings.me) < priority(env, node)
-            && candidate.document.id == context.document
+        let hears_more = context.may_stand
+            && context.hears_all_directors(context.heard)
+            && !context.hears_all_directors(candidate.status.peers_heard);
+        let has_priority = matches!(self.state, State::PreCandidate { .. })
+            && priority(env, env.settings.me) < priority(env, node);
+        (hears_more || has_priority) && candidate.document.id == context.document
     }
 
     fn wait_for(&mut self, env: &Env, time: Duration) {
         self.timeout = self.timeout.max(env.now + time);
     }
 
-    /// Extends this node's leader lease when a follower acknowledges a heartbeat. The lease counts from when the heartbeat was sent.
+    /// Extends this node's leader lease when a voter or follower acknowledges a heartbeat. The lease counts from when the heartbeat was
+    /// sent.
     pub(super) fn acknowledged(
         &mut self,
         env: &Env,
@@ -454,34 +590,44 @@ impl Election {
         sent: BootTime,
         lease: Duration,
     ) {
-        if (ack.term, ack.leader) == (self.term(), Some(env.settings.me)) {
+        if ack.term == self.term() && ack.leader.is_none_or(|leader| leader == env.settings.me) {
             self.followed_by(env, by, sent, lease);
         }
     }
 
     fn followed_by(&mut self, env: &Env, node: NodeId, since: BootTime, lease: Duration) {
-        if let State::Leader { followers } = &mut self.state
-            && let Some(known) = followers.get_mut(node.index())
-        {
+        if let Some(known) = self.grant_of(node) {
             *known = (*known).max(Some(since + usable_leader_lease(env, lease)));
         }
     }
 
-    /// Renews the leader lease that the cluster leader (DC) grants to itself with each round of heartbeats.
+    /// Renews the leader lease that a candidate or the DC grants to itself with each round of heartbeats.
     pub(super) fn on_broadcast(&mut self, env: &Env) {
         self.followed_by(env, env.settings.me, env.now, env.settings.deadtime);
     }
 
     /// Advances the election: handles timeouts and counts votes. Returns whether this node has just been elected cluster leader (DC).
     pub(super) fn tick(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
+        let was_elected = self.run_state(env, context, out);
+        if self.may_store && !self.is_stored() {
+            self.writing_since.get_or_insert(env.now);
+        }
+        was_elected
+    }
+
+    fn run_state(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         if self.leader.is_some_and(|leader| leader.until <= env.now) {
             self.leader = None;
             self.restart_timeout(env, context);
         }
         match &mut self.state {
             State::Follower if self.leader.is_none() && env.now >= self.timeout => {
-                if context.may_vote && context.may_stand && context.alive >= context.majority {
-                    self.state.advance(Input::Timeout, env);
+                let may_stand = context.may_vote && context.may_stand && !self.is_writing(env);
+                if may_stand
+                    && context.alive >= context.majority
+                    && context.hears_all_directors(context.heard)
+                {
+                    self.advance(Input::Timeout, env);
                     out.urgent = true;
                     self.count_pre_votes(env, context, out);
                 }
@@ -502,8 +648,10 @@ impl Election {
         if env.voters.among(*votes) >= context.majority || !env.guards(Guard::PreVote) {
             self.hard_state.term = self.term().next();
             self.hard_state.vote = Some(env.settings.me);
-            self.state.advance(Input::Majority, env);
+            self.advance(Input::Majority, env);
+            self.open_candidacy = Some(NodeSet::default());
             self.store(out);
+            out.urgent = true;
         } else if *until <= env.now {
             self.give_up(env, context);
         }
@@ -513,18 +661,17 @@ impl Election {
     fn count_votes(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         let me = env.settings.me;
         let has_own_vote = self.durable_vote(env) == Some(me);
-        let State::Candidate { votes, until, .. } = &mut self.state else { return false };
-        if has_own_vote {
-            votes.insert(me);
-        }
-        if env.voters.among(*votes) < context.majority {
+        let State::Candidate { votes, followers, until } = &self.state else { return false };
+        let voters = env.voters.nodes.intersection(votes.with(me));
+        let has_majority = granted_by(followers, voters, context.majority) > Some(env.now);
+        if !has_own_vote || !has_majority {
             if *until <= env.now {
                 self.give_up(env, context);
             }
             return false;
         }
 
-        self.state.advance(Input::Majority, env);
+        self.advance(Input::Majority, env);
         self.leader = None;
         out.notify(Notice::Elected(me, self.term()));
         out.urgent = true;
@@ -532,19 +679,18 @@ impl Election {
     }
 
     fn give_up(&mut self, env: &Env, context: &ElectionContext) {
-        self.state.advance(Input::NoMajority, env);
+        self.advance(Input::NoMajority, env);
         self.restart_timeout(env, context);
-        self.timeout = self.timeout + env.settings.keepalive;
+        // The nodes that have given their pre-votes wait for `patience`, and then need time for their own round.
+        self.timeout = self.timeout + (self.patience(env) * 2).saturating_sub(env.settings.keepalive);
     }
 
     /// The pre-vote request or vote request to send to all peers, if this node is standing for election.
-    pub(super) fn request(&self, env: &Env) -> Option<ElectionMessage> {
+    pub(super) const fn request(&self) -> Option<ElectionMessage> {
         match self.state {
             State::PreCandidate { .. } => Some(ElectionMessage::PreVoteRequest(self.term().next())),
-            State::Candidate { .. } if self.durable_vote(env) == Some(env.settings.me) => {
-                Some(ElectionMessage::VoteRequest(self.term()))
-            }
-            _ => None,
+            State::Candidate { .. } => Some(ElectionMessage::VoteRequest(self.term())),
+            State::Follower | State::Leader { .. } => None,
         }
     }
 
@@ -588,7 +734,9 @@ impl Election {
             State::Leader { followers } => granted_by(followers, env.voters.nodes, votes),
         };
         let leader = self.leader.map(|leader| leader.until);
-        [Some(self.timeout), leader, state, self.quorum_timeout(env)].into_iter().flatten()
+        [Some(self.timeout), Some(self.succession_ends), leader, state, self.quorum_timeout(env)]
+            .into_iter()
+            .flatten()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The inputs and outputs of the failover state machine.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::settings::Settings;
@@ -36,7 +36,11 @@ pub enum Event {
     Leave(Shutdown),
     /// All addresses of a VIP were read back as gone from the interface.
     Released(VipId),
-    /// A VIP's addresses cannot be added, and none of them is on the interface.
+    /// The daemon begins to carry out an [`Output::Acquire`].
+    TakeoverBegun,
+    /// The interface has at least one address of a VIP (`true`), or has lost all. This answers the latest [`Output::Acquire`].
+    Serving(VipId, bool),
+    /// An attempt to add the addresses of a VIP has failed, at least for one of them. The daemon tries again while it has the lease.
     AcquireFailed(VipId),
     /// The cluster's configuration was reloaded. Other nodes and the last links may have come or gone; this node's id is unchanged.
     Reconfigured {
@@ -73,7 +77,7 @@ pub enum Output {
     /// A majority has this CIB document. Write it to disk for readers after a restart; nothing waits for it.
     Committed(Document),
     ProposalDone(u64, Result<Version, ProposalError>),
-    /// Add a VIP's addresses and announce them, as long as [`Core::lease`](super::Core::lease) allows it.
+    /// Add a VIP's addresses and announce them, as long as [`Core::lease`](super::Core::lease) allows it. Then report [`Event::Serving`].
     Acquire(VipId),
     /// Remove a VIP's addresses at once, then report [`Event::Released`].
     Release(VipId),
@@ -83,6 +87,8 @@ pub enum Output {
     Announce,
     /// Another node's [`routed_vips`](crate::message::NodeStatus::routed_vips) changed, which can affect what this node advertises.
     RoutedVipsChanged,
+    /// The [`lacks`](crate::message::NodeStatus::lacks) of a node changed, which the status shows.
+    LacksChanged,
     Notice(Notice),
 }
 
@@ -117,7 +123,9 @@ pub enum Notice {
     Released(VipId),
     /// No majority renewed this node's lease on a VIP.
     LeaseExpired(VipId),
-    /// A fault keeps this node from owning the VIP, or the fault has ended (`None`).
+    /// This node has had the lease on a VIP for this time, but no address. The daemon has reported no failure.
+    Unconfirmed(VipId, Duration),
+    /// A fault counts against this node as the owner of the VIP, or the fault has ended (`None`).
     VipFault(VipId, Option<VipFault>),
     /// A node's `deadtime` differs from this node's.
     DeadtimeMismatch(NodeId, Duration),
@@ -160,6 +168,10 @@ pub struct LocalStatus {
     pub config_digest: u64,
     pub connectivity: Connectivity,
     pub faults: BTreeMap<VipId, VipFault>,
+    /// The VIPs with an address that this node cannot add.
+    pub incomplete: BTreeSet<VipId>,
+    /// The thread that copies connections hangs.
+    pub is_sync_hung: bool,
     pub routed_vips: Vec<RoutedVip>,
     pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
@@ -174,6 +186,8 @@ impl Default for LocalStatus {
             config_digest: 0,
             connectivity: Connectivity::default(),
             faults: BTreeMap::new(),
+            incomplete: BTreeSet::new(),
+            is_sync_hung: false,
             routed_vips: Vec::new(),
             verdicts: Vec::new(),
             coverage: Vec::new(),

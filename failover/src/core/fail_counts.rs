@@ -15,22 +15,34 @@ pub(super) struct FailCounts {
     uncommitted: BTreeMap<VipId, Failures>,
     /// VIPs that have reached their `migration_threshold` here.
     exceeded: BTreeSet<VipId>,
+    /// When the last failure of each VIP was counted.
+    counted_at: BTreeMap<VipId, BootTime>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Failures {
     committed: u32,
     new: u32,
-    last: BootTime,
 }
 
 impl FailCounts {
     /// Counts a failure to add a VIP's addresses.
+    ///
+    /// Each count rewrites the document on all nodes. Above the threshold, this node therefore counts only often enough to keep the count
+    /// from expiring.
     pub(super) fn failed(&mut self, env: &Env, vip: VipId, constraints: &Constraints, out: &mut Outbox) {
+        let Some(declared) = constraints.vip(vip).map(|vip| &vip.declared) else { return };
+        let is_recent =
+            self.counted_at.get(&vip).is_some_and(|at| env.now < *at + declared.failure_timeout / 2);
+        let has_threshold = declared.migration_threshold > 0;
+        if is_recent && (self.is_exceeded(vip) || !has_threshold) {
+            return;
+        }
+
+        self.counted_at.insert(vip, env.now);
         let committed = committed(env, vip, constraints);
-        let failures = self.uncommitted.entry(vip).or_insert(Failures { committed, new: 0, last: env.now });
+        let failures = self.uncommitted.entry(vip).or_insert(Failures { committed, new: 0 });
         failures.new = failures.new.saturating_add(1);
-        failures.last = env.now;
         out.urgent = true;
         self.update_exceeded(env, constraints, out);
     }
@@ -41,8 +53,9 @@ impl FailCounts {
             let committed = committed(env, *vip, constraints);
             // The committed fail count decreases when an operator clears it.
             failures.committed = failures.committed.min(committed);
-            committed < failures.committed + failures.new
+            constraints.vip(*vip).is_some() && committed < failures.committed + failures.new
         });
+        self.counted_at.retain(|vip, _| constraints.vip(*vip).is_some());
         self.update_exceeded(env, constraints, out);
     }
 
@@ -56,7 +69,7 @@ impl FailCounts {
         self.exceeded = exceeded;
     }
 
-    fn count(&self, env: &Env, vip: VipId, constraints: &Constraints) -> u32 {
+    pub(super) fn count(&self, env: &Env, vip: VipId, constraints: &Constraints) -> u32 {
         let known =
             self.uncommitted.get(&vip).map_or(0, |failures| failures.committed.saturating_add(failures.new));
         known.max(committed(env, vip, constraints))
@@ -66,11 +79,8 @@ impl FailCounts {
         self.exceeded.iter().copied()
     }
 
-    /// Whether this node must not acquire a VIP: the VIP has reached `migration_threshold`, or has an uncommitted failure within the last
-    /// `keepalive`. The pause lets the CIB document record the failure before the next attempt.
-    pub(super) fn blocks(&self, env: &Env, vip: VipId) -> bool {
-        let is_recent = |failures: &Failures| env.now < retry_time(env, failures);
-        self.exceeded.contains(&vip) || self.uncommitted.get(&vip).is_some_and(is_recent)
+    pub(super) fn is_exceeded(&self, vip: VipId) -> bool {
+        self.exceeded.contains(&vip)
     }
 
     /// The uncommitted fail count to report to the cluster leader (DC), for one VIP at a time.
@@ -79,14 +89,6 @@ impl FailCounts {
         let count = u16::try_from(self.count(env, *vip, constraints)).unwrap_or(u16::MAX);
         Some(FailCount { vip: *vip, count })
     }
-
-    pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
-        self.uncommitted.values().map(|failures| retry_time(env, failures))
-    }
-}
-
-fn retry_time(env: &Env, failures: &Failures) -> BootTime {
-    failures.last + env.settings.keepalive
 }
 
 fn committed(env: &Env, vip: VipId, constraints: &Constraints) -> u32 {

@@ -7,7 +7,7 @@ use super::env::Env;
 use super::event::Outbox;
 use crate::boot_time::BootTime;
 use crate::message::{Ack, Heartbeat};
-use crate::types::{MAX_NODES, NodeId, VipId};
+use crate::types::{MAX_NODES, NodeId, NodeSet, VipId};
 
 /// How many sent heartbeats are remembered per peer. Acknowledgements of older heartbeats are ignored.
 const UNACKNOWLEDGED: usize = 64;
@@ -29,6 +29,8 @@ struct PeerAcks {
     requested: Option<AckRequest>,
     /// The last acknowledgement sent to the peer.
     acknowledged: Option<Ack>,
+    /// Since when the peer's acknowledgements have arrived too late to keep a lease.
+    late_since: Option<BootTime>,
 }
 
 /// A heartbeat that requests an acknowledgement.
@@ -115,7 +117,36 @@ impl Heartbeats {
         if let Some(peer) = self.peers.get_mut(node.index()) {
             peer.requested = None;
             peer.acknowledged = None;
+            peer.late_since = None;
         }
+    }
+
+    /// Notes whether the grants of an acknowledgement, which last `until`, can last until the next one arrives.
+    pub(super) fn time_ack(&mut self, env: &Env, from: NodeId, ack: &Ack, until: BootTime) {
+        let Some(peer) = self.peers.get_mut(from.index()) else { return };
+        if until > env.now + env.settings.keepalive {
+            peer.late_since = None;
+        } else if !ack.vips.is_empty() {
+            // A peer can delay an acknowledgement that grants nothing.
+            peer.late_since.get_or_insert(env.now);
+        }
+    }
+
+    /// Whether the last acknowledgement of one of these nodes was late. Only another request shows when that has ended.
+    pub(super) fn is_any_late(&self, nodes: NodeSet) -> bool {
+        nodes.iter().any(|node| self.late_since(node).is_some())
+    }
+
+    /// Leaves out the nodes whose acknowledgements have been late for `deadtime`.
+    pub(super) fn timely(&self, env: &Env, nodes: NodeSet) -> NodeSet {
+        let is_timely = |node: &NodeId| {
+            self.late_since(*node).is_none_or(|since| env.now < since + env.settings.deadtime)
+        };
+        nodes.iter().filter(is_timely).collect()
+    }
+
+    fn late_since(&self, node: NodeId) -> Option<BootTime> {
+        self.peers.get(node.index())?.late_since
     }
 
     pub(super) fn request_ack(&mut self, from: NodeId, request: AckRequest) {

@@ -263,17 +263,6 @@ impl Leases {
         }
     }
 
-    /// Drops the lease on a VIP whose addresses could not be added and are not on the interface. Returns whether this node had requested or
-    /// held the VIP.
-    pub(super) fn acquire_failed(&mut self, vip: VipId, out: &mut Outbox) -> bool {
-        let wanted = self.contains(vip);
-        if wanted {
-            self.remove(vip, out);
-            out.notify(Notice::Released(vip));
-        }
-        wanted
-    }
-
     /// Whether any lease lacks a majority of grants that last to `until`. Without quorum, new requests are ignored: no majority would grant
     /// them.
     pub(super) fn await_grants(&self, until: BootTime, has_quorum: bool, quorum: Quorum) -> bool {

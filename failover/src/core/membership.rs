@@ -10,9 +10,12 @@ use crate::guard::Guard;
 use crate::lease_duration::{longest_grant, release_deadline};
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
 use crate::types::{
-    LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
+    Lack, LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
 };
 use crate::wire::{FORMAT_LEVEL, format_level};
+
+/// The lowest [format level](crate::wire) at which a node takes a VIP that has failed there too often.
+pub(super) const LAST_CANDIDATE_LEVEL: u8 = 6;
 
 #[derive(Debug)]
 pub(super) struct Membership {
@@ -503,6 +506,14 @@ impl PeerLiveness {
 
     fn is_silent(&self, env: &Env) -> bool {
         self.silent_from(env.settings.deadtime).is_some_and(|from| from <= env.now)
+    }
+}
+
+/// Adds the lacks that a node of an earlier release cannot report. Such a node refuses a VIP that has failed there too often.
+pub(super) fn add_earlier_lacks(origin: Origin, status: &mut NodeStatus) {
+    if format_level(origin.sequence) < LAST_CANDIDATE_LEVEL {
+        let refused = status.faults.iter().filter(|(_, fault)| *fault == VipFault::FailedTooOften);
+        status.lacks = refused.map(|(vip, _)| (*vip, Lack::Total)).collect();
     }
 }
 

@@ -55,7 +55,7 @@ impl Missing {
         };
         let mut connections = NodeSet::default();
         if let Some(synced) = &recovery.synced {
-            for owner in owners.iter() {
+            for owner in owners.iter().filter(|owner| can_send_copy(env, membership, *owner)) {
                 let synced_at = synced.get(&owner).copied();
                 if lacks(membership.connected_since(owner), synced_at) || is_catching_up(owner) {
                     connections.insert(owner);
@@ -72,6 +72,12 @@ impl Missing {
     pub(super) fn is_any(self) -> bool {
         self != Self::default()
     }
+}
+
+/// Whether the thread of `owner` that sends its connections works, as far as this node knows.
+fn can_send_copy(env: &Env, membership: &Membership, owner: NodeId) -> bool {
+    let is_hung = membership.last_heartbeat(owner).is_some_and(|last| last.status.is_sync_hung);
+    !is_hung || !env.guards(Guard::HungCopy)
 }
 
 /// Whether `owner` hangs, or cannot serve a service that this node serves. Its clients must not wait for a long copy.

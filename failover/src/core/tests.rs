@@ -2,6 +2,7 @@
 
 mod abstention;
 mod addresses;
+mod availability;
 mod documents;
 mod faults;
 mod heartbeats;

@@ -8,11 +8,13 @@ use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, DocumentId, MONITORS_LEVEL};
+use crate::guard::Guard;
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
 use crate::reachability::Reachabilities;
 use crate::types::{
-    MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
+    Lack, MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault,
+    VipId,
 };
 use crate::wire::FORMAT_LEVEL;
 
@@ -43,6 +45,8 @@ pub struct View {
     pub document: Document,
     /// A later committed CIB document, which this node has only in memory because its disk is slow or fails.
     pub unstored: Option<Document>,
+    /// How long the present or a recent write of this node's vote takes, if that is long enough to delay a failover.
+    pub slow_write: Option<Duration>,
     /// When this node started or last rejoined the cluster after a fault or partition. `None` while it has lost the majority, unless the
     /// no-quorum policy is `ignore`.
     pub returned: Option<BootTime>,
@@ -202,6 +206,7 @@ impl Core {
             initdead: settings.initdead,
             document: self.replica.committed().clone(),
             unstored: self.replica.unstored().cloned(),
+            slow_write: self.election.slow_write(&self.env, now),
             returned: self.membership.returned(&self.env),
             missing: self.missing(),
             format_level: self.membership.format_level(&self.env),
@@ -303,11 +308,21 @@ impl Core {
         }
     }
 
+    /// The nodes that this node hears. If their grants arrive too late for a lease, this node reports a minority, so that its VIPs move.
+    fn peers_heard(&self) -> NodeSet {
+        let alive = self.membership.alive(&self.env);
+        let timely = self.heartbeats.timely(&self.env, alive);
+        let gets_leases = self.env.voters.among(timely) >= self.quorum().acquire;
+        if gets_leases || !self.env.guards(Guard::TimelyGrants) { alive } else { timely }
+    }
+
     pub(super) fn node_status(&self) -> NodeStatus {
         let faults = self.faults();
-        // A node cannot own a VIP with a fault, and the datagram has no room for both.
-        let coverage =
-            self.status.coverage.iter().filter(|entry| faults.iter().all(|(vip, _)| *vip != entry.vip));
+        // A node cannot own a VIP with a fault, and the datagram has no room for both. A node that has only failed is still compared.
+        let is_barred =
+            |vip| faults.iter().any(|fault| fault.0 == vip && fault.1 != VipFault::FailedTooOften);
+        let coverage = self.status.coverage.iter().filter(|entry| !is_barred(entry.vip));
+        let has_additions = self.membership.format_level(&self.env) >= ADDITIONS_LEVEL;
         NodeStatus {
             leaving: self.leaving.is_some(),
             not_ready: match self.status.not_ready {
@@ -315,7 +330,7 @@ impl Core {
                 reason => reason,
             },
             config_digest: self.status.config_digest,
-            peers_heard: self.membership.alive(&self.env),
+            peers_heard: self.peers_heard(),
             connectivity: self.status.connectivity,
             coverage: coverage.copied().collect(),
             faults,
@@ -323,12 +338,24 @@ impl Core {
             routed_vips: self.status.routed_vips.clone(),
             sightings: Sightings::default(),
             lacks_committed_address: self.lacks_committed_address(),
-            reachability: if self.membership.format_level(&self.env) >= ADDITIONS_LEVEL {
+            reachability: if has_additions {
                 self.status.reachability.clone()
             } else {
                 Reachabilities::default()
             },
+            is_sync_hung: has_additions && self.status.is_sync_hung,
+            lacks: if has_additions { self.lacks() } else { Vec::new() },
         }
+    }
+
+    /// The VIPs whose addresses this node lacks, sorted by id.
+    fn lacks(&self) -> Vec<(VipId, Lack)> {
+        let partial = self.status.incomplete.iter().map(|vip| (*vip, Lack::Partial));
+        let mut lacks: Vec<_> = self.confirmations.lacks().chain(partial).collect();
+        // The sort is stable, so a VIP without any address keeps that lack.
+        lacks.sort_by_key(|(vip, _)| *vip);
+        lacks.dedup_by_key(|(vip, _)| *vip);
+        lacks
     }
 
     /// When a peer and this node last began to hear each other; see [`NodeView::connected_since`].
@@ -346,12 +373,11 @@ impl Core {
         Missing::new(&self.env, &self.status.recovery, &self.membership, owners)
     }
 
-    /// The VIPs that this node cannot own, each with the reason.
+    /// The VIPs that this node cannot own or has failed to add, each with the reason.
     fn faults(&self) -> Vec<(VipId, VipFault)> {
         let declared_vips = self.constraints.vips.iter().map(|vip| vip.id);
         let placed_vips = self.placements.vips.iter().map(|placement| placement.vip);
         let mut faults: Vec<_> = self.status.faults.iter().map(|(vip, fault)| (*vip, *fault)).collect();
-        faults.extend(self.fail_counts.exceeded().map(|vip| (vip, VipFault::FailedTooOften)));
         let unconfigured = declared_vips.chain(placed_vips).filter(|vip| !self.configured.contains(vip));
         faults.extend(unconfigured.map(|vip| (vip, VipFault::NotConfigured)));
 
@@ -365,7 +391,8 @@ impl Core {
             }
         }
 
-        // The sort is stable, so each VIP keeps the fault that was added first.
+        // The sort is stable, so each VIP keeps the fault that was added first. The last one bars no node.
+        faults.extend(self.fail_counts.exceeded().map(|vip| (vip, VipFault::FailedTooOften)));
         faults.sort_by_key(|(vip, _)| *vip);
         faults.dedup_by_key(|(vip, _)| *vip);
         faults.truncate(MAX_VIPS);

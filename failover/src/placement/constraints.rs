@@ -13,7 +13,8 @@ use crate::types::{MemberId, NodeId, NodeSet, Placements, VipId};
 pub struct Constraints {
     /// The nodes that may own no VIP because they are in standby or retiring.
     pub standby: NodeSet,
-    /// The director that has the only vote, unless it is in standby. Another owner would fail whenever either of the two nodes fails.
+    /// The director that has the only vote, unless it is in standby. Another owner would fail whenever either of the two nodes fails,
+    /// so another director gets only the VIPs that this one cannot serve.
     pub(super) sole_voter: Option<NodeId>,
     /// The declared VIPs, in the order of the CIB document.
     pub vips: Vec<Vip>,
@@ -244,7 +245,7 @@ impl Vip {
         self.fail_counts.get(&node).copied().unwrap_or_default()
     }
 
-    /// Whether a node with this fail count may not own the VIP.
+    /// Whether a node with this fail count ranks below the others.
     #[must_use]
     pub const fn reaches_threshold(&self, fail_count: u32) -> bool {
         self.declared.migration_threshold > 0 && fail_count >= self.declared.migration_threshold

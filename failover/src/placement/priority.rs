@@ -4,6 +4,7 @@ use std::cmp::{Ordering, Reverse};
 
 use super::constraints::{Constraints, Vip};
 use super::scores::{AllocationInput, NodeFacts, Readiness, Reason};
+use super::standing::Standing;
 use crate::coverage::Deficit;
 use crate::reachability::{Assignment, Network};
 use crate::score::Score;
@@ -25,6 +26,8 @@ pub struct Priority {
     /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
     /// reloads its configuration or restarts its checks.
     pub readiness: Readiness,
+    /// Whether the node has failed to add all addresses of the group.
+    pub standing: Standing,
     /// An operator moved the VIP to the node.
     pub moved: bool,
     /// The services of the VIP that the node serves, compared with the owner. `Greater` means the same services and more; `Less` means
@@ -45,6 +48,8 @@ pub struct Priority {
 /// How well a node meets `with` and the required monitors of a VIP, compared field by field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fitness {
+    /// Whether the node has just failed to add any address of the VIP.
+    pub takeover: Standing,
     /// The node can get a lease and has its virtual services in IPVS. Otherwise, the other fields are of no use.
     pub works: bool,
     /// How many followers of the VIP the node cannot own.
@@ -82,8 +87,7 @@ impl Constraints {
         let is_vetoed = vetoes.any(|term| {
             matches!(
                 term.reason,
-                Reason::Location { .. }
-                    | Reason::Fault(VipFault::LinkDown | VipFault::NoInterface | VipFault::FailedTooOften)
+                Reason::Location { .. } | Reason::Fault(VipFault::LinkDown | VipFault::NoInterface)
             )
         });
         let reserved_for = self.vips.get(follower).and_then(|vip| vip.reserved_for);
@@ -156,6 +160,8 @@ impl Constraints {
         let isolated_vips =
             self.isolated_vips(vip, input.nodes, eligible, eligible_owner.map(|(node, _)| node));
         let uses_pingd = self.uses_pingd(index);
+        let owner_facts = owner.and_then(|owner| input.nodes.get(owner.index()));
+        let has_owner_stalled = owner_facts.is_some_and(|facts| facts.attempts().has_stalled(vip));
 
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
             let is_owner = owner == Some(node);
@@ -193,10 +199,22 @@ impl Constraints {
             };
             let verdicts = facts.verdicts_of(vip);
             let faulty = vip.followers.iter().filter(|follower| self.bars_follower(**follower, node, &input));
+            let standing = self.standing(vip, node, facts.attempts(), is_owner);
+            let is_working_owner = is_owner && standing == Standing::Good;
+            // An owner keeps the VIP while it restarts its monitors.
+            let failing_monitors =
+                if is_owner { verdicts.failing } else { verdicts.failing | verdicts.unknown };
+            // A stalled owner may still succeed, unlike a node that gets no lease.
+            let takeover = if has_owner_stalled && readiness == Readiness::Minority {
+                Standing::Failed
+            } else {
+                Standing::of(facts.attempts().has_stalled(vip), is_owner)
+            };
             let fitness = Fitness {
+                takeover,
                 works: readiness > Readiness::Ipvs,
                 faulty_followers: Reverse(faulty.count()),
-                keeps: verdicts.required != 0 && (is_owner || vip.is_moving_to(node)),
+                keeps: verdicts.required != 0 && (is_working_owner || vip.is_moving_to(node)),
                 receives: verdicts.required != 0 && vip.is_moving_to(node),
             };
 
@@ -207,8 +225,9 @@ impl Constraints {
                 is_assignable: self
                     .group(vip)
                     .all(|member| facts.reachability.of(member).assignment != Assignment::Failed),
-                failing_monitors: Reverse(verdicts.failing.count_ones()),
+                failing_monitors: Reverse(failing_monitors.count_ones()),
                 readiness,
+                standing,
                 moved,
                 services,
                 connectivity: Connectivity { pings, realservers: coverage.realservers },

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use super::constraints::{Constraints, Vip};
+use super::standing::{Attempts, Standing};
 use crate::cib::LocationScore;
 use crate::coverage::Coverage;
 use crate::reachability::Reachabilities;
 use crate::score::Score;
-use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
+use crate::types::{Lack, NodeId, NodeState, NotReady, Role, VipFault, VipId};
 use crate::verdicts::Verdicts;
 
 /// The current state of the cluster.
@@ -34,6 +35,7 @@ pub struct NodeFacts<'a> {
     pub reachability: &'a Reachabilities,
     pub is_dc: bool,
     pub faults: &'a [(VipId, VipFault)],
+    pub lacks: &'a [(VipId, Lack)],
     pub verdicts: &'a [Verdicts],
     pub readiness: Readiness,
 }
@@ -48,6 +50,7 @@ impl NodeFacts<'_> {
         reachability: Reachabilities::UNKNOWN,
         is_dc: false,
         faults: &[],
+        lacks: &[],
         verdicts: &[],
         readiness: Readiness::Minority,
     };
@@ -70,12 +73,28 @@ impl NodeFacts<'_> {
             names(failing & required).map(|name| never(Reason::MonitorFails { name, required: true }));
         let optional_failures = names(failing & !required)
             .map(move |name| remark(Reason::MonitorFails { name, required: false }));
-        let needs_results = !is_owner || vip.has_unchecked_owner;
+        let needs_results = (!is_owner || vip.has_unchecked_owner) && !self.lacks_optional_monitors(vip);
         let missing_results = names(unknown).map(move |name| {
             let reason = Reason::NoResult { name };
             if needs_results { never(reason) } else { remark(reason) }
         });
         required_failures.chain(optional_failures).chain(missing_results)
+    }
+
+    /// Whether the node runs, but its file does not have the monitors of a VIP that requires none. It will never have their results.
+    fn lacks_optional_monitors(&self, vip: &Vip) -> bool {
+        let runs_monitors = self.verdicts.iter().any(|verdicts| verdicts.vip == vip.id);
+        !runs_monitors && !vip.declared.has_required_monitor() && self.readiness > Readiness::Checks
+    }
+
+    pub(super) const fn attempts(&self) -> Attempts<'_> {
+        Attempts { faults: self.faults, lacks: self.lacks }
+    }
+
+    /// The faults that keep the node from owning a VIP.
+    fn vetoing_faults(&self, vip: VipId) -> impl Iterator<Item = VipFault> {
+        let faults = self.faults.iter().filter(move |(id, _)| *id == vip).map(|(_, fault)| *fault);
+        faults.filter(|fault| *fault != VipFault::FailedTooOften)
     }
 
     pub(super) fn coverage_of(&self, vip: VipId) -> Coverage {
@@ -260,10 +279,9 @@ impl Constraints {
         let facts = nodes.get(node.index());
         let is_owner = owners.get(vip) == Some(&Some(node));
         self.vips.get(vip).into_iter().flat_map(move |vip| {
-            let role_veto = self.role_veto(node);
+            let role_veto = self.role_veto(node).or_else(|| self.vote_veto(vip, node, nodes, owners));
             let state_veto = self.state_veto(vip, node, facts);
-            let faults = facts.map_or(&[][..], |facts| facts.faults).iter();
-            let faults = faults.filter(|(id, _)| *id == vip.id).map(|(_, fault)| Reason::Fault(*fault));
+            let faults = facts.into_iter().flat_map(|facts| facts.vetoing_faults(vip.id)).map(Reason::Fault);
 
             let mut leader_veto = None;
             let mut restart_veto = None;
@@ -287,16 +305,38 @@ impl Constraints {
         })
     }
 
-    /// Why a node's role or missing vote bars it from all VIPs.
+    /// Why a node's role bars it from all VIPs.
     fn role_veto(&self, node: NodeId) -> Option<Reason<'_>> {
         match self.nodes.get(node.index()).and_then(|(_, role)| *role) {
-            Some(Role::Director) if self.sole_voter.is_some_and(|voter| voter != node) => {
-                Some(Reason::NoVote)
-            }
             Some(Role::Director) => None,
             Some(Role::Witness) => Some(Reason::Witness),
             None => Some(Reason::Undeclared),
         }
+    }
+
+    /// Bars a director without a vote from a VIP, unless the sole voter cannot serve that VIP.
+    fn vote_veto(
+        &self,
+        vip: &Vip,
+        node: NodeId,
+        nodes: &[NodeFacts<'_>],
+        owners: &[Option<NodeId>],
+    ) -> Option<Reason<'_>> {
+        let voter = self.sole_voter.filter(|voter| *voter != node)?;
+        let Some(facts) = nodes.get(voter.index()) else { return Some(Reason::NoVote) };
+        let leader = self.leader_of(vip);
+        let is_owner =
+            self.vips.iter().zip(owners).any(|(vip, owner)| vip.id == leader.id && *owner == Some(voter));
+
+        // An address is in use for all nodes, and files differ during each reload.
+        let is_own = |fault| !matches!(fault, VipFault::AddressInUse | VipFault::NotConfigured);
+        let has_fault = facts.vetoing_faults(leader.id).any(is_own);
+        let fails_monitor = !facts.verdicts_of(leader).permit(true);
+        let mut locations = self.location_terms(leader, voter, Some(facts), is_owner);
+        let is_banned = locations.any(|term| term.score == Score::NEG_INFINITY);
+        let has_failed = self.standing(leader, voter, facts.attempts(), is_owner) < Standing::Good;
+        let can_serve = !(has_fault || fails_monitor || is_banned || has_failed);
+        can_serve.then_some(Reason::NoVote)
     }
 
     /// Why a node's state bars it from a VIP.
@@ -401,13 +441,10 @@ fn place_of(vip: usize, places: &[Option<NodeId>]) -> Option<NodeId> {
     places.get(vip).copied().flatten()
 }
 
+/// Explains a node's [`Standing`]. Failures change no score.
 fn failure_term(vip: &Vip, node: NodeId) -> Option<ScoreTerm<'_>> {
     let count = vip.fail_count(node);
-    if count == 0 {
-        return None;
-    }
-    let score = if vip.reaches_threshold(count) { Score::NEG_INFINITY } else { Score::default() };
-    Some(ScoreTerm { reason: Reason::Failed(count), score })
+    (count > 0).then(|| ScoreTerm { reason: Reason::Failed(count), score: Score::default() })
 }
 
 const fn never(reason: Reason<'_>) -> ScoreTerm<'_> {

@@ -20,6 +20,7 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     is_dc: false,
     faults: &[],
     verdicts: &[],
+    lacks: &[],
     reachability: crate::Reachabilities::UNKNOWN,
     readiness: Readiness::Ready,
 };
@@ -103,7 +104,7 @@ fn each_term_of_a_score_has_a_description() {
         scores(&cib, 0, &nodes, &[Some(id(0))]),
         [
             "550 = failed once: 0, prefers a: 200, stickiness: 50, location up: pingd = 300: 300",
-            "-1000000 = is in standby: -1000000, its interface has no carrier: -1000000, failed 3 times: -1000000, \
+            "-1000000 = is in standby: -1000000, its interface has no carrier: -1000000, failed 3 times: 0, \
              avoids b: -5, moved there: 1000000",
             "-1000000 = is a witness: -1000000, is not heard: -1000000, location up: pingd = 0: 0",
         ]

@@ -34,6 +34,8 @@
 //! | `sightings`      | 0 or 5+5n  | heard (2), duplicates (2), n; for each node (1), boot (4)                     |
 //! | `reachability`   | 0 or 2+5n  | usual (1), n; for each VIP (4), network and assignment (4 bits each)          |
 //! | addresses        | 0 or 1     | 1 if the sender `lacks_committed_address`, otherwise 0                        |
+//! | `is_sync_hung`   | 0 or 1     | 0 or 1; present together with `lacks`                                         |
+//! | `lacks`          | 0 or n/4   | 2 bits for each placement, the lowest first: 0 none, 1 to 3 a [`Lack`]        |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -78,8 +80,8 @@ use crate::message::{
 };
 use crate::reachability::{Assignment, Network, Reachabilities, Reachability};
 use crate::types::{
-    Connectivity, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision, Placements,
-    RoutedVip, Term, VipFault, VipId,
+    Connectivity, Lack, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision,
+    Placements, RoutedVip, Term, VipFault, VipId,
 };
 use crate::verdicts::Verdicts;
 
@@ -94,7 +96,8 @@ const SIGHTINGS_BYTES: usize = 5;
 const BOOT_BYTES: usize = 5;
 const REACHABILITY_BYTES: usize = 2;
 const EXCEPTION_BYTES: usize = 5;
-/// All fields after `ack`, with empty lists.
+const LACKS_PER_BYTE: usize = 4;
+/// The fields after `ack` up to `lacks_committed_address`, with empty lists.
 const EMPTY_ADDITIONS_BYTES: usize = 3 + SIGHTINGS_BYTES + REACHABILITY_BYTES + 1;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
@@ -171,7 +174,7 @@ pub(super) fn write_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         out.extend(sequence.to_be_bytes());
         write_list(&mut out, vips, write_vip);
     }
-    write_additions(&mut out, status);
+    write_additions(&mut out, status, placements);
     out
 }
 
@@ -208,6 +211,10 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     }
     if !reader.0.is_empty() {
         heartbeat.status.lacks_committed_address = reader.bool()?;
+    }
+    if !reader.0.is_empty() {
+        heartbeat.status.is_sync_hung = reader.bool()?;
+        heartbeat.status.lacks = read_lacks(reader, &heartbeat.placements)?;
     }
     Ok(heartbeat)
 }
@@ -253,6 +260,8 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         coverage: Vec::new(),
         sightings: Sightings::default(),
         lacks_committed_address: false,
+        is_sync_hung: false,
+        lacks: Vec::new(),
         reachability: Reachabilities::default(),
     })
 }
@@ -261,15 +270,24 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
 /// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
 /// The later fields get the room that is left.
 ///
-/// Room is reserved for `lacks_committed_address`: without that flag, a peer would yield an address that this node does not serve. The room
-/// is missing only if a node reports faults for nearly all of 64 VIPs, and at the same time requests and grants them.
-fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
+/// Room is reserved for `lacks_committed_address`: without that flag, a peer would yield an address that this node does not serve. So is
+/// room for `lacks`. The room is missing only if a node reports faults for nearly all of 64 VIPs, and at the same time requests and grants
+/// them.
+fn write_additions(out: &mut Vec<u8>, status: &NodeStatus, placements: &Placements) {
     fn fitting<T>(list: &[T], start: usize, limit: usize, item_bytes: usize) -> &[T] {
         list.get(..limit.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
     }
 
-    let has_addresses = status.lacks_committed_address && out.len() + EMPTY_ADDITIONS_BYTES <= MAX_BODY_BYTES;
-    let limit = if has_addresses { MAX_BODY_BYTES - EMPTY_ADDITIONS_BYTES } else { MAX_BODY_BYTES };
+    let room = MAX_BODY_BYTES.saturating_sub(out.len());
+    let lacks = lack_bytes(&status.lacks, placements);
+    let with_lacks = EMPTY_ADDITIONS_BYTES + 1 + lacks.len();
+    let has_lacks = (status.is_sync_hung || lacks.iter().any(|byte| *byte != 0)) && with_lacks <= room;
+    let has_addresses = has_lacks || (status.lacks_committed_address && EMPTY_ADDITIONS_BYTES <= room);
+    let limit = match (has_lacks, has_addresses) {
+        (true, _) => MAX_BODY_BYTES - with_lacks,
+        (false, true) => MAX_BODY_BYTES - EMPTY_ADDITIONS_BYTES,
+        (false, false) => MAX_BODY_BYTES,
+    };
 
     let routed = fitting(&status.routed_vips, out.len(), limit, ROUTED_VIP_BYTES);
     let routed_end = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
@@ -307,6 +325,33 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     if has_addresses {
         out.push(status.lacks_committed_address.into());
     }
+    if has_lacks {
+        out.push(status.is_sync_hung.into());
+        out.extend(lacks);
+    }
+}
+
+/// Encodes the lack of each placed VIP in two bits. A fault of all VIPs would leave no room for a list with their ids.
+fn lack_bytes(lacks: &[(VipId, Lack)], placements: &Placements) -> Vec<u8> {
+    let bits = |placement: &Placement| Lack::find(lacks, placement.vip).map_or(0, |lack| lack as u8);
+    let byte =
+        |placements: &[Placement]| placements.iter().rfold(0, |byte, placement| byte << 2 | bits(placement));
+    placements.vips.chunks(LACKS_PER_BYTE).map(byte).collect()
+}
+
+fn read_lacks(reader: &mut Reader<'_>, placements: &Placements) -> Result<Vec<(VipId, Lack)>> {
+    let mut lacks = Vec::new();
+    for placements in placements.vips.chunks(LACKS_PER_BYTE) {
+        let mut byte = reader.u8()?;
+        for placement in placements {
+            lacks.extend(Lack::from_repr(byte & 3).map(|lack| (placement.vip, lack)));
+            byte >>= 2;
+        }
+        if byte != 0 {
+            return Err(WireError::Malformed);
+        }
+    }
+    Ok(lacks)
 }
 
 fn write_reachabilities(out: &mut Vec<u8>, Reachabilities { usual, exceptions }: &Reachabilities) {

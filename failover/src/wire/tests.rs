@@ -6,6 +6,7 @@ mod malformed;
 
 use std::time::Duration;
 
+use crate::Lack;
 use crate::types::{
     Connectivity, NotReady, Placement, PlacementReason, PlacementRevision, Placements, RoutedVip, Term,
     VipFault,
@@ -63,6 +64,8 @@ fn small() -> Heartbeat {
             routed_vips: Vec::new(),
             sightings: Sightings::default(),
             lacks_committed_address: false,
+            is_sync_hung: false,
+            lacks: Vec::new(),
             reachability: crate::Reachabilities::default(),
         },
         placements: Placements::default(),
@@ -299,6 +302,19 @@ fn the_coverage_of_all_vips_fits_beside_their_placements_and_leases() {
     heartbeat.status.coverage = vec![coverage; 64];
     let body = body::write_heartbeat(&heartbeat);
     assert!(body.ends_with(&[0, 0, 0, 7, 0b111, 0, 1]));
+    assert_eq!(decode(&malformed::signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
+}
+
+#[test]
+fn the_lacks_of_all_vips_fit_beside_their_faults() {
+    let mut heartbeat = with_vips(64, 0);
+    heartbeat.ack = None;
+    let kinds = [Some(Lack::Total), None, Some(Lack::Pending), Some(Lack::Partial)];
+    let lacks = heartbeat.lease_requests.iter().zip(kinds.iter().cycle());
+    heartbeat.status.lacks = lacks.filter_map(|(vip, lack)| Some((*vip, (*lack)?))).collect();
+    heartbeat.status.is_sync_hung = true;
+    let body = body::write_heartbeat(&heartbeat);
+    assert!(body.ends_with(&[&[0, 1][..], &[0b10_01_00_11; 16]].concat()));
     assert_eq!(decode(&malformed::signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }
 

@@ -85,6 +85,7 @@ impl ClusterState {
                 reachability: &node.status.reachability,
                 is_dc: self.view().leader == Some(id),
                 faults: &node.status.faults,
+                lacks: &node.status.lacks,
                 verdicts: &node.status.verdicts,
                 readiness: self.readiness(node, config, owner),
             })

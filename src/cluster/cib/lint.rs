@@ -384,6 +384,7 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     is_dc: false,
     faults: &[],
     verdicts: &[],
+    lacks: &[],
     reachability: failover::Reachabilities::UNKNOWN,
     readiness: Readiness::Ready,
 };

@@ -147,6 +147,9 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
     // If only one of the two can serve clients, their connectivity is reported instead of most other differences.
     let differs_in_reach = winner.serves != loser.serves && loser.readiness > Readiness::Ipvs;
 
+    if winner.fitness.takeover != loser.fitness.takeover {
+        return format!("{other_name} has just failed to add any address");
+    }
     if loser.fitness.works {
         if winner.fitness.faulty_followers != loser.fitness.faulty_followers {
             return format!("{} on {other_name}", VipFault::Follower);
@@ -167,6 +170,9 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
 
     if winner.readiness != loser.readiness && !differs_in_reach {
         return format!("{other_name} is not ready: {}", loser.readiness);
+    }
+    if winner.standing != loser.standing && !differs_in_reach {
+        return format!("{other_name} has failed to add the addresses, or cannot add all");
     }
     if winner.moved != loser.moved && !differs_in_reach {
         return "an operator moved it there".to_owned();

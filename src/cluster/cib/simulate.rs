@@ -102,6 +102,22 @@ impl MoveError {
         Some(Self { why: why.to_owned(), help: Vec::new() })
     }
 
+    /// The error for a node that has failed to add the addresses, while the chosen node is better at that.
+    fn failed(allocation: &Allocation<'_>, priority: Priority, node: &NodeView) -> Option<Self> {
+        let best = allocation.candidates.get(allocation.node?.index())?;
+        if priority.standing >= best.standing && priority.fitness.takeover >= best.fitness.takeover {
+            return None;
+        }
+        let vip = allocation.vip;
+        let count = vip.fail_count(priority.node.0);
+        if !vip.reaches_threshold(count) {
+            return Some(Self { why: "it cannot add all addresses of the vip".to_owned(), help: Vec::new() });
+        }
+        let term = ScoreTerm { reason: Reason::Failed(count), score: Score::default() };
+        let help = format!("run `lvsd vip cleanup {}` first", operands(&[&vip.declared.name, &node.name]));
+        Some(Self { why: format!("it {term}"), help: vec![help] })
+    }
+
     fn not_ready(readiness: Readiness) -> Option<Self> {
         let help = match readiness {
             Readiness::Ready => return None,
@@ -277,6 +293,7 @@ impl Candidate {
             MoveError::not_ready(priority.readiness)
                 .or_else(|| MoveError::unconnected(allocation, priority, node, cluster_failure.as_deref()))
                 .or_else(|| MoveError::unfit(allocation, priority, &failing))
+                .or_else(|| MoveError::failed(allocation, priority, node))
         } else {
             let vetoes: Vec<_> = terms.iter().filter(|term| term.score == Score::NEG_INFINITY).collect();
             obstacle = Some(describe_vetoes(&vetoes, |veto| veto.to_string()));
@@ -323,8 +340,7 @@ fn describe_vetoes(vetoes: &[&ScoreTerm<'_>], describe: fn(&ScoreTerm<'_>) -> St
 fn sentence(veto: &ScoreTerm<'_>) -> String {
     match veto.reason {
         Reason::Preferred { .. } => "lvsd.toml has prefer = \"never\" for it".to_owned(),
-        Reason::Failed(_)
-        | Reason::Left
+        Reason::Left
         | Reason::NoVote
         | Reason::Offline
         | Reason::Standby
@@ -338,9 +354,6 @@ fn sentence(veto: &ScoreTerm<'_>) -> String {
 fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
     Some(match veto {
         Reason::Standby => format!("run `lvsd node online {}` first", operand(&node)),
-        Reason::Failed(_) | Reason::Fault(VipFault::FailedTooOften) => {
-            format!("run `lvsd vip cleanup {}` first", operands(&[&vip, &node]))
-        }
         Reason::Preferred { .. } => format!("change `prefer` of {vip} in lvsd.toml"),
         Reason::Location { id, .. } => format!("remove location {id} {FROM_DOCUMENT}"),
         Reason::Colocated { id, with, together: false } => {
@@ -362,9 +375,11 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
             VipFault::LinkDown
             | VipFault::NoInterface
             | VipFault::AddressInUse
+            | VipFault::FailedTooOften
             | VipFault::Follower
             | VipFault::Other,
         )
+        | Reason::Failed(_)
         | Reason::NoResult { .. }
         | Reason::Awaits { .. }
         | Reason::Witness

@@ -5,12 +5,14 @@
 //!
 //! - `lease_enforcement` ties each address to its lease in the kernel's filter.
 //! - `announcements` tells the neighbours where the addresses are, and detects address conflicts.
+//! - `presence` knows which addresses the kernel has refused, and so whether a VIP is served.
 //! - `local_node` configures the filter on a director that is also a realserver.
 //! - `replacements` changes the prefix length, the interface or the order of addresses that are in use.
 
 mod announcements;
 mod lease_enforcement;
 mod local_node;
+mod presence;
 mod replacements;
 #[cfg(test)]
 mod tests;
@@ -47,16 +49,28 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(in crate::cluster) enum Outcome {
     /// The kernel lists no address of the VIP any more.
     Released(VipId),
-    /// An address of the VIP could not be added, and the others were removed again.
+    /// Whether the kernel has at least one address of the VIP.
+    Serving(VipId, bool),
+    /// An attempt to add the addresses of the VIP has failed, at least for one of them.
     AcquireFailed(VipId),
 }
 
 impl Outcome {
     pub(in crate::cluster) const fn vip(self) -> VipId {
         match self {
-            Self::Released(vip) | Self::AcquireFailed(vip) => vip,
+            Self::Released(vip) | Self::Serving(vip, _) | Self::AcquireFailed(vip) => vip,
         }
     }
+}
+
+/// The result of [`VipAddresses::acquire`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Acquisition {
+    /// The VIP is acquired now, or has got further addresses.
+    Added,
+    Unchanged,
+    /// The kernel has refused all addresses, so the VIP is not acquired.
+    Refused,
 }
 
 /// Whether [`VipAddresses::update`] has read the links again because they changed.
@@ -93,6 +107,8 @@ pub(in crate::cluster) struct VipAddresses<I> {
     next_check: Option<BootTime>,
     /// The last error for each address, so that a retry reports only other errors.
     failures: BTreeMap<InterfaceAddress, String>,
+    /// The addresses that this node needs, but has failed to add or to restore.
+    refused: BTreeSet<InterfaceAddress>,
     /// The addresses whose leases the kernel does not enforce, each with the reason.
     unenforced: BTreeMap<IpAddr, String>,
     /// The held addresses that have a lifetime, since the kernel does not enforce their leases.
@@ -121,18 +137,21 @@ impl Vip {
         self.lease.is_some_and(|lease| now() < lease.end())
     }
 
-    /// The lease of the previous process, if all addresses are `present` with any prefix length, and share a lease that is still valid.
+    /// The lease of the previous process, if the addresses that are `present` with any prefix length share a lease that is still valid.
+    /// The previous process can have yielded the other addresses, or have failed to add them.
     fn resumable_lease(
         &self,
         leases: &BTreeMap<IpAddr, Lease>,
         present: &BTreeSet<InterfaceAddress>,
     ) -> Option<Lease> {
-        let first = self.addresses.first()?;
-        let lease = leases.get(&first.net.addr())?;
-        let is_complete = self.addresses.iter().all(|address| {
-            address.is_in_with_any_prefix(present) && leases.get(&address.net.addr()) == Some(lease)
-        });
-        (is_complete && now() < lease.end()).then_some(*lease)
+        let mut addresses = self.addresses.iter().filter(|address| address.is_in_with_any_prefix(present));
+        let lease = leases.get(&addresses.next()?.net.addr())?;
+        let is_shared = addresses.all(|address| leases.get(&address.net.addr()) == Some(lease));
+        (is_shared && now() < lease.end()).then_some(*lease)
+    }
+
+    fn is_complete(&self, present: &BTreeSet<InterfaceAddress>) -> bool {
+        self.addresses.iter().all(|address| address.is_in_with_any_prefix(present))
     }
 
     /// Whether this node should have the address.
@@ -147,15 +166,7 @@ enum VipState {
     Released,
     Acquired,
     /// The VIP is being released, and some addresses may still be on their interfaces.
-    Releasing(ReleaseCause),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ReleaseCause {
-    /// The lease has ended, or a reload has removed the VIP.
-    NoLongerOwned,
-    /// An address or the SNAT rules could not be added.
-    AcquireFailed,
+    Releasing,
 }
 
 impl<I: Interfaces> VipAddresses<I> {
@@ -182,6 +193,7 @@ impl<I: Interfaces> VipAddresses<I> {
             removed: BTreeMap::new(),
             next_check: None,
             failures: BTreeMap::new(),
+            refused: BTreeSet::new(),
             unenforced: BTreeMap::new(),
             expiring: BTreeSet::new(),
             deadtime,
@@ -205,20 +217,24 @@ impl<I: Interfaces> VipAddresses<I> {
         Ok(this)
     }
 
-    /// Resumes each VIP with all its addresses under one lease that is still valid, and that no other VIP has.
+    /// Resumes each VIP whose addresses are under one lease that is still valid, and that no other VIP has.
     fn resume(&mut self, present: &BTreeSet<InterfaceAddress>) {
         // If the previous process's leases cannot be read from the kernel, none is resumed.
         let leases = self.interfaces.leased_addresses().unwrap_or_default();
         let mut resumed_leases = Vec::new();
+        let claims: Vec<Lease> =
+            self.vips.values().filter_map(|vip| vip.resumable_lease(&leases, present)).collect();
         for (id, vip) in &mut self.vips {
             let Some(lease) = vip.resumable_lease(&leases, present) else { continue };
-            if resumed_leases.contains(&lease) {
+            // If the file has moved an address to another VIP, only a VIP that has all its addresses can claim the lease.
+            let is_disputed = claims.iter().filter(|claim| **claim == lease).count() > 1;
+            if resumed_leases.contains(&lease) || (is_disputed && !vip.is_complete(present)) {
                 continue;
             }
             resumed_leases.push(lease);
             vip.state = VipState::Acquired;
             vip.lease = Some(lease);
-            for address in &vip.addresses {
+            for address in vip.addresses.iter().filter(|address| address.is_in_with_any_prefix(present)) {
                 self.held.insert(address.clone(), *id);
                 if !present.contains(address) {
                     self.outdated.insert(address.clone());
@@ -251,8 +267,9 @@ impl<I: Interfaces> VipAddresses<I> {
         // A VIP that still has no addresses is not configured any more.
         let acquired = self.vips.values_mut().filter(|vip| vip.state == VipState::Acquired);
         for vip in acquired.filter(|vip| vip.addresses.is_empty()) {
-            vip.state = VipState::Releasing(ReleaseCause::NoLongerOwned);
+            vip.state = VipState::Releasing;
         }
+        self.refused.retain(|address| self.vips.values().any(|vip| vip.addresses.contains(address)));
         self.keep_configured_addresses();
         self.watch_addresses(now());
         // A time in the past makes the check due at once.
@@ -285,16 +302,10 @@ impl<I: Interfaces> VipAddresses<I> {
         self.vips.get(&id).filter(|vip| vip.has_lease())?.lease
     }
 
-    /// Adds the missing addresses of a VIP if this node has the lease. Returns whether it added any.
-    ///
-    /// If that fails, the VIP is released again, unless it was acquired before and only lacks addresses from a reload.
-    pub(in crate::cluster) fn acquire(&mut self, id: VipId, now: BootTime) -> bool {
-        let lease = self.valid_lease(id);
-        let Some(vip) = self.vips.get_mut(&id) else {
-            self.outcomes.push(Outcome::AcquireFailed(id));
-            return false;
-        };
-        let Some(lease) = lease else { return false };
+    /// Adds the missing addresses of a VIP if this node has the lease. The addresses that the kernel refuses stay [missing](Self::missing).
+    pub(in crate::cluster) fn acquire(&mut self, id: VipId, now: BootTime) -> Acquisition {
+        let Some(lease) = self.valid_lease(id) else { return Acquisition::Unchanged };
+        let Some(vip) = self.vips.get_mut(&id) else { return Acquisition::Unchanged };
 
         let was_acquired = vip.state == VipState::Acquired;
         vip.state = VipState::Acquired;
@@ -304,65 +315,63 @@ impl<I: Interfaces> VipAddresses<I> {
         }
 
         let is_replacement = self.leave_former_interface(id, now);
-        let mut changed = !was_acquired;
+        let mut has_added = false;
+        let mut has_failed = false;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
             if self.valid_lease(id).is_none() {
-                self.start_release(id, now, ReleaseCause::NoLongerOwned);
-                return false;
+                self.release(id, now);
+                return Acquisition::Unchanged;
             }
             if is_replacement {
                 self.outdated.insert(address.clone());
             }
             let added = self.add(&address, lease);
-            if self.check_result(&address, added) {
+            if self.check_addition(&address, added) {
                 // If a reload changed the prefix length, removing the old address would remove the new one as well.
                 self.held.retain(|held, _| !held.is_same_address(&address));
                 self.just_added.insert(address.net.addr());
                 self.held.insert(address, id);
-                changed = true;
-            } else if !was_acquired {
-                self.start_release(id, now, ReleaseCause::AcquireFailed);
-                return false;
+                has_added = true;
+            } else {
+                has_failed = true;
             }
         }
 
         // The lease can expire between the first check and the last addition, for example if the machine was suspended.
         // Then another node may own the VIP, so the addresses must not stay.
         if self.valid_lease(id).is_none() {
-            self.start_release(id, now, ReleaseCause::NoLongerOwned);
-            return false;
+            self.release(id, now);
+            return Acquisition::Unchanged;
         }
-        if changed {
-            self.announce(Some(id), now);
-            self.transmit(now);
+        if has_failed {
+            self.report_failure(id);
         }
-        changed
-    }
-
-    /// Reports that a VIP cannot be acquired. A VIP that is already acquired stays, since it only lacks addresses that a reload added.
-    pub(in crate::cluster) fn fail(&mut self, id: VipId, now: BootTime, error: String) {
-        self.leave_former_interface(id, now);
-        if !self.acquired().any(|acquired| acquired == id) {
-            self.events.push(ClusterEvent::InterfaceError(error));
-            self.start_release(id, now, ReleaseCause::AcquireFailed);
+        if was_acquired && !has_added {
+            return Acquisition::Unchanged;
         }
+        if has_failed && !has_added {
+            self.vips.entry(id).and_modify(|vip| vip.state = VipState::Released);
+            // The check removes an address that the kernel has in spite of the error, or that an unfinished release has left.
+            self.check_by(now);
+            return Acquisition::Refused;
+        }
+        self.announce(Some(id), now);
+        self.transmit(now);
+        Acquisition::Added
     }
 
     /// Removes the addresses of a VIP. [`Outcome::Released`] follows once the kernel does not list them any more.
     pub(in crate::cluster) fn release(&mut self, id: VipId, now: BootTime) {
-        self.start_release(id, now, ReleaseCause::NoLongerOwned);
-    }
-
-    fn start_release(&mut self, id: VipId, now: BootTime, cause: ReleaseCause) {
         let Some(vip) = self.vips.get_mut(&id) else {
             self.outcomes.push(Outcome::Released(id));
             return;
         };
-        vip.state = VipState::Releasing(cause);
+        vip.state = VipState::Releasing;
         self.changing_interface.remove(&id);
         // Also remove the addresses that could not be added: the kernel may have them nevertheless.
         for address in &vip.addresses {
             self.held.entry(address.clone()).or_insert(id);
+            self.refused.remove(address);
         }
         // If removing the addresses fails, `update` retries it and returns the error.
         let _ = self.remove_released(now);
@@ -414,14 +423,9 @@ impl<I: Interfaces> VipAddresses<I> {
     /// Reports the VIPs whose last address is gone, and forgets the released VIPs that are not configured any more.
     fn finish_releases(&mut self) {
         for (id, vip) in &mut self.vips {
-            if let VipState::Releasing(cause) = vip.state
-                && !self.held.values().any(|holder| holder == id)
-            {
+            if vip.state == VipState::Releasing && !self.held.values().any(|holder| holder == id) {
                 vip.state = VipState::Released;
-                self.outcomes.push(match cause {
-                    ReleaseCause::NoLongerOwned => Outcome::Released(*id),
-                    ReleaseCause::AcquireFailed => Outcome::AcquireFailed(*id),
-                });
+                self.outcomes.push(Outcome::Released(*id));
             }
         }
         self.vips.retain(|_, vip| vip.state != VipState::Released || !vip.addresses.is_empty());
@@ -487,7 +491,12 @@ impl<I: Interfaces> VipAddresses<I> {
         let present = kernel.addresses;
         self.own_addresses.clone_from(&present);
         self.was_read = true;
+        let is_back = |address: &InterfaceAddress| {
+            self.held.contains_key(address) && address.is_in_with_any_prefix(&present)
+        };
+        self.refused.retain(|address| !is_back(address));
 
+        let mut failed = BTreeSet::new();
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && !address.is_in(&present)
         };
@@ -498,12 +507,21 @@ impl<I: Interfaces> VipAddresses<I> {
                 continue;
             };
             let added = self.add(&address, lease);
-            if self.check_result(&address, added) {
+            if self.check_addition(&address, added) {
                 self.events.push(ClusterEvent::AddressRestored(address));
                 self.announce(Some(id), now);
-            } else {
-                self.check_by(now + RETRY);
+                continue;
             }
+            self.check_by(now + RETRY);
+            if address.is_in_with_any_prefix(&present) {
+                // Clients still reach the address, which only has its former prefix length.
+                self.refused.remove(&address);
+            } else {
+                failed.insert(id);
+            }
+        }
+        for id in failed {
+            self.report_failure(id);
         }
 
         for address in self.unowned(present) {

@@ -5,12 +5,17 @@ mod arp_flux;
 pub(in crate::cluster) mod fake;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use failover::BootTime;
 use failover::packet::{PacketError, PacketSocket};
+use nix::net::if_::if_indextoname;
 
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
@@ -46,6 +51,11 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// The gateways of the default routes, each with the index of its interface.
     fn default_gateways(&mut self) -> Vec<(u32, IpAddr)> {
         Vec::new()
+    }
+
+    /// Whether the kernel refuses IPv6 addresses on an interface.
+    fn is_ipv6_disabled(&self, _link: &Link) -> bool {
+        false
     }
 
     /// Adds an address, or changes its lifetime. The kernel removes it after `lifetime` seconds.
@@ -177,6 +187,17 @@ impl Interfaces for Linux {
         // Unlike a dump, a lookup takes the same time with a million routes.
         let hops = REMOTE.into_iter().filter_map(|to| next_hop(to, None));
         hops.filter_map(|hop| Some((hop.interface, hop.gateway?))).collect()
+    }
+
+    fn is_ipv6_disabled(&self, link: &Link) -> bool {
+        // The file can name the interface by an alternative name, which `/proc` does not know.
+        let Ok(name) = if_indextoname(link.index) else { return false };
+        let directory = Path::new("/proc/sys/net/ipv6/conf").join(OsStr::from_bytes(name.as_bytes()));
+        match fs::read(directory.join("disable_ipv6")) {
+            Ok(value) => value != b"0\n",
+            // The kernel has no IPv6, or the interface has an MTU below 1280.
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
     }
 
     fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {

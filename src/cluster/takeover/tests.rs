@@ -1,6 +1,6 @@
 use failover::arp::{Arp, Operation};
 
-use super::interfaces::fake::{Fake, lease};
+use super::interfaces::fake::{Call, Fake, lease};
 use super::*;
 use crate::kernel::nat::{RulesThread, fake};
 use crate::kernel::neighbour::watch::Claim;
@@ -60,6 +60,7 @@ impl Node {
         let mut node = Self { fake, takeover, lease, _rules: rules };
         node.run(0, 1);
         assert_eq!(node.events(), [""; 0]);
+        assert_eq!(node.takeover.take_outcomes(), [Outcome::Serving(WEB, true)]);
         node
     }
 
@@ -137,6 +138,38 @@ fn an_address_from_a_reload_is_added_once_no_other_host_has_it() {
     assert!(events.len() == 1 && events[0].contains("192.0.2.2"), "{events:?}");
     node.run(5000, 10_000);
     assert!(node.fake.has(&new));
+}
+
+#[test]
+fn a_takeover_that_fails_is_repeated_more_and_more_slowly() {
+    let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["192.0.2.2/24"])]);
+    node.fake.state().failing = [Call::Add].into();
+    node.takeover.acquire(MAIL, at(1), true, node.lease);
+    node.run(1, 100);
+    assert_eq!(node.takeover.take_outcomes(), [Outcome::AcquireFailed(MAIL); 3]);
+    node.run(100, 20_000);
+    assert!((15..25).contains(&node.takeover.take_outcomes().len()));
+    assert_eq!(node.events().len(), 1, "one event for all attempts");
+
+    node.fake.state().failing.clear();
+    node.run(20_000, 21_200);
+    assert_eq!(node.takeover.take_outcomes(), [Outcome::Serving(MAIL, true)]);
+    assert_eq!(node.takeover.status().refused, []);
+}
+
+#[test]
+fn a_resumed_lease_covers_no_further_address() {
+    let node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
+    let end = os::now() + Duration::from_secs(1000);
+    node.lease.set_end(end);
+    let changed = config(&[vip(MAIL, &["192.0.2.1/24", "2001:db8::1/64"])]);
+    let mut restarted = Takeover::new(node.fake.clone(), &changed, node.takeover.rules.clone()).unwrap();
+    for (start, is_added) in [(os::now(), false), (end, true)] {
+        for tenth in 0..10 {
+            restarted.update(start + Duration::from_millis(100) * tenth).unwrap();
+        }
+        assert_eq!(node.fake.has(&on_eth0("2001:db8::1/64")), is_added);
+    }
 }
 
 #[test]

@@ -6,7 +6,6 @@ use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use failover::{Network, NodeId, VipFault, VipId};
@@ -19,9 +18,7 @@ use crate::cluster::settings::TakeoverConfig;
 use crate::kernel::error_text;
 use crate::kernel::lease_filter::Lease;
 use crate::support::threads;
-
-/// How long the takeover thread sleeps if it has nothing to do.
-const IDLE: Duration = Duration::from_secs(3600);
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 /// The takeover thread and its queues. Dropping this removes the VIP addresses and ends the thread.
 #[derive(Debug)]
@@ -59,6 +56,8 @@ pub(in crate::cluster) enum Command {
 pub(in crate::cluster) enum Reply {
     /// The result of acquiring or releasing a VIP, with the number of commands processed by then, which identifies outdated results.
     Outcome(Outcome, u64),
+    /// The thread begins to acquire a VIP.
+    Begun,
     Event(ClusterEvent),
     Status(Status),
 }
@@ -68,6 +67,10 @@ pub(in crate::cluster) enum Reply {
 pub(in crate::cluster) struct Status {
     /// The VIPs that this node cannot acquire.
     pub(in crate::cluster) faults: Vec<(VipId, VipFault)>,
+    /// The addresses of leased VIPs that the kernel has refused.
+    pub(in crate::cluster) refused: Vec<(VipId, IpAddr)>,
+    /// The VIPs whose IPv6 addresses the kernel would refuse.
+    pub(in crate::cluster) without_ipv6: BTreeSet<VipId>,
     pub(in crate::cluster) announced: Vec<(VipId, Announced)>,
     /// The acquired VIPs whose leases the kernel enforces.
     pub(in crate::cluster) enforced: Vec<VipId>,
@@ -83,7 +86,11 @@ pub(in crate::cluster) struct Status {
 
 impl TakeoverThread {
     /// Starts the takeover thread, which wakes `cluster_waker` after each reply.
-    pub(in crate::cluster) fn start(takeover: Takeover, cluster_waker: Waker) -> anyhow::Result<Self> {
+    pub(in crate::cluster) fn start(
+        takeover: Takeover,
+        cluster_waker: Waker,
+        watchdog: Watchdog,
+    ) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::channel();
         let (reply_queue, replies) = mpsc::channel();
         let waker = Waker::new().context("create an eventfd")?;
@@ -94,6 +101,7 @@ impl TakeoverThread {
             timer: Timer::new().context("create a timer")?,
             replies: reply_queue,
             cluster_waker,
+            watchdog,
             processed: 0,
             status: Status::default(),
             error: None,
@@ -164,6 +172,7 @@ struct Worker {
     timer: Timer,
     replies: Sender<Reply>,
     cluster_waker: Waker,
+    watchdog: Watchdog,
     /// The number of commands that the takeover thread has processed so far.
     processed: u64,
     status: Status,
@@ -178,6 +187,7 @@ impl Worker {
         // The cluster thread already reports a lack of permission for real-time priority.
         let _ = os::raise_priority();
         let result = loop {
+            self.watchdog.report(Component::Takeover);
             if self.process_commands().is_break() {
                 break Ok(());
             }
@@ -188,6 +198,7 @@ impl Worker {
             }
         };
         self.takeover.clear(std::mem::take(&mut self.staying));
+        self.watchdog.end(Component::Takeover);
         result
     }
 
@@ -197,6 +208,8 @@ impl Worker {
             match self.commands.try_recv() {
                 Ok(Command::Configure(config)) => self.takeover.configure(&config),
                 Ok(Command::Acquire { vip, released, lease }) => {
+                    // This wakes nobody: the core needs the reply only once its time for the takeover is nearly over.
+                    let _ = self.replies.send(Reply::Begun);
                     self.takeover.acquire(vip, now(), released, lease);
                 }
                 Ok(Command::KeepAtExit(vips)) => self.staying = vips,
@@ -209,6 +222,7 @@ impl Worker {
                 Err(TryRecvError::Disconnected) => return ControlFlow::Break(()),
             }
             self.processed += 1;
+            self.watchdog.report(Component::Takeover);
             self.reply();
         }
     }
@@ -246,8 +260,8 @@ impl Worker {
     }
 
     fn wait(&mut self) -> anyhow::Result<()> {
-        let now = now();
-        let timeout = self.takeover.poll_timeout().unwrap_or(now + IDLE);
+        let next_report = now() + IDLE_REPORT_INTERVAL;
+        let timeout = self.takeover.poll_timeout().map_or(next_report, |at| at.min(next_report));
         self.timer.set(timeout).context("set a timer")?;
         let waker_and_timer: [&dyn AsFd; 2] = [&self.waker, &self.timer];
         let fds: Vec<_> = waker_and_timer.into_iter().chain(self.takeover.fds()).collect();

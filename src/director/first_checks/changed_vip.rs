@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use failover::core::{LeaseState, View};
-use failover::{NodeId, Verdicts, VipFault, VipId};
+use failover::{Lack, NodeId, Verdicts, VipFault, VipId};
 use ipnet::IpNet;
 use ipvs::Family;
 
@@ -62,7 +62,8 @@ impl ChangedVip {
         let owner = placement.and_then(|vip| vip.owner);
         let is_here = owner == Some(now.me);
         self.has_been_here |= is_here;
-        let is_elsewhere = owner.is_some() && !is_here;
+        // Directors that all fail take turns, so the VIP then has an owner all the time.
+        let is_elsewhere = owner.is_some_and(|owner| !is_here && !self.has_stalled(now, owner));
         let is_unmanaged = placement.is_some_and(|vip| vip.unmanaged);
         if !self.has_been_here || is_elsewhere || is_unmanaged {
             self.stopped_at = None;
@@ -95,6 +96,11 @@ impl ChangedVip {
         VipId::of(self.new.name.as_str())
     }
 
+    /// Whether a director has just failed to add any address.
+    fn has_stalled(&self, now: &Surroundings<'_>, node: NodeId) -> bool {
+        now.view.node(node).is_some_and(|node| Lack::find(&node.status.lacks, self.id()) == Some(Lack::Total))
+    }
+
     /// Why a changed setting keeps the VIP from this director.
     fn new_obstacle(&self, now: &Surroundings<'_>) -> Option<String> {
         let Self { old, new, .. } = self;
@@ -114,12 +120,15 @@ impl ChangedVip {
         }
 
         let faults = &now.view.node(now.me)?.status.faults;
-        for fault in [VipFault::AddressInUse, VipFault::FailedTooOften] {
-            if faults.contains(&(self.id(), fault)) {
-                return Some(fault.to_string());
-            }
+        if faults.contains(&(self.id(), VipFault::AddressInUse)) {
+            return Some(VipFault::AddressInUse.to_string());
         }
         let has_lease = matches!(now.view.vip(self.id())?.lease, LeaseState::Held { .. });
+        // Former failures do not stop an owner, and the change may have corrected their cause.
+        let has_failed = faults.contains(&(self.id(), VipFault::FailedTooOften));
+        if self.has_stalled(now, now.me) || (has_failed && !has_lease) {
+            return Some(VipFault::FailedTooOften.to_string());
+        }
         if !has_lease {
             return None;
         }

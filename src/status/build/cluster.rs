@@ -8,7 +8,10 @@ use std::time::Duration;
 use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
-use failover::{Assignment, BootTime, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts, VipId};
+use failover::{
+    Assignment, BootTime, Lack, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts, VipFault,
+    VipId,
+};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -83,6 +86,7 @@ impl ClusterSnapshot<'_> {
             rejected: rejected.map(|(why, count)| ((*why).to_owned(), *count)).collect(),
             unknown_senders: self.report.unknown_senders,
             storage_error: self.report.storage_error.clone(),
+            slow_write_seconds: view.slow_write.map(|time| time.as_secs_f64()),
             enforcement_error: self.report.enforcement_error.clone(),
             sync_error: self.sync.error.clone(),
             cut_off: None,
@@ -159,8 +163,28 @@ impl ClusterSnapshot<'_> {
             pending: owner_view.is_some_and(lacks_assignment),
             assignment_failed: self
                 .directors_with(id, |reachability| reachability.assignment == Assignment::Failed),
+            missing_addresses: owner.map(|owner| self.missing_addresses(vip, owner)).unwrap_or_default(),
+            incomplete_on: self.heard_nodes(|node| Lack::find(&node.status.lacks, id) == Some(Lack::Partial)),
+            failed_on: self.heard_nodes(|node| node.status.faults.contains(&(id, VipFault::FailedTooOften))),
             ..Vip::default()
         }
+    }
+
+    /// The addresses of a VIP that its owner lacks. Heartbeats say whether there are any, and the owner's summary says which.
+    fn missing_addresses(&self, vip: &config::Vip, owner: NodeId) -> Vec<String> {
+        let id = VipId::of(vip.name.as_str());
+        let owner_view = self.report.view.node(owner).filter(|node| node.state.is_heard());
+        let Some(lack) = owner_view.and_then(|node| Lack::find(&node.status.lacks, id)) else {
+            return Vec::new();
+        };
+        let reported =
+            self.summaries.get(&owner).and_then(|summary| summary.missing_addresses.get(vip.name.as_str()));
+        let is_missing = |net: &&ipnet::IpNet| match lack {
+            Lack::Pending | Lack::Total => true,
+            Lack::Partial if owner == self.me => self.report.refused.contains(&(id, net.addr())),
+            Lack::Partial => reported.is_some_and(|reported| reported.contains(&net.to_string())),
+        };
+        vip.addresses.iter().filter(is_missing).map(ToString::to_string).collect()
     }
 
     /// The state of this node's lease on a VIP, and the remaining time if the lease can expire.
@@ -183,8 +207,12 @@ impl ClusterSnapshot<'_> {
 
     /// The names of the heard directors on which a VIP has a matching reachability.
     fn directors_with(&self, vip: VipId, matches: impl Fn(Reachability) -> bool) -> Vec<String> {
+        self.heard_nodes(|node| matches(node.status.reachability.of(vip)))
+    }
+
+    fn heard_nodes(&self, matches: impl Fn(&NodeView) -> bool) -> Vec<String> {
         let heard = self.report.view.nodes.iter().filter(|node| node.state.is_heard());
-        heard.filter(|node| matches(node.status.reachability.of(vip))).map(|node| node.name.clone()).collect()
+        heard.filter(|node| matches(node)).map(|node| node.name.clone()).collect()
     }
 
     fn monitors(&self, id: VipId, vip: &config::Vip) -> Vec<VipMonitor> {
@@ -331,10 +359,11 @@ impl ClusterSnapshot<'_> {
         obstacles
     }
 
-    /// The fault that a node reports for a VIP.
+    /// The fault that keeps a node from owning a VIP.
     fn fault(&self, node: NodeId, vip: VipId) -> Option<String> {
         let faults = &self.report.view.node(node)?.status.faults;
-        faults.iter().find(|(id, _)| *id == vip).map(|(_, fault)| fault.to_string())
+        let (_, fault) = faults.iter().find(|(id, _)| *id == vip)?;
+        (*fault != VipFault::FailedTooOften).then(|| fault.to_string())
     }
 
     fn reason(&self, vip: Option<&VipView>, mine: bool) -> String {

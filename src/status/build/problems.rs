@@ -39,6 +39,7 @@ enum Kind {
     Keys,
     LostState,
     Storage,
+    SlowDisk,
     UnsharedOverrides,
     Sync,
     Enforcement,
@@ -62,6 +63,9 @@ enum Kind {
     /// A director that reaches no host on the interface of a VIP.
     Isolated(String),
     Pending,
+    MissingAddresses,
+    /// A director that cannot add the addresses of a VIP, or has failed to.
+    Avoided(String),
     /// A director that cannot get the provider's assignment.
     AssignmentFailed(String),
     RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
@@ -82,11 +86,11 @@ impl Kind {
         match self {
             Self::Sync => Topic::Sync,
             Self::OtherFile | Self::OtherRealservers | Self::OtherDeadtime => Topic::FileDiffers,
-            Self::NotReady | Self::Fault(_) => Topic::Takeover,
+            Self::NotReady | Self::Fault(_) | Self::Avoided(_) => Topic::Takeover,
             Self::Voters => Topic::Voters,
             Self::LostState => Topic::Quorum,
             Self::Unmanaged | Self::Reserved => Topic::Unmanaged,
-            Self::Interface => Topic::Unowned,
+            Self::Interface | Self::MissingAddresses => Topic::Unowned,
             Self::RoutingProblem(..) | Self::BrokenPath => Topic::Path,
             Self::Unserved => Topic::Service,
             _ => Topic::Other,

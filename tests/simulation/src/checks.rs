@@ -8,7 +8,7 @@ use failover::core::{NodeView, Notice, ProposalError, Settings, View};
 use failover::message::{ElectionMessage, Heartbeat};
 use failover::{
     Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeState, NotReady, PlacementReason, Placements, Role,
-    Score, Term, VipId,
+    Score, Term, VipFault, VipId,
 };
 
 use crate::members;
@@ -51,6 +51,7 @@ pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool 
         && voters_heard(view, node) >= view.needed
         && node.status.not_ready.is_none()
         && node.status.faults.is_empty()
+        && node.status.lacks.is_empty()
         && members::may_own(view, id)
         && monitors::are_met(vip, &node.status.verdicts)
         && node.status.connectivity.serves()
@@ -97,6 +98,8 @@ pub(crate) struct Checks {
     pub(crate) frozen: bool,
     /// A node has lost its network or its assignment. That outranks readiness and coverage, so I15, I17 and I18 no longer apply.
     pub(crate) has_unreachable_node: bool,
+    /// A node has been unable to add addresses, or slow at that. Directors can then take turns.
+    pub(crate) has_failed_takeover: bool,
     /// The longest time for which a moving VIP may be on no interface.
     pub(crate) gap_limit: Option<Duration>,
     pub(crate) longest_gap: Duration,
@@ -129,7 +132,7 @@ struct NodeHistory {
     silent: Duration,
     /// The latest term since its start.
     term: Term,
-    /// The latest term in which it was a candidate or voted.
+    /// The latest term in which it was the DC or voted for another node.
     voted: Term,
     /// The document on the disk that it has lost. Its acknowledgement can still be on the way.
     forgotten: Option<DocumentId>,
@@ -182,6 +185,7 @@ impl Checks {
             removed: BTreeMap::new(),
             frozen: false,
             has_unreachable_node: false,
+            has_failed_takeover: false,
             gap_limit: None,
             longest_gap: Duration::ZERO,
             expected_leader: None,
@@ -318,8 +322,7 @@ impl Checks {
             history.connectivity_changed = now;
         }
         history.requests.extend(message.lease_requests.iter().map(|vip| (*vip, now)));
-        let voted = message.leader == Some(id)
-            || matches!(message.election, Some(ElectionMessage::VoteRequest(_) | ElectionMessage::Vote(..)));
+        let voted = message.leader == Some(id) || matches!(message.election, Some(ElectionMessage::Vote(..)));
         if voted {
             ensure!(term >= history.voted, "I2", "{id} forgot {:?} and is in {term:?}", history.voted);
             history.voted = term;
@@ -414,7 +417,7 @@ impl Checks {
                 || node.state == NodeState::Leaving
                     && (view.voters == 1 && node.is_voter
                         || monitors::may_stay(view, vip, &node.status.verdicts));
-            let fault = node.status.faults.iter().find(|(faulty, _)| *faulty == vip);
+            let fault = node.status.faults.iter().find(|it| it.0 == vip && it.1 != VipFault::FailedTooOften);
             let is_standby = view.document.cib().standby.contains(&setup::name(owner.index()));
             let can = there && node.role == Role::Director && fault.is_none() && !is_standby;
             ensure!(can, "I10", "{id} grants {vip:?} to {owner}: {:?}, {is_standby}, {fault:?}", node.state);

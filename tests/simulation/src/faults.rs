@@ -3,6 +3,7 @@
 pub(crate) mod disks;
 mod network;
 mod services;
+pub(crate) mod shared;
 pub(crate) mod voters;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use crate::checks::Violation;
 use crate::maintenance;
 use crate::members;
 use crate::monitors;
+use crate::node::Takeover;
 use crate::scenario::{Kind, REACH};
 use crate::setup;
 use crate::world::{Occurrence, World};
@@ -178,10 +180,9 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
             Fault::NoCarrier(node)
         }
         9 => {
-            let had_fault = world.ids().find(|id| world.node(*id).had_fault).unwrap_or(node);
-            let had_fault = world.node_mut(had_fault);
-            (had_fault.had_fault, had_fault.broken) = (true, true);
-            Fault::BrokenInterface(had_fault.settings.me)
+            let takeover = world.random.pick(&[Takeover::Fails, Takeover::Partial, Takeover::Hangs]);
+            set_takeover(world, node, takeover);
+            Fault::BrokenInterface(node)
         }
         10 => {
             let reach = Connectivity {
@@ -222,6 +223,21 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
         }
         _ => network::any_fault(world, id),
     }
+}
+
+fn set_takeover(world: &mut World, node: NodeId, takeover: Takeover) {
+    let incomplete = if takeover == Takeover::Partial { world.vips() } else { Vec::new() };
+    world.node_mut(node).takeover = takeover;
+    world.node_mut(node).local_status.incomplete = incomplete.into_iter().collect();
+    world.checks.has_failed_takeover |= takeover != Takeover::Works;
+    report_status(world, node, Duration::ZERO);
+}
+
+/// Whether a VIP depends on the node after the DC, which has the faults of [`Kind::OneFollower`].
+pub(crate) fn needs_follower(world: &World, leader: NodeId) -> bool {
+    let follower = network::follower(world, leader);
+    let has_other = |vip| world.ids().any(|id| id != follower && can_own(world, id, vip));
+    world.vips().into_iter().any(|vip| can_own(world, follower, vip) && !has_other(vip))
 }
 
 fn operator_action(world: &mut World, id: u64) -> (Fault, Duration) {
@@ -422,7 +438,7 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
             report_status(world, node, Duration::ZERO);
         }
         Fault::OldRelease(node) => world.node_mut(node).earlier = false,
-        Fault::BrokenInterface(node) => world.node_mut(node).broken = false,
+        Fault::BrokenInterface(node) => set_takeover(world, node, Takeover::Works),
         Fault::Connectivity(node) => {
             world.node_mut(node).local_status.connectivity = REACH;
             report_status(world, node, Duration::ZERO);
@@ -468,6 +484,8 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
         end(world, &Fault::CommonNetwork)?;
     }
     for node in world.ids() {
+        world.node_mut(node).disk.hangs = false;
+        world.node_mut(node).local_status.is_sync_hung = false;
         end(world, &Fault::Stop(node))?;
         end(world, &Fault::Leave(node))?;
         end(world, &Fault::TornWrite(node))?;
@@ -503,10 +521,5 @@ pub(crate) fn can_own(world: &World, id: NodeId, vip: VipId) -> bool {
     let is_fit = vip.is_none_or(|vip| monitors::are_met(vip, &node.local_status.verdicts));
     let may_own =
         !world.kind.changes_members() || world.view(id).is_some_and(|view| members::may_own(&view, id));
-    director
-        && may_own
-        && is_fit
-        && !is_standby(world, id)
-        && !node.had_fault
-        && preference > Score::NEG_INFINITY
+    director && may_own && is_fit && !is_standby(world, id) && preference > Score::NEG_INFINITY
 }

@@ -40,6 +40,17 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::CommittedVoters => FIRST_OF_MEMBERS + 7,
         Guard::FormerLeases => FIRST_OF_MEMBERS + 38,
         Guard::Abstention => FIRST_OF_MEMBERS + 295,
+        Guard::QuietWriter => 0,
+        Guard::LateVote => 0,
+        Guard::Patience => 0,
+        Guard::Deference => 0,
+        Guard::TimelyGrants => 0,
+        Guard::LastCandidate => 0,
+        Guard::Confirmation => 0,
+        Guard::Turns => 0,
+        Guard::LongerTurns => 0,
+        Guard::HungCopy => 0,
+        Guard::Resignation => 0,
     }
 }
 

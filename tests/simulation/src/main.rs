@@ -9,6 +9,7 @@
 //! The changes of the configuration in [`rollout`] need no seeds, and run first. `SEEDS=0` runs only these.
 
 mod attacker;
+mod availability;
 mod checks;
 mod clock;
 mod faults;

@@ -47,6 +47,14 @@ pub(crate) fn change(world: &mut World, node: NodeId) {
     world.after(Duration::ZERO, Occurrence::ReportStatus(node));
 }
 
+/// Lets a monitor without a result fail, as it does when its first check takes too long.
+pub(crate) fn time_out(world: &mut World, node: NodeId) {
+    for verdicts in &mut world.node_mut(node).local_status.verdicts {
+        verdicts.failing |= std::mem::take(&mut verdicts.unknown);
+    }
+    world.after(Duration::ZERO, Occurrence::ReportStatus(node));
+}
+
 /// Chooses what a stopping node expects. Without a monitor, that has no effect.
 pub(crate) fn shutdown(world: &mut World) -> Shutdown {
     if world.nodes.iter().all(|node| node.local_status.verdicts.is_empty()) {

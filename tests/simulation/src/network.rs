@@ -44,16 +44,22 @@ pub(crate) enum Effect {
     Loss(u64),
     /// Delays datagrams by up to this long.
     Delay(Duration),
+    /// Delays each datagram by this long.
+    Latency(Duration),
 }
 
 impl Impairment {
-    fn applies(&self, now: Duration, path: Path) -> bool {
+    fn covers(&self, path: Path) -> bool {
         let affected =
             self.affected.get(path.from.index()).is_some_and(|affected| affected.contains(path.to));
+        affected && self.link.is_none_or(|link| link == path.link)
+    }
+
+    fn applies(&self, now: Duration, path: Path) -> bool {
         let is_on = self
             .flap_period
             .is_none_or(|period| (now.as_nanos() / period.as_nanos().max(1)).is_multiple_of(2));
-        affected && is_on && self.link.is_none_or(|link| link == path.link)
+        self.covers(path) && is_on
     }
 }
 
@@ -68,6 +74,11 @@ impl Network {
 
     pub(crate) fn remove(&mut self, id: u64) {
         self.impairments.retain(|(known, _)| *known != id);
+    }
+
+    /// Whether datagrams on a path are lost or delayed, now or from time to time.
+    pub(crate) fn is_impaired(&self, path: Path) -> bool {
+        self.impairments.iter().any(|(_, impairment)| impairment.covers(path))
     }
 
     /// Ends all impairments and losses.
@@ -94,6 +105,7 @@ impl Network {
                 Effect::Loss(share) if random.number() % 256 < share => return None,
                 Effect::Loss(_) => {}
                 Effect::Delay(most) => delay += random.time(Duration::ZERO..most),
+                Effect::Latency(time) => delay += time,
             }
         }
         Some(delay)

@@ -14,7 +14,6 @@ use crate::world::Occurrence;
 
 /// A node that can run a director.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Node {
     pub(crate) settings: Settings,
     /// `None` until the node first joins.
@@ -34,16 +33,26 @@ pub(crate) struct Node {
     pub(crate) copying: BTreeMap<NodeId, BootTime>,
     /// The services that it does not serve, one bit for each.
     pub(crate) unserved: u8,
-    /// Its interface accepts no addresses.
-    pub(crate) broken: bool,
-    /// It had a fault whose effects can last longer than the simulation.
-    pub(crate) had_fault: bool,
+    pub(crate) takeover: Takeover,
     /// A permanent reason not to be ready.
     pub(crate) not_ready: Option<NotReady>,
     /// It runs an older release, which has no CIB.
     pub(crate) earlier: bool,
     /// Its kernel enforces leases.
     pub(crate) enforces_leases: bool,
+}
+
+/// How the thread that adds addresses works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Takeover {
+    Works,
+    /// Adding addresses takes this long.
+    Slow(Duration),
+    /// The interface accepts only some addresses of each VIP.
+    Partial,
+    /// The interface accepts no addresses.
+    Fails,
+    Hangs,
 }
 
 /// A running or stopped director.
@@ -70,6 +79,8 @@ pub(crate) struct Disk {
     pub(crate) snapshot: Option<Snapshot>,
     /// The longest duration of a write.
     pub(crate) latency: Duration,
+    /// No write ends.
+    pub(crate) hangs: bool,
     /// The node loses power during its next write.
     pub(crate) power_loss_on_write: bool,
     /// Its next write fails.
@@ -99,6 +110,8 @@ pub(crate) struct Address {
     pub(crate) until: Duration,
     /// The number of the core's latest command for it.
     pub(crate) order: u64,
+    /// The real time of the latest command to add it.
+    pub(crate) acquired: Duration,
 }
 
 impl Address {

@@ -1,10 +1,11 @@
-//! Scenarios: a period with faults, a period without, and the expected final state.
+//! Scenarios: a period with faults, a period in which faults last, a period without faults, and the expected final state.
 
 use std::time::Duration;
 
 use failover::cib::Document;
 use failover::{Connectivity, NodeId, NodeState, Term, VipId};
 
+use crate::availability::{Availability, takeover_limit};
 use crate::checks::{Violation, ensure, is_ready};
 use crate::faults::{self, Fault};
 use crate::maintenance;
@@ -36,6 +37,11 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// Whether the scenario checks availability (I23). The others promise that nothing happens to the DC or to the leases.
+    const fn has_lasting_faults(self) -> bool {
+        matches!(self, Self::AllFaults | Self::Moves | Self::Election | Self::Members)
+    }
+
     pub(crate) const fn changes_members(self) -> bool {
         matches!(self, Self::Members | Self::MembersWithoutFaults)
     }
@@ -52,6 +58,8 @@ pub(crate) enum Step {
     Impair(u64, Impairment),
     /// Ends a fault.
     EndFault(Fault),
+    /// Ends a fault while the others last.
+    Repair(Fault),
 }
 
 /// The progress of a scenario.
@@ -59,6 +67,8 @@ pub(crate) enum Step {
 enum Phase {
     /// Faults occur until then.
     Faults(Duration),
+    /// No further fault begins at random, and VIPs must be served while the others last.
+    Lasting(Availability),
     /// The cluster must agree on its state before then.
     Settling(Duration),
     /// The cluster agrees. VIPs may still move until then.
@@ -84,6 +94,7 @@ pub(crate) struct Scenario {
     /// Whether the cluster has already settled once.
     formed: bool,
     fault_period: Duration,
+    faults_ended_at: Duration,
     /// The names of all faults until now.
     pub(crate) faults: Vec<&'static str>,
     /// The messages per keepalive interval that a node sends to each other one while nothing changes.
@@ -104,6 +115,7 @@ impl Scenario {
             phase,
             formed: !matches!(kind, Kind::OneFollower | Kind::NoFaults),
             fault_period,
+            faults_ended_at: Duration::ZERO,
             faults: Vec::new(),
             message_rate: 0.0,
             next: 0,
@@ -134,7 +146,7 @@ impl Scenario {
                 world.copy_connections();
                 faults::disks::resume_checks(world);
                 if self.kind.changes_members() {
-                    members::operate(world, !world.faults_ended);
+                    members::operate(world, matches!(self.phase, Phase::Faults(_)));
                 }
                 self.check(world)?;
                 step(world, world.config.keepalive, Step::Check);
@@ -169,28 +181,41 @@ impl Scenario {
                 }
                 Ok(())
             }
-            Step::EndFault(fault) => faults::end(world, &fault),
+            Step::EndFault(fault) if matches!(&self.phase, Phase::Lasting(it) if it.keeps_faults) => {
+                step(world, world.config.deadtime, Step::EndFault(fault));
+                Ok(())
+            }
+            Step::EndFault(fault) | Step::Repair(fault) => faults::end(world, &fault),
         }
     }
 
     fn check(&mut self, world: &mut World) -> Result<(), Violation> {
         match self.phase.clone() {
-            Phase::Faults(until) if until <= world.now => {
-                faults::end_all(world)?;
-                self.phase = Phase::Settling(world.now + settle_limit(world));
+            Phase::Faults(until) if until <= world.now && self.kind.has_lasting_faults() => {
+                let (names, last_change) = faults::shared::begin(world);
+                self.faults.extend(names);
+                self.phase = Phase::Lasting(Availability::new(world, last_change));
+            }
+            Phase::Faults(until) if until <= world.now => self.end_faults(world)?,
+            Phase::Lasting(mut availability) => {
+                let is_proven = availability.check(world)?;
+                self.phase = Phase::Lasting(availability);
+                if is_proven {
+                    self.end_faults(world)?;
+                }
             }
             Phase::Settling(until) => match settled(world) {
                 // The last proposal of an operator may still begin a removal.
                 Ok(_)
                     if self.kind.changes_members()
-                        && world.now < self.fault_period + world.config.deadtime * 3 => {}
+                        && world.now < self.faults_ended_at + world.config.deadtime * 3 => {}
                 Ok(_) => {
                     let rest = world.config.dampen * 2 + world.config.deadtime * 2;
                     self.phase = Phase::Resting(world.now + rest);
                 }
                 Err(why) => {
                     maintenance::repeat_end(world);
-                    ensure!(world.now < until, "I12", "{why}");
+                    ensure!(world.now < until + longest_pause(world), "I12", "{why}");
                 }
             },
             Phase::Resting(until) if until <= world.now => {
@@ -227,6 +252,13 @@ impl Scenario {
         Ok(())
     }
 
+    fn end_faults(&mut self, world: &mut World) -> Result<(), Violation> {
+        faults::end_all(world)?;
+        self.faults_ended_at = world.now;
+        self.phase = Phase::Settling(world.now + settle_limit(world));
+        Ok(())
+    }
+
     /// Ends a phase in which nothing changed.
     fn finish_phase(&mut self, world: &mut World, settled: &Settled, sent: u64) -> Result<(), Violation> {
         ensure!(!world.checks.is_suspended, "I12", "the checks have not resumed after a lost disk");
@@ -247,6 +279,8 @@ impl Scenario {
         self.phase = Phase::Faults(world.now + self.fault_period);
         match self.kind {
             Kind::AllFaults | Kind::Moves | Kind::Election | Kind::Members | Kind::MembersWithoutFaults => {}
+            // The DC resigns for a VIP that only the follower can own.
+            Kind::OneFollower if faults::needs_follower(world, settled.leader) => {}
             Kind::OneFollower => world.checks.expected_leader = Some((settled.leader, settled.term)),
             Kind::NoFaults => {
                 let (_, slowest) = world.network.delay;
@@ -270,7 +304,17 @@ pub(crate) fn step(world: &mut World, delay: Duration, step: Step) {
 /// Returns the longest time in which the cluster must settle.
 fn settle_limit(world: &World) -> Duration {
     let changes = if world.kind.changes_members() { world.config.deadtime * 16 } else { Duration::ZERO };
-    changes + world.config.initdead * 3 + world.config.dampen + world.config.keepalive * 10
+    // A slow write can still be running, and a director that has failed can still pause.
+    let lasting = if world.kind.has_lasting_faults() { world.config.deadtime * 8 } else { Duration::ZERO };
+    let pause = if world.checks.has_failed_takeover { takeover_limit(world) * 17 } else { Duration::ZERO };
+    changes + lasting + pause + world.config.initdead * 3 + world.config.dampen + world.config.keepalive * 10
+}
+
+/// How long a director that has failed can pause while all VIPs are served; see `failover/src/core/confirmations.rs`.
+fn longest_pause(world: &World) -> Duration {
+    let is_served = |vip| world.ids().any(|id| world.node(id).answers(vip, world.now));
+    let may_pause = world.checks.has_failed_takeover && world.vips().into_iter().all(is_served);
+    if may_pause { takeover_limit(world) * 512 } else { Duration::ZERO }
 }
 
 /// Returns when a node is trusted again, which can move VIPs.
@@ -299,6 +343,12 @@ pub(crate) fn settled(world: &World) -> Result<Settled, String> {
             .find(|node| !matches!(node.state, NodeState::Online | NodeState::Standby | NodeState::Suspect))
         {
             return Err(format!("{me} sees {:?}", silent.state));
+        }
+        if let Some(lacking) = view.nodes.iter().find(|node| !node.status.lacks.is_empty()) {
+            return Err(format!("{me} sees that {} lacks {:?}", lacking.name, lacking.status.lacks));
+        }
+        if !node.disk.writing_documents.is_empty() {
+            return Err(format!("{me} is writing a document"));
         }
         let owners = view.vips.iter().map(|vip| vip.owner).collect();
         let mine = (leader, view.term, owners, view.document);

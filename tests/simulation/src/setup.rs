@@ -13,7 +13,7 @@ use crate::clock::Clock;
 use crate::members::{File, MACHINES};
 use crate::monitors;
 use crate::network::Network;
-use crate::node::{Disk, Node};
+use crate::node::{Disk, Node, Takeover};
 use crate::scenario::{Kind, REACH, Scenario};
 use crate::world::World;
 
@@ -152,8 +152,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
             ..LocalStatus::default()
         },
         copying: BTreeMap::new(),
-        broken: false,
-        had_fault: false,
+        takeover: Takeover::Works,
         not_ready: None,
         earlier: false,
         enforces_leases: true,

@@ -258,6 +258,10 @@ impl World {
     ) -> Result<(), Violation> {
         let node = self.node(id);
         let process = node.process.as_ref().filter(|_| node.incarnation == incarnation);
+        if self.node(from).local_status.is_sync_hung {
+            self.after(self.config.deadtime, Occurrence::Copied { node: id, incarnation, from, since });
+            return Ok(());
+        }
         // The stream breaks when they no longer hear each other.
         if process.is_none_or(|process| process.core.connected_since(from) != Some(since)) {
             return Ok(());

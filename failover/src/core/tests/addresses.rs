@@ -49,6 +49,15 @@ fn the_owner_whose_file_differs_from_the_document_yields() {
 }
 
 #[test]
+fn an_owner_yields_to_an_owner_that_only_the_dc_hears() {
+    let mut net = start();
+    net.cut(GIVER, RECEIVER);
+    net.run(LONG);
+    assert_eq!(reload(&mut net, RECEIVER, 2), [RECEIVER]);
+    assert_eq!(reload(&mut net, DC, 2), [GIVER]);
+}
+
+#[test]
 fn nobody_yields_to_an_owner_without_the_address() {
     let mut net = start();
     assert!(reload(&mut net, GIVER, 2).is_empty());

@@ -1,4 +1,4 @@
-//! A simulated cluster. Messages and disk writes take a millisecond.
+//! A simulated cluster. By default, messages and disk writes take a millisecond.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,6 +20,8 @@ use crate::wire::SEQUENCE_START;
 /// The id of the VIP `web`.
 pub(super) const VIP: VipId = VipId::from_bits(0x4b5e_57f6);
 const STEP: Duration = ms(1);
+/// The delay before another attempt to add addresses.
+const RETRY: Duration = ms(100);
 
 pub(super) const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
@@ -97,6 +99,19 @@ pub(super) fn placements_of(owner: NodeId) -> Placements {
     Placements { revision: PlacementRevision { term: Term(1), number: 1 }, vips: vec![grant] }
 }
 
+/// What happens when a node adds addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Takeover {
+    Works,
+    /// The node adds only some addresses.
+    Partial,
+    Fails,
+    /// The node begins, but does not finish.
+    Slow,
+    /// The node reports nothing.
+    Hangs,
+}
+
 pub(super) struct Net {
     settings: Settings,
     now: BootTime,
@@ -113,7 +128,13 @@ pub(super) struct Net {
     /// The ticket and the result of each proposal.
     pub(super) answers: Vec<(u64, Result<CibVersion, ProposalError>)>,
     owned: Vec<BTreeSet<VipId>>,
-    acquisitions_fail: Vec<bool>,
+    pub(super) takeovers: Vec<Takeover>,
+    /// The next attempt of a node to add the addresses of a VIP.
+    retries: Vec<(BootTime, usize, VipId)>,
+    /// The time that a write of the hard state takes on each node.
+    pub(super) write_times: Vec<Duration>,
+    /// The time that each message takes.
+    pub(super) delay: Duration,
     /// The number of failed acquisitions.
     pub(super) failed_acquisitions: usize,
     cut: BTreeSet<(usize, usize)>,
@@ -148,7 +169,10 @@ impl Net {
             first_release: BTreeSet::new(),
             answers: Vec::new(),
             owned: vec![BTreeSet::new(); count],
-            acquisitions_fail: vec![false; count],
+            takeovers: vec![Takeover::Works; count],
+            retries: Vec::new(),
+            write_times: vec![STEP; count],
+            delay: STEP,
             failed_acquisitions: 0,
             cut: BTreeSet::new(),
             in_flight: VecDeque::new(),
@@ -183,11 +207,15 @@ impl Net {
             self.owned[id].insert(VIP);
         }
         self.deliver(id, Event::LocalStatus(self.statuses[id].clone()));
+        if lease.is_some() {
+            self.deliver(id, Event::Serving(VIP, true));
+        }
     }
 
     pub(super) fn kill(&mut self, id: usize) {
         self.nodes[id] = None;
         self.owned[id].clear();
+        self.retries.retain(|(_, node, _)| *node != id);
         self.in_flight
             .retain(|(_, to, event)| *to != id || matches!(event, Event::Message(_, Message::Heartbeat(_))));
     }
@@ -293,7 +321,7 @@ impl Net {
     }
 
     pub(super) fn fail_acquisitions(&mut self, id: usize, fail: bool) {
-        self.acquisitions_fail[id] = fail;
+        self.takeovers[id] = if fail { Takeover::Fails } else { Takeover::Works };
     }
 
     pub(super) fn view(&self, id: usize) -> View {
@@ -322,6 +350,10 @@ impl Net {
                 let Some((_, to, event)) = self.in_flight.pop_front() else { break };
                 self.deliver(to, event);
             }
+            let due: Vec<_> = self.retries.extract_if(.., |(at, ..)| *at <= self.now).collect();
+            for (_, id, vip) in due {
+                self.add_addresses(id, vip).into_iter().for_each(|reply| self.deliver(id, reply));
+            }
             for id in 0..self.nodes.len() {
                 let due = |core: &Core| core.poll_timeout().is_some_and(|at| at <= self.now);
                 if self.nodes[id].as_ref().is_some_and(due) {
@@ -330,6 +362,34 @@ impl Net {
             }
             assert!(self.owners().len() <= 1, "two owners at {:?}", self.now);
         }
+    }
+
+    /// Returns the daemon's answers.
+    fn add_addresses(&mut self, id: usize, vip: VipId) -> Vec<Event> {
+        let takeover = self.takeovers[id];
+        let mut replies = Vec::new();
+        if matches!(takeover, Takeover::Works | Takeover::Partial) {
+            self.owned[id].insert(vip);
+            replies.push(Event::Serving(vip, true));
+        }
+        if matches!(takeover, Takeover::Partial | Takeover::Fails) {
+            self.failed_acquisitions += 1;
+            replies.push(Event::AcquireFailed(vip));
+        }
+        if takeover == Takeover::Slow {
+            replies.push(Event::TakeoverBegun);
+        }
+        if takeover != Takeover::Works {
+            self.retries.push((self.now + RETRY, id, vip));
+        }
+        replies
+    }
+
+    /// Delivers an event after a delay, and after the earlier events for the same time.
+    fn schedule(&mut self, delay: Duration, to: usize, event: Event) {
+        let at = self.now + delay;
+        let position = self.in_flight.partition_point(|(other, ..)| *other <= at);
+        self.in_flight.insert(position, (at, to, event));
     }
 
     fn deliver(&mut self, id: usize, mut event: Event) {
@@ -342,7 +402,8 @@ impl Net {
         }
         core.handle(self.now, event);
         let mut replies = Vec::new();
-        while let Some(output) = core.poll_output() {
+        let outputs: Vec<Output> = std::iter::from_fn(|| core.poll_output()).collect();
+        for output in outputs {
             match output {
                 Output::Transmit { to, sequence, message } => {
                     if matches!(message, Message::Heartbeat(_)) {
@@ -354,36 +415,31 @@ impl Net {
                         let sequence = sequence - if is_first_release { SEQUENCE_START } else { 0 };
                         let origin = Origin { from, link: LinkId(0), session, sequence };
                         let event = Event::Message(origin, message);
-                        self.in_flight.push_back((self.now + STEP, to.index(), event));
+                        self.schedule(self.delay, to.index(), event);
                     }
                 }
                 Output::StoreHardState(hard_state) => {
                     self.stored.push((id, hard_state));
                     self.hard_states[id] = Some(hard_state);
-                    self.in_flight.push_back((self.now + STEP, id, Event::HardStateStored(hard_state)));
+                    self.schedule(self.write_times[id], id, Event::HardStateStored(hard_state));
                 }
-                Output::Acquire(vip) if self.acquisitions_fail[id] => {
-                    self.failed_acquisitions += 1;
-                    replies.push(Event::AcquireFailed(vip));
-                }
-                Output::Acquire(vip) => {
-                    self.owned[id].insert(vip);
-                }
+                Output::Acquire(vip) => replies.extend(self.add_addresses(id, vip)),
                 Output::Release(vip) => {
+                    self.retries.retain(|retry| (retry.1, retry.2) != (id, vip));
                     self.owned[id].remove(&vip);
                     replies.push(Event::Released(vip));
                 }
                 Output::Probe(vip) => self.probes.push((id, vip)),
                 Output::StoreDocument(_) if self.full_disks.contains(&id) => {}
                 Output::StoreDocument(document) => {
-                    self.in_flight.push_back((self.now + STEP, id, Event::DocumentStored(document.id())));
+                    self.schedule(STEP, id, Event::DocumentStored(document.id()));
                     self.documents[id].accepted = Some(document);
                 }
                 Output::Committed(document) => self.documents[id].committed = Some(document),
                 Output::ProposalDone(ticket, answer) => self.answers.push((ticket, answer)),
                 Output::Notice(Notice::Placed { vip, to, .. }) => self.granted.push((id, vip, to)),
                 Output::Notice(Notice::VipFault(_, fault)) => self.faults.push(fault),
-                Output::Announce | Output::RoutedVipsChanged | Output::Notice(_) => {}
+                Output::Announce | Output::RoutedVipsChanged | Output::LacksChanged | Output::Notice(_) => {}
             }
         }
         for reply in replies {

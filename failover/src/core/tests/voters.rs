@@ -115,8 +115,8 @@ fn the_sole_voter_keeps_its_vip_across_a_restart() {
 fn the_sole_voter_obeys_faults_and_standby() {
     let mut net = grown(&[1, 2]);
     net.change_status(0, |status| status.faults.extend([(VIP, VipFault::LinkDown)]));
-    net.run(LONG);
-    assert!(net.owners().is_empty());
+    net.run(ms(100));
+    assert_eq!(net.owners(), [1], "a director without a vote is better than no owner");
     net.change_status(0, |status| status.faults.clear());
     net.run(ms(100));
     assert_eq!(net.owners(), [0]);

@@ -35,6 +35,7 @@ impl Input {
         nodes
             .map(|(node, (status, connectivity))| NodeFacts {
                 verdicts: &[],
+                lacks: &[],
                 reachability: crate::Reachabilities::UNKNOWN,
                 coverage: &[],
                 state: match status {
@@ -126,6 +127,8 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
         routed_vips: Vec::new(),
         sightings: Sightings::default(),
         lacks_committed_address: false,
+        is_sync_hung: false,
+        lacks: Vec::new(),
     });
     prop::option::weighted(0.8, known)
 }
@@ -302,6 +305,17 @@ proptest! {
     }
 
     #[test]
+    fn failures_do_not_affect_whether_a_vip_has_an_owner(given in input()) {
+        let given = given.without_constraints();
+        let mut clean = given.clone();
+        clean.cib.failures.clear();
+        let owned = |given: &Input| -> Vec<bool> {
+            given.owners().iter().map(Option::is_some).collect()
+        };
+        prop_assert_eq!(owned(&given), owned(&clean));
+    }
+
+    #[test]
     fn a_node_that_is_not_ready_takes_over_only_as_last_choice(given in input()) {
         let given = given.without_constraints();
         let not_ready = |node: NodeId| {
@@ -329,7 +343,6 @@ proptest! {
             prop_assert!(!status.leaving && !constraints.standby.contains(owner));
             prop_assert!(!status.faults.iter().any(|(vip, _)| *vip == grant.vip));
             let vip = constraints.vip(grant.vip).expect("it is in the document");
-            prop_assert!(vip.fail_count(owner) < 3);
             let declared = given.cib.declaration.vips.iter().find(|it| it.name == vip.declared.name).unwrap();
             let preference = declared.prefer.get(&owner.index().to_string()).copied().unwrap_or_default();
             prop_assert!(preference > Score::NEG_INFINITY);

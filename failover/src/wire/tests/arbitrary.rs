@@ -147,6 +147,8 @@ fn status() -> impl Strategy<Value = NodeStatus> {
                     routed_vips,
                     sightings: Sightings::default(),
                     lacks_committed_address: false,
+                    is_sync_hung: false,
+                    lacks: Vec::new(),
                     reachability: crate::Reachabilities::default(),
                     verdicts: Vec::new(),
                     coverage: Vec::new(),

@@ -15,9 +15,10 @@ fn bytes_after_the_known_end_are_ignored() {
         if heartbeat.status.routed_vips.is_empty() {
             body.push(0);
         }
-        // The empty lists `verdicts` and `coverage`, empty `sightings`, an unknown `reachability`, and no lacking address.
+        // The empty lists `verdicts` and `coverage`, empty `sightings`, an unknown `reachability`, no lacking address, and no `lacks`.
         body.extend([0; 7]);
-        body.extend([0x32, 0, 0]);
+        body.extend([0x32, 0, 0, 0]);
+        body.extend(heartbeat.placements.vips.chunks(4).map(|_| 0));
         cases.push((1, body, Body::Message(heartbeat.into())));
     }
     for message in [

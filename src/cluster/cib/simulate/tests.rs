@@ -174,11 +174,11 @@ fn a_move_that_the_document_forbids_is_refused_with_a_remedy() {
         ),
         ("an order after a vip with an owner", order.to_owned(), "mail", 0, None),
         (
-            "two reasons",
+            "failures beside a ban",
             format!("{failed}{}", off("web", never)),
             "web",
             1,
-            Some("it failed 3 times, location off; run `lvsd vip cleanup web b` first; remove location off "),
+            Some("location off; remove location off "),
         ),
     ];
     for (name, more, vip, node, expected) in table {

@@ -73,9 +73,10 @@ fn a_failed_restore_of_an_address_is_retried_and_reported_once() {
     let failure = "InterfaceError(\"add 192.0.2.1/24 to eth0: refused\")";
     assert_eq!(events(&mut addresses), [failure]);
     assert!((3..100).contains(&fake.state().writes), "{} attempts", fake.state().writes);
+    assert!(!addresses.is_serving(WEB) && addresses.take_outcomes().contains(&Outcome::AcquireFailed(WEB)));
     fake.state().failing.clear();
     run(&mut addresses, 3000, 4000);
-    assert!(fake.has(&address));
+    assert!(fake.has(&address) && addresses.is_serving(WEB));
     assert_eq!(events(&mut addresses).len(), 1, "one event for the restored address");
 }
 
@@ -128,6 +129,7 @@ fn an_address_stays_until_it_has_its_new_prefix_length() {
         assert_eq!(fake.state().addresses, [on_eth0(old)].into());
         assert_eq!(addresses.missing(WEB).count(), 0, "{new} needs no probe");
         assert_eq!(events(&mut addresses).len(), 1, "one event for the failure");
+        assert!(addresses.is_serving(WEB));
 
         fake.state().failing.clear();
         run(&mut addresses, 1000, 2000);
@@ -227,6 +229,28 @@ fn an_address_that_moves_between_acquired_vips_stays() {
     addresses.release(WEB, at(1000));
     assert_eq!(addresses.take_outcomes(), [Outcome::Released(WEB)]);
     assert_eq!(fake.state().addresses, [on_eth0("192.0.2.2/24"), on_eth0("192.0.2.3/24")].into());
+}
+
+#[test]
+fn a_restart_resumes_a_vip_with_a_yielded_address() {
+    let vips = [vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])];
+    let (fake, mut before) = owner(&vips, &[WEB]);
+    before.set_yielded([IpAddr::from([192, 0, 2, 1])].into());
+    before.configure(&vips);
+    run(&mut before, 1, 1000);
+
+    let mut restarted = VipAddresses::new(fake.clone(), &vips, BTreeSet::new(), DEADTIME).unwrap();
+    run(&mut restarted, 1000, 2000);
+    assert!(restarted.is_serving(WEB));
+    assert_eq!(fake.state().addresses, [on_eth0("192.0.2.2/24")].into());
+}
+
+#[test]
+fn the_lease_of_a_moved_address_stays_with_the_complete_vip() {
+    let (fake, _) = owner(&[vip(MAIL, &["192.0.2.1/24", "192.0.2.2/24"])], &[MAIL]);
+    let after = [vip(WEB, &["192.0.2.1/24", "192.0.2.3/24"]), vip(MAIL, &["192.0.2.2/24"])];
+    let addresses = VipAddresses::new(fake, &after, BTreeSet::new(), DEADTIME).unwrap();
+    assert_eq!(addresses.acquired().collect::<Vec<_>>(), [MAIL]);
 }
 
 #[test]

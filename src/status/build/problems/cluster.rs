@@ -5,6 +5,7 @@ use crate::config::text::{operand, shell_word};
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Topic, Vip};
+use crate::support::format::listed;
 use crate::support::object::Object;
 
 /// How old the cluster thread's last report may get before the thread is considered hung, in seconds.
@@ -27,7 +28,7 @@ impl ProblemList<'_> {
         self.membership(cluster, has_vips);
         self.voters(cluster);
         for node in &cluster.nodes {
-            self.node(cluster, node, file);
+            self.node(cluster, node, vips, file);
         }
         for vip in vips {
             self.vip(cluster, vip);
@@ -50,6 +51,12 @@ impl ProblemList<'_> {
         if let Some(what) = &cluster.storage_error {
             let what = format!("cannot be written, so this director keeps the old state: {what}");
             self.degraded(Kind::Storage, "state".into(), what, SHOW_LOG);
+        }
+        if let Some(seconds) = cluster.slow_write_seconds.filter(|_| cluster.storage_error.is_none()) {
+            let what = format!(
+                "is on a slow disk: writing a vote takes {seconds:.1} s, and a failover can wait that long"
+            );
+            self.degraded(Kind::SlowDisk, "state".into(), what, "cat /proc/pressure/io");
         }
         if let Some(error) = &cluster.sync_error {
             let what = format!("are not synchronised, and break when a vip moves: {error}");
@@ -85,7 +92,7 @@ impl ProblemList<'_> {
         self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
     }
 
-    fn node(&mut self, cluster: &Cluster, node: &Node, file: &str) {
+    fn node(&mut self, cluster: &Cluster, node: &Node, vips: &[Vip], file: &str) {
         let object = || Object::Node(node.name.clone());
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),
@@ -117,7 +124,7 @@ impl ProblemList<'_> {
         self.differences(node, file);
         self.synchronisation(node);
         if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
-            self.takeover_obstacles(node);
+            self.takeover_obstacles(node, vips);
         }
     }
 
@@ -166,7 +173,7 @@ impl ProblemList<'_> {
     }
 
     /// Adds the problems that keep an active director from taking over VIPs.
-    fn takeover_obstacles(&mut self, node: &Node) {
+    fn takeover_obstacles(&mut self, node: &Node, vips: &[Vip]) {
         let object = || Object::Node(node.name.clone());
         let command = || format!("lvsd explain node {}", operand(&node.name));
         if let Some(why) = &node.not_ready {
@@ -174,12 +181,17 @@ impl ProblemList<'_> {
             self.degraded(Kind::NotReady, object(), what, command());
         }
 
+        // Failures only lower the node's rank, and are a problem of their VIP.
+        let has_failed =
+            |name: &str| vips.iter().any(|vip| vip.name == name && vip.failed_on.contains(&node.name));
+        let faults = || node.faults.iter().filter(|(vip, _)| !has_failed(vip));
+
         // VIPs with the same fault share one problem.
-        let mut reasons: Vec<&String> = node.faults.values().collect();
+        let mut reasons: Vec<&String> = faults().map(|(_, why)| why).collect();
         reasons.sort();
         reasons.dedup();
         for reason in reasons {
-            let vips = node.faults.iter().filter(|(_, why)| *why == reason).map(|(vip, _)| vip.as_str());
+            let vips = faults().filter(|(_, why)| *why == reason).map(|(vip, _)| vip.as_str());
             let vips = vips.collect::<Vec<_>>().join(", ");
             let what = format!("cannot take over vip {vips}: {reason}");
             self.degraded(Kind::Fault(reason.clone()), object(), what, command());
@@ -223,8 +235,42 @@ impl ProblemList<'_> {
                 vip.since,
             );
         }
+        self.addresses(vip);
         self.reachability(vip);
         self.conflicts(vip);
+    }
+
+    /// Adds the problems of directors that cannot add the addresses of a VIP.
+    fn addresses(&mut self, vip: &Vip) {
+        let object = || Object::Vip(vip.name.clone());
+        if let Some(owner) = &vip.owner
+            && (vip.lacks_all_addresses() || vip.is_incomplete())
+        {
+            let what = if vip.lacks_all_addresses() {
+                format!("is not served: its owner {owner} has added no address")
+            } else if vip.missing_addresses.is_empty() {
+                format!("is served only in part: its owner {owner} cannot add all addresses")
+            } else {
+                format!(
+                    "is served only in part: its owner {owner} cannot add {}",
+                    listed(&vip.missing_addresses, 3)
+                )
+            };
+            let command = format!("ssh {} lvsd events", operand(owner));
+            self.add_detected(Kind::MissingAddresses, Health::Critical, object(), what, command);
+        }
+
+        let is_other = |node: &&String| vip.owner.as_ref() != Some(*node);
+        for node in vip.incomplete_on.iter().filter(is_other) {
+            let what = format!("avoids {node}, where IPv6 is turned off on its interface");
+            let command = format!("ssh {} sysctl --all --pattern disable_ipv6", operand(node));
+            self.degraded(Kind::Avoided(node.clone()), object(), what, command);
+        }
+        for node in vip.failed_on.iter().filter(is_other).filter(|node| !vip.incomplete_on.contains(node)) {
+            let what = format!("avoids {node}, which has failed too often to add its addresses");
+            let command = format!("lvsd vip cleanup {}", operand(&vip.name));
+            self.degraded(Kind::Avoided(node.clone()), object(), what, command);
+        }
     }
 
     fn reachability(&mut self, vip: &Vip) {

@@ -8,12 +8,17 @@ use super::{Fault, any, any_of, toggle_standby_at};
 use crate::network::{Effect, Impairment};
 use crate::world::World;
 
+/// The node after the DC.
+pub(super) fn follower(world: &World, leader: NodeId) -> NodeId {
+    NodeId::new((leader.index() + 1) % world.nodes.len()).expect("a known node")
+}
+
 /// Only the node after the DC has faults.
 pub(super) fn fault_of_one_follower(world: &mut World, id: u64) -> Fault {
     let count = world.nodes.len();
-    let leader = world.checks.expected_leader.map_or(0, |(leader, _)| leader.index());
-    let faulty = NodeId::new((leader + 1) % count).expect("a known node");
-    let other = NodeId::new((leader + world.random.below(count)) % count).expect("a known node");
+    let leader = world.checks.expected_leader.map_or(world.config.me, |(leader, _)| leader);
+    let faulty = follower(world, leader);
+    let other = NodeId::new((leader.index() + world.random.below(count)) % count).expect("a known node");
     match world.random.below(10) {
         0 => {
             world.stop(faulty);

@@ -15,10 +15,10 @@ use crate::checks::Violation;
 use crate::faults;
 use crate::monitors;
 use crate::network::Path;
-use crate::node::Process;
+use crate::node::{Process, Takeover};
 use crate::trace::trace;
 
-/// The delay after which a failed write is repeated.
+/// The delay after which a failed write or a failed addition of addresses is repeated.
 const RETRY: Duration = Duration::from_millis(200);
 /// The most events that a stopped process receives when it continues.
 const BACKLOG: usize = 300;
@@ -70,7 +70,9 @@ impl World {
             core = core.without(guard);
             channel.without(guard);
         }
+        let mut resumed = Vec::new();
         for (vip, address) in node.interface.iter().filter(|(_, address)| address.on) {
+            resumed.push(*vip);
             let end = if address.is_unmanaged() { BootTime::MAX } else { node.clock.shows(address.until) };
             core.resume(*vip, end);
         }
@@ -82,7 +84,8 @@ impl World {
         for vip in expired {
             self.checks.changes(&self.nodes, now, id, vip)?;
         }
-        self.deliver(id, Event::LocalStatus(status))
+        self.deliver(id, Event::LocalStatus(status))?;
+        resumed.into_iter().try_for_each(|vip| self.deliver(id, Event::Serving(vip, true)))
     }
 
     /// Passes an event to a core and executes its outputs.
@@ -170,7 +173,9 @@ impl World {
             }
             Output::Acquire(vip) => {
                 trace!(self, "    {id} acquires {vip:?}");
+                let now = self.now;
                 let address = self.node_mut(id).interface.entry(vip).or_default();
+                address.acquired = now;
                 address.order += 1;
                 let order = address.order;
                 let delay = self.random.time(Duration::ZERO..ADD_LIMIT);
@@ -186,9 +191,13 @@ impl World {
                 self.after(delay, Occurrence::RemoveAddress { node: id, incarnation, vip, order });
             }
             // The simulation has no other hosts that could answer.
-            Output::Probe(_) | Output::Announce | Output::RoutedVipsChanged => {}
+            Output::Probe(_) | Output::Announce | Output::RoutedVipsChanged | Output::LacksChanged => {}
             Output::StoreDocument(document) => {
-                trace!(self, "    {id} stores {document:?} {:?}", document.cib().voters);
+                trace!(
+                    self,
+                    "    {id} stores {document:?} {:?}",
+                    (&document.cib().voters, &document.cib().reservations)
+                );
                 faults::voters::on_store(self, id, &document);
                 let disk = &mut self.node_mut(id).disk;
                 disk.writing_documents.push_back(document.clone());
@@ -285,13 +294,14 @@ impl World {
         if node.incarnation != incarnation || node.process.is_none() {
             return Ok(());
         }
-        if node.disk.next_write_fails {
+        if node.disk.next_write_fails || node.disk.hangs {
             node.disk.next_write_fails = false;
             self.after(RETRY, Occurrence::HardStateWritten { node: id, incarnation, hard_state });
             return Ok(());
         }
         node.disk.durable = Some(hard_state);
         node.disk.writing.pop_front();
+        keep_latest(&mut node.disk.writing);
         if let Some(next) = node.disk.writing.front().copied() {
             self.write_hard_state(id, incarnation, next);
         }
@@ -314,7 +324,7 @@ impl World {
         if node.incarnation != incarnation || node.process.is_none() {
             return Ok(());
         }
-        if node.disk.next_write_fails {
+        if node.disk.next_write_fails || node.disk.hangs {
             node.disk.next_write_fails = false;
             self.after(RETRY, Occurrence::DocumentWritten { node: id, incarnation, document });
             return Ok(());
@@ -322,6 +332,7 @@ impl World {
         let stamp = document.id();
         node.disk.stale = node.disk.documents.accepted.replace(document);
         node.disk.writing_documents.pop_front();
+        keep_latest(&mut node.disk.writing_documents);
         if let Some(next) = node.disk.writing_documents.front().cloned() {
             self.write_document(id, incarnation, next);
         }
@@ -339,25 +350,52 @@ impl World {
         let moment = node.now(now);
         let Some(process) = &node.process else { return Ok(()) };
         let lease = process.core.lease(vip).filter(|lease| *lease > moment);
-        let broken = node.broken;
+        let takeover = node.takeover;
+        let retry = Occurrence::AddAddress { node: id, incarnation: node.incarnation, vip, order };
         let until = lease.map(|lease| node.clock.real(lease));
         let Some(address) = node.interface.get_mut(&vip).filter(|address| address.order == order) else {
             return Ok(());
         };
-        if broken {
-            return self.deliver(id, Event::AcquireFailed(vip));
-        }
         let Some(until) = until else { return Ok(()) };
-        address.on = true;
-        address.until = until;
-        trace!(self, "{id} has {vip:?}");
-        self.checks.changes(&self.nodes, now, id, vip)
+        let has_begun = match takeover {
+            Takeover::Slow(time) => now >= address.acquired + time / 4,
+            takeover => takeover != Takeover::Hangs,
+        };
+        let takeover = match takeover {
+            Takeover::Slow(time) if now < address.acquired + time => Takeover::Hangs,
+            takeover => takeover,
+        };
+        let is_added = !matches!(takeover, Takeover::Fails | Takeover::Hangs);
+        if is_added {
+            address.on = true;
+            address.until = until;
+            trace!(self, "{id} has {vip:?}");
+            self.checks.changes(&self.nodes, now, id, vip)?;
+            self.deliver(id, Event::Serving(vip, true))?;
+        }
+        match takeover {
+            Takeover::Works | Takeover::Slow(_) => Ok(()),
+            Takeover::Hangs => {
+                self.after(RETRY, retry);
+                if has_begun { self.deliver(id, Event::TakeoverBegun) } else { Ok(()) }
+            }
+            Takeover::Partial | Takeover::Fails => {
+                self.after(RETRY, retry);
+                self.deliver(id, Event::AcquireFailed(vip))
+            }
+        }
     }
 
     pub(super) fn remove_address(&mut self, id: NodeId, vip: VipId, order: u64) -> Result<(), Violation> {
         let now = self.now;
-        let Some(address) = self.node_mut(id).interface.get_mut(&vip) else { return Ok(()) };
-        if address.order != order {
+        let node = self.node_mut(id);
+        let Some(address) = node.interface.get_mut(&vip).filter(|address| address.order == order) else {
+            return Ok(());
+        };
+        // The kernel silences an address that it has. Otherwise, only the thread can confirm that the address is not there.
+        if node.takeover == Takeover::Hangs && !address.on {
+            let retry = Occurrence::RemoveAddress { node: id, incarnation: node.incarnation, vip, order };
+            self.after(RETRY, retry);
             return Ok(());
         }
         address.on = false;
@@ -411,6 +449,11 @@ impl World {
         }
         backlog.into_iter().try_for_each(|occurrence| self.process(occurrence))
     }
+}
+
+/// Drops the queued values that a later one supersedes, as the daemon's writers do.
+fn keep_latest<T>(queue: &mut VecDeque<T>) {
+    queue.drain(..queue.len().saturating_sub(1));
 }
 
 fn describe_event(event: &Event) -> String {

@@ -1,0 +1,109 @@
+//! A DC resigns if a VIP is not served, and a director that it cannot reach might serve that VIP.
+//!
+//! For example, lb1 and lb2 do not hear each other, but both hear the witness. lb1 is the DC, and is put into standby. It cannot place the
+//! VIP on lb2, so it resigns. The witness hears both directors, becomes the DC, and places the VIP on lb2.
+
+use std::time::Duration;
+
+use super::Core;
+use super::env::Env;
+use crate::boot_time::BootTime;
+use crate::guard::Guard;
+use crate::placement::Vip;
+use crate::score::Score;
+use crate::types::{Lack, NodeId, NodeSet, Role};
+
+/// How long a VIP must be unserved before the first resignation, as a multiple of `deadtime`. By then, no peer hears a dead director.
+const FIRST_WAIT: u32 = 2;
+/// How often that time doubles. The next DC may be unable to place the VIP too, and each change of the DC can move other VIPs.
+const DOUBLINGS: u32 = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Resignation {
+    /// Since when this node is the DC, and another DC might place a VIP.
+    since: Option<BootTime>,
+    /// How often this node has resigned since it last reached all directors as the DC.
+    count: u32,
+}
+
+impl Resignation {
+    fn wait(&self, env: &Env) -> Duration {
+        env.settings.deadtime * (FIRST_WAIT << self.count.min(DOUBLINGS))
+    }
+
+    pub(super) fn timeout(&self, env: &Env) -> Option<BootTime> {
+        self.since.map(|since| since + self.wait(env))
+    }
+}
+
+impl Core {
+    pub(super) fn update_resignation(&mut self) {
+        if !self.election.is_dc() || !self.env.guards(Guard::Resignation) {
+            self.resignation.since = None;
+            return;
+        }
+        let unreachable = self.unreachable_directors();
+        let might_serve =
+            |vip: &Vip| unreachable.iter().any(|node| self.may_own(vip, node)) && !self.is_served(vip);
+        if !self.constraints.vips.iter().any(might_serve) {
+            self.resignation.since = None;
+            if unreachable.is_empty() {
+                self.resignation.count = 0;
+            }
+            return;
+        }
+
+        let since = *self.resignation.since.get_or_insert(self.env.now);
+        if since + self.resignation.wait(&self.env) <= self.env.now {
+            self.resignation = Resignation { since: None, count: self.resignation.count.saturating_add(1) };
+            let context = self.election_context();
+            self.election.resign(&self.env, &context);
+            self.out.urgent = true;
+        }
+    }
+
+    /// The directors that this node or a live peer hears.
+    pub(super) fn heard_directors(&self) -> NodeSet {
+        let settings = &self.env.settings;
+        let heartbeats = settings.others().filter_map(|node| self.membership.heartbeat(&self.env, node));
+        let heard_by_peers = heartbeats.flat_map(|last| last.status.peers_heard.iter());
+        let heard: NodeSet = heard_by_peers.chain(self.membership.alive(&self.env).iter()).collect();
+        settings
+            .nodes()
+            .filter(|node| heard.contains(*node) && settings.role(*node) == Role::Director)
+            .collect()
+    }
+
+    /// The directors that are not connected to this node, but may be connected to a majority.
+    fn unreachable_directors(&self) -> NodeSet {
+        let connected = self.membership.connected(&self.env);
+        if connected.len() == self.env.settings.count() {
+            return NodeSet::default();
+        }
+        let may_have_majority = |node: &NodeId| {
+            let heartbeat = self.membership.heartbeat(&self.env, *node);
+            heartbeat.is_none_or(|last| self.env.voters.is_majority(last.status.peers_heard))
+        };
+        self.heard_directors()
+            .iter()
+            .filter(|node| !connected.contains(*node))
+            .filter(may_have_majority)
+            .collect()
+    }
+
+    /// Whether the decisions of operators let a director own a VIP.
+    fn may_own(&self, vip: &Vip, node: NodeId) -> bool {
+        let preference = vip.declared.prefer.get(self.env.settings.name(node));
+        !self.constraints.standby.contains(node) && preference != Some(&Score::NEG_INFINITY)
+    }
+
+    /// Whether a VIP has an owner that has not failed to add its addresses.
+    fn is_served(&self, vip: &Vip) -> bool {
+        let Some(owner) = self.placements.owner(vip.id) else { return false };
+        let lack = match self.membership.last_heartbeat(owner) {
+            Some(last) => Lack::find(&last.status.lacks, vip.id),
+            None => self.confirmations.lacks().find(|(id, _)| *id == vip.id).map(|(_, lack)| lack),
+        };
+        !matches!(lack, Some(Lack::Pending | Lack::Total))
+    }
+}

@@ -1,0 +1,209 @@
+//! Faults that last, or that hit all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::LONG;
+use super::net::{Net, Takeover, VIP, ms, node, three};
+use crate::cib::DeclaredMonitor;
+use crate::core::Settings;
+use crate::{Lack, NotReady, Role, Verdicts, VipFault};
+
+fn with_witness() -> Settings {
+    let mut settings = three();
+    settings.declaration.nodes[2].1 = Role::Witness;
+    settings
+}
+
+/// The first node is the DC and the owner.
+fn settled() -> Net {
+    let mut net = Net::new(&with_witness());
+    net.run(LONG);
+    assert_eq!((net.owners(), net.view(2).leader), (vec![0], Some(node(0))));
+    net
+}
+
+/// Returns the time until a node owns the VIP.
+#[track_caller]
+fn until_owner(net: &mut Net, owner: usize) -> Duration {
+    let start = net.now();
+    while net.owners() != [owner] {
+        assert!(net.now() < start + LONG * 6, "node {owner} does not get the VIP");
+        net.run(ms(10));
+    }
+    net.now().since(start)
+}
+
+/// What the witness knows about a director.
+fn lack(net: &Net, id: usize) -> Option<Lack> {
+    Lack::find(&net.view(2).nodes[id].status.lacks, VIP)
+}
+
+fn set_takeover(net: &mut Net, id: usize, takeover: Takeover) {
+    net.takeovers[id] = takeover;
+    net.change_status(id, |status| {
+        status.incomplete = (takeover == Takeover::Partial).then_some(VIP).into_iter().collect()
+    });
+}
+
+#[test]
+fn an_election_takes_one_write_of_the_slowest_disk() {
+    for times in [[130, 130], [400, 400], [2_000, 2_000], [20_000, 20_000], [5_000, 1], [1, 5_000]] {
+        let mut net = settled();
+        net.write_times[1..3].copy_from_slice(&times.map(ms));
+        let term = net.view(2).term;
+        net.kill(0);
+        let slowest = ms(times[0].max(times[1]));
+        assert!(until_owner(&mut net, 1) < slowest + three().deadtime, "{times:?}");
+        assert_eq!(net.view(2).term, term.next(), "{times:?}");
+    }
+}
+
+#[test]
+fn a_candidate_whose_disk_hangs_delays_the_others_only_once() {
+    let mut net = Net::new(&three());
+    net.run(LONG);
+    net.write_times[0] = LONG * 100;
+    (0..3).for_each(|id| net.kill(id));
+    (0..3).for_each(|id| net.start(id));
+    assert!(until_owner(&mut net, 0) < three().deadtime * 3);
+    assert_eq!(net.view(2).leader, Some(node(1)));
+}
+
+#[test]
+fn a_slow_write_is_reported_while_it_runs_and_for_a_minute() {
+    let mut net = settled();
+    assert_eq!(net.view(1).slow_write, None);
+    net.write_times[1] = ms(2_000);
+    net.kill(0);
+    net.run(ms(2_000));
+    assert!(net.view(1).slow_write > Some(ms(1_000)));
+    net.run(LONG);
+    assert_eq!([1, 2].map(|id| net.view(id).slow_write), [Some(ms(2_000)), None]);
+    net.run(LONG * 6);
+    assert_eq!(net.view(1).slow_write, None);
+}
+
+#[test]
+fn an_election_ends_if_a_round_trip_is_longer_than_keepalive() {
+    for delay in [110, 150, 200, 250] {
+        let mut net = settled();
+        net.delay = ms(delay);
+        net.run(LONG);
+        net.kill(0);
+        assert!(until_owner(&mut net, 1) < three().deadtime * 5, "{delay} ms");
+    }
+}
+
+#[test]
+fn the_witness_becomes_the_dc_if_the_directors_do_not_hear_each_other() {
+    let mut net = settled();
+    net.cut(0, 1);
+    net.run(LONG);
+    assert_eq!((net.owners(), net.view(2).leader), (vec![0], Some(node(0))), "the VIP is served");
+    net.standby(0, true);
+    assert!(until_owner(&mut net, 1) < three().deadtime * 3);
+    net.run(LONG * 10);
+    assert_eq!((net.owners(), net.view(0).leader), (vec![1], Some(node(2))));
+}
+
+#[test]
+fn failures_of_all_directors_end_with_their_cause() {
+    for repaired in [0, 1] {
+        let mut net = Net::new(&with_witness());
+        (0..2).for_each(|id| set_takeover(&mut net, id, Takeover::Fails));
+        net.run(LONG * 10);
+        assert_eq!(net.view(2).document.cib().failures.values().collect::<Vec<_>>(), [&3, &3]);
+        assert!(net.granted.len() < 3 * 20, "the turns are paced: {:?}", net.granted);
+
+        set_takeover(&mut net, repaired, Takeover::Works);
+        assert!(until_owner(&mut net, repaired) <= three().deadtime * 17);
+        net.granted.clear();
+        net.run(LONG * 50);
+        assert_eq!(net.granted, [], "the VIP stays on the director that works");
+    }
+}
+
+#[test]
+fn a_director_serves_some_addresses_until_another_can_add_all() {
+    let mut net = Net::new(&with_witness());
+    (0..2).for_each(|id| set_takeover(&mut net, id, Takeover::Partial));
+    net.run(LONG);
+    assert_eq!((net.owners(), lack(&net, 0)), (vec![0], Some(Lack::Partial)));
+    net.granted.clear();
+    net.run(LONG * 70);
+    assert_eq!(net.granted, [], "the end of `failure_timeout` moves nothing");
+
+    set_takeover(&mut net, 1, Takeover::Works);
+    assert!(until_owner(&mut net, 1) < ms(100));
+}
+
+#[test]
+fn an_owner_that_confirms_no_address_loses_the_vip() {
+    let mut net = settled();
+    net.takeovers[1] = Takeover::Hangs;
+    net.standby(0, true);
+    net.run(ms(400));
+    assert_eq!(lack(&net, 1), Some(Lack::Pending));
+    net.run(ms(1_000));
+    assert_eq!(lack(&net, 1), Some(Lack::Total));
+    assert_eq!(net.view(2).vips[0].owner, Some(node(1)), "the last director keeps trying");
+
+    net.standby(0, false);
+    assert!(until_owner(&mut net, 0) < ms(100));
+}
+
+#[test]
+fn a_takeover_that_has_begun_gets_more_time() {
+    let mut net = settled();
+    net.takeovers[1] = Takeover::Slow;
+    net.standby(0, true);
+    net.run(ms(400));
+    net.standby(0, false);
+    net.change_status(0, |status| status.not_ready = Some(NotReady::Config));
+    net.run(ms(7_000));
+    assert_eq!((net.view(2).vips[0].owner, lack(&net, 1)), (Some(node(1)), Some(Lack::Pending)));
+    assert!(until_owner(&mut net, 0) < ms(1_000));
+}
+
+#[test]
+fn a_director_that_fails_interrupts_a_worse_owner_less_and_less_often() {
+    let mut net = settled();
+    set_takeover(&mut net, 1, Takeover::Fails);
+    net.change_status(0, |status| status.not_ready = Some(NotReady::Hung));
+    net.run(Duration::from_secs(130));
+    net.granted.clear();
+    net.run(Duration::from_secs(110));
+    assert_eq!((net.owners(), net.granted.len()), (vec![0], 0));
+
+    set_takeover(&mut net, 1, Takeover::Works);
+    net.kill(0);
+    assert!(until_owner(&mut net, 1) < three().deadtime * 2, "the pause only ranks the director");
+}
+
+#[test]
+fn nobody_waits_for_copies_from_a_thread_that_hangs() {
+    let mut net = Net::new(&with_witness());
+    net.change_status(1, |status| status.recovery.synced = Some(BTreeMap::new()));
+    net.run(LONG);
+    net.change_status(0, |status| status.not_ready = Some(NotReady::Hung));
+    net.run(LONG);
+    assert_eq!(net.owners(), [0], "the copy can still arrive");
+    net.change_status(0, |status| status.is_sync_hung = true);
+    assert!(until_owner(&mut net, 1) < ms(100));
+}
+
+#[test]
+fn a_director_whose_file_lacks_an_optional_monitor_is_the_last_choice() {
+    let mut settings = with_witness();
+    settings.declaration.vips[0].monitors =
+        vec![DeclaredMonitor { name: "process haproxy".into(), required: false }];
+    let mut net = Net::new(&settings);
+    net.reload(1, with_witness(), 2);
+    let failing = Verdicts { vip: VIP, required: 0, failing: 1, unknown: 0 };
+    net.change_status(0, |status| status.verdicts = vec![failing]);
+    net.run(LONG);
+    assert_eq!(net.owners(), [0]);
+    net.change_status(0, |status| status.faults.extend([(VIP, VipFault::LinkDown)]));
+    assert!(until_owner(&mut net, 1) < ms(100));
+}
