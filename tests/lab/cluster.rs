@@ -5,6 +5,7 @@ mod agent;
 mod apply;
 mod assignments;
 mod attacks;
+mod availability;
 mod cib_conflicts;
 mod cib_editing;
 mod cib_replication;
