@@ -106,12 +106,12 @@ impl NodeFacts<'_> {
 /// no better node can own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 pub enum Readiness {
-    /// A part of the node's daemon hangs.
-    #[strum(to_string = "a part of its daemon hangs")]
-    Hung,
     /// The node does not hear a majority, so it gets no lease.
     #[strum(to_string = "it hears no majority of the nodes")]
     Minority,
+    /// A part of the node's daemon hangs. The node may still be able to add the addresses.
+    #[strum(to_string = "a part of its daemon hangs")]
+    Hung,
     /// The node is not ready, for a reason that only a later release knows.
     #[strum(to_string = "only a later version of lvsd knows why it is not ready")]
     Other,
