@@ -85,6 +85,11 @@ impl Maintenance {
         if self.step == Step::Manage && world.now < self.until && !world.faults_ended {
             return self.retry(world);
         }
+        // The real command removes only the reservation that it has written. After the loss of a disk, an old document can look like it.
+        if self.step == Step::Remove && known == reserved(true) {
+            (self.step, self.version) = (Step::Manage, document.version());
+            return self.retry(world);
+        }
         let (wanted, next, pause) = match self.step {
             Step::Reserve => (reserved(false), Some(Step::Unmanage), world.config.deadtime * 11 / 10),
             Step::Unmanage => (reserved(true), Some(Step::Manage), Duration::ZERO),
