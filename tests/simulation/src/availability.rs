@@ -170,6 +170,8 @@ fn works(world: &World, id: NodeId) -> bool {
         && has_file
         && has_state
         && !node.earlier
+        // A node whose takeover hangs cannot prove that it lacks an address, and so must not grant the lease to another node.
+        && node.takeover != Takeover::Hangs
         && !node.disk.hangs
         && !node.disk.power_loss_on_write
 }

@@ -359,8 +359,14 @@ impl Checks {
         let known = self.nodes.get(id.index()).map(|history| &history.table);
         let own = message.leader == Some(id) && message.placements.revision.term == message.term;
         // After its election or a split, a DC can give its former table a new revision, which decides nothing.
-        own && known
-            .is_none_or(|it| it.revision != message.placements.revision && it.vips != message.placements.vips)
+        // That table can have arrived together with the last vote.
+        let mut earlier =
+            self.nodes.iter().map(|history| &history.table).filter(|it| it.revision.term < message.term);
+        let is_inherited = earlier.any(|it| it.vips == message.placements.vips);
+        let is_new = |it: &Placements| {
+            it.revision != message.placements.revision && it.vips != message.placements.vips
+        };
+        own && !is_inherited && known.is_none_or(is_new)
     }
 
     /// Checks I17: a VIP leaves an owner that works only for a node that serves clients as well.
