@@ -77,8 +77,6 @@ pub enum Guard {
     LateVote,
     /// Prevents each round of pre-votes from timing out on slow links. In `core/election.rs`.
     Patience,
-    /// Prevents a node with slow links from winning each election, and losing its majority at once. In `core/election.rs`.
-    Deference,
     /// Prevents a VIP from staying on a node whose links are too slow for a lease. In `core/view.rs`.
     TimelyGrants,
     /// Prevents fail counts from leaving a VIP without an owner. In `core.rs`.

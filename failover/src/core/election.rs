@@ -18,7 +18,6 @@
 //! - A node that is writing neither stands nor gives a pre-vote. A later term therefore begins only if a majority has finished writing.
 //! - A vote that arrives after the candidate's timeout resumes the candidacy. The timeout only lets faster nodes try.
 //! - The wait for pre-votes grows while there is no DC, because a round trip can be longer than `keepalive`.
-//! - A DC that has lost its majority lets the other nodes go first.
 //!
 //! # States
 //!
@@ -363,11 +362,6 @@ impl Election {
             && granted_by(followers, env.voters.nodes, context.majority) <= Some(env.now)
         {
             self.step_down(env, context);
-            // The links of this node may be too slow to keep a majority, but fast enough to win each election.
-            let others_suffice = context.alive > context.majority;
-            if others_suffice && env.guards(Guard::Deference) {
-                self.wait_for(env, env.settings.deadtime * 2);
-            }
         }
     }
 
