@@ -157,7 +157,8 @@ fn cut_all_cables(site: &mut Site) {
 fn flush_addresses(site: &mut Site) {
     for (index, machine) in site.machines().into_iter().enumerate() {
         let [own, _] = links(index);
-        ip(&machine.node, "-4 address flush dev eth0");
+        // The flush fails on an owner that restores its VIP faster than `ip` repeats its deletions.
+        machine.node.run(["sh", "-c", "ip -4 address flush dev eth0 || true"]);
         ip(&machine.node, &format!("address add {own}/24 dev eth0"));
     }
 }
