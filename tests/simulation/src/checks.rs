@@ -7,8 +7,8 @@ use failover::cib::{Digest, Document, DocumentId, Version};
 use failover::core::{NodeView, Notice, ProposalError, Settings, View};
 use failover::message::{ElectionMessage, Heartbeat};
 use failover::{
-    Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeState, NotReady, PlacementReason, Placements, Role,
-    Score, Term, VipFault, VipId,
+    Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Placements,
+    Role, Score, Term, VipFault, VipId,
 };
 
 use crate::members;
@@ -100,6 +100,8 @@ pub(crate) struct Checks {
     pub(crate) has_unreachable_node: bool,
     /// A node has been unable to add addresses, or slow at that. Directors can then take turns.
     pub(crate) has_failed_takeover: bool,
+    /// The nodes whose thread for copies has hung. Nobody waits for their connections.
+    pub(crate) hung_senders: NodeSet,
     /// The longest time for which a moving VIP may be on no interface.
     pub(crate) gap_limit: Option<Duration>,
     pub(crate) longest_gap: Duration,
@@ -186,6 +188,7 @@ impl Checks {
             frozen: false,
             has_unreachable_node: false,
             has_failed_takeover: false,
+            hung_senders: NodeSet::default(),
             gap_limit: None,
             longest_gap: Duration::ZERO,
             expected_leader: None,
@@ -395,7 +398,10 @@ impl Checks {
         // The DC may still have a message from before the return.
         let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
         ensure!(
-            copied >= returned || !is_known || !self.served.contains(&vip),
+            copied >= returned
+                || !is_known
+                || self.hung_senders.contains(from)
+                || !self.served.contains(&vip),
             "I17",
             "{id} moves a VIP from {from} to {to}, which hears {from} since {returned:?} and has its connections of {copied:?}"
         );

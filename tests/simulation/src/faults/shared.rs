@@ -163,6 +163,7 @@ fn fail_takeovers(world: &mut World) -> Duration {
 /// Lets the owner's thread for copies hang, and restarts the other nodes, which then lack its connections. The watchdog reports the thread.
 fn hang_copies(world: &mut World) -> Duration {
     let owner = owner(world);
+    world.checks.hung_senders.insert(owner);
     let status = &mut world.node_mut(owner).local_status;
     status.is_sync_hung = true;
     status.not_ready = Some(NotReady::Hung);

@@ -437,12 +437,22 @@ impl World {
         let now = self.now;
         let node = self.node_mut(id);
         // With `freeze`, the process keeps its addresses, and renews the kernel's leases.
-        if node.enforces_leases && node.settings.declaration.policy != NoQuorumPolicy::Freeze {
-            node.remove_expired(now);
-        }
+        let expires = node.enforces_leases && node.settings.declaration.policy != NoQuorumPolicy::Freeze;
+        let removed = if expires { node.remove_expired(now) } else { Vec::new() };
         let Some(backlog) = node.process.as_mut().and_then(|process| process.backlog.take()) else {
             return Ok(());
         };
+        // With `ignore`, the core can renew an ended lease by itself. The daemon then restores the address.
+        if node.settings.declaration.policy == NoQuorumPolicy::Ignore {
+            for vip in removed {
+                let node = self.node(id);
+                let order = node.interface.get(&vip).map_or(0, |address| address.order);
+                self.after(
+                    RETRY,
+                    Occurrence::AddAddress { node: id, incarnation: node.incarnation, vip, order },
+                );
+            }
+        }
         trace!(self, "{id} continues");
         for vip in self.vips() {
             self.checks.changes(&self.nodes, now, id, vip)?;
