@@ -6,7 +6,7 @@
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
 //! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links. `hosts` chooses whom it asks.
-//! - `retries` repeats a takeover that has added no address. If it has added some, the others are added like those of a reload.
+//! - `retries` paces the attempts to add the addresses that a VIP still lacks.
 //! - `unheard` leaves VIPs to directors that answer for them, but that no node has ever heard.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
@@ -56,8 +56,6 @@ const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(5);
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the result of an ARP probe for a VIP's addresses is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
-/// The time between two attempts to add an address that an acquired VIP lacks.
-const ADDITION_RETRY: Duration = Duration::from_secs(1);
 /// How often the default gateways are looked up while addresses stay the same. Routes can change too often to follow each change.
 const GATEWAY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -75,8 +73,6 @@ pub(super) struct Takeover<I = Linux> {
     /// The VIPs whose addresses are added once their SNAT rules are in the kernel.
     awaiting_rules: BTreeSet<VipId>,
     retries: Retries,
-    /// The acquired VIPs that still lack addresses, because a reload has added these or the kernel has refused them.
-    additions: BTreeMap<VipId, Addition>,
     /// The VIPs that were last reported as serving.
     serving: BTreeSet<VipId>,
     /// See [`VipAddresses::vips_without_ipv6`].
@@ -110,13 +106,6 @@ enum ProbeState {
     Acquiring { is_last: bool },
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Addition {
-    /// When to probe again by ARP for the addresses that the VIP lacks. `None` during a probe.
-    next_probe: Option<BootTime>,
-    last_result: ProbeResult,
-}
-
 impl<I: Interfaces> Takeover<I> {
     /// Resumes the VIPs whose leases are still valid, and removes the addresses of all others.
     pub(super) fn new(interfaces: I, config: &TakeoverConfig, rules: Rules) -> Result<Self, Error> {
@@ -136,7 +125,6 @@ impl<I: Interfaces> Takeover<I> {
             rules_revisions: BTreeMap::new(),
             awaiting_rules: BTreeSet::new(),
             retries: Retries::default(),
-            additions: BTreeMap::new(),
             serving: BTreeSet::new(),
             without_ipv6: BTreeSet::new(),
             in_use: BTreeMap::new(),
@@ -153,9 +141,7 @@ impl<I: Interfaces> Takeover<I> {
             // until the core has renewed or ended the lease.
             let renewed =
                 if lease.end() == BootTime::MAX { os::now() + config.deadtime } else { lease.end() };
-            takeover
-                .additions
-                .insert(vip, Addition { next_probe: Some(renewed), last_result: ProbeResult::Free });
+            takeover.retries.begin(vip, renewed);
             for address in takeover.addresses.present(vip) {
                 takeover.neighbours.add_address(address.net.addr(), address.interface.clone());
             }
@@ -294,7 +280,6 @@ impl<I: Interfaces> Takeover<I> {
     fn release(&mut self, vip: VipId, now: BootTime) {
         self.probes.remove(&vip);
         self.retries.cancel(vip);
-        self.additions.remove(&vip);
         if let Some(in_use) = self.in_use.get_mut(&vip) {
             in_use.is_released = true;
         }
@@ -327,9 +312,6 @@ impl<I: Interfaces> Takeover<I> {
                 }
             }
         }
-        for attempt in self.retries.take_due(now) {
-            self.retry(attempt, now + start.elapsed());
-        }
         self.rules.clear_outcome_fd();
         for vip in std::mem::take(&mut self.awaiting_rules) {
             self.add_addresses(vip, now + start.elapsed());
@@ -348,8 +330,11 @@ impl<I: Interfaces> Takeover<I> {
             self.without_ipv6 = self.addresses.vips_without_ipv6();
         }
 
-        self.probe_additions(now);
-        for (index, frame) in self.neighbours.poll(now) {
+        self.schedule_additions(now);
+        for attempt in self.retries.take_due(now) {
+            self.retry(attempt, now + start.elapsed());
+        }
+        for (index, frame) in self.neighbours.poll(now + start.elapsed()) {
             self.addresses.send(index, &frame);
         }
         for (interface, address) in self.unheard.poll(now + start.elapsed()) {
@@ -360,6 +345,14 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn retry(&mut self, Attempt { vip, needs_probe }: Attempt, now: BootTime) {
+        if self.addresses.is_acquired(vip) {
+            // The VIP has clients, so its rules stay. Its missing addresses may never have been probed.
+            self.request_rules(vip);
+            let addresses = self.missing_ipv4(vip);
+            self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
+            return;
+        }
+
         let outcome = self.rules_revisions.get(&vip).map(|revision| self.rules.outcome(*revision));
         if matches!(outcome, Some(RulesOutcome::Failed(_))) {
             // Only a new request makes the rules thread try again at once.
@@ -383,7 +376,9 @@ impl<I: Interfaces> Takeover<I> {
 
         for event in events {
             match event {
-                ArpEvent::Probed(vip, result) if self.additions.contains_key(&vip) => {
+                ArpEvent::Probed(vip, result)
+                    if self.addresses.is_acquired(vip) && self.retries.contains(vip) =>
+                {
                     self.on_addition_probed(vip, result, now);
                 }
                 ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
@@ -436,30 +431,23 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
     }
 
-    /// Probes the addresses that acquired VIPs lack.
-    fn probe_additions(&mut self, now: BootTime) {
-        let is_incomplete = |vip: &VipId| self.addresses.missing(*vip).next().is_some();
-        let incomplete: BTreeSet<VipId> = self.addresses.acquired().filter(is_incomplete).collect();
-        self.additions.retain(|vip, _| incomplete.contains(vip));
-        for vip in incomplete {
-            let new = Addition { next_probe: Some(now), last_result: ProbeResult::Free };
-            let addition = self.additions.entry(vip).or_insert(new);
-            if addition.next_probe.is_some_and(|at| at <= now) {
-                addition.next_probe = None;
-                self.request_rules(vip);
-                let addresses = self.missing_ipv4(vip);
-                self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
+    /// Schedules an attempt for each acquired VIP that lacks addresses, and ends the attempts for the others.
+    fn schedule_additions(&mut self, now: BootTime) {
+        for vip in self.addresses.acquired() {
+            if self.addresses.missing(vip).next().is_some() {
+                self.retries.begin(vip, now);
+            } else {
+                self.retries.cancel(vip);
             }
         }
     }
 
     /// Adds the addresses that an acquired VIP lacks, unless the ARP probe found one on another host. The VIP stays acquired in any case.
     fn on_addition_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
-        let Some(addition) = self.additions.get_mut(&vip) else { return };
-        addition.next_probe = Some(now + ADDITION_RETRY);
-        let is_new = addition.last_result != result;
-        let is_first_conflict = addition.last_result == ProbeResult::Free;
-        addition.last_result = result;
+        let last_result = self.retries.replace_probe(vip, result, now);
+        let is_new = last_result != result;
+        let is_first_conflict = last_result == ProbeResult::Free;
+        self.retries.schedule(vip, now);
 
         if matches!(result, ProbeResult::Unknown(..)) {
             // Resolve the realservers' MAC addresses, so that the next ARP probe can tell whether the unknown host is a realserver.
@@ -509,7 +497,7 @@ impl<I: Interfaces> Takeover<I> {
                 return;
             }
             RulesOutcome::Failed(error) => {
-                if !self.retries.has_failed(vip) {
+                if !self.retries.contains(vip) {
                     self.events.push(ClusterEvent::InterfaceError(format!("rules: {error}")));
                 }
                 self.addresses.report_failure(vip);
@@ -519,6 +507,9 @@ impl<I: Interfaces> Takeover<I> {
         }
 
         match self.addresses.acquire(vip, now) {
+            Acquisition::Added if self.addresses.missing(vip).next().is_some() => {
+                self.retries.schedule(vip, now)
+            }
             Acquisition::Added => self.retries.cancel(vip),
             Acquisition::Unchanged => return,
             Acquisition::Refused => return self.retries.schedule(vip, now),
@@ -590,7 +581,6 @@ impl<I: Interfaces> Takeover<I> {
             self.unheard.poll_timeout(),
             self.retries.poll_timeout(),
             self.in_use.values().map(|in_use| in_use.until).min(),
-            self.additions.values().filter_map(|addition| addition.next_probe).min(),
         ];
         timeouts.into_iter().flatten().min()
     }

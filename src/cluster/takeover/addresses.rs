@@ -269,8 +269,8 @@ impl<I: Interfaces> VipAddresses<I> {
         for vip in acquired.filter(|vip| vip.addresses.is_empty()) {
             vip.state = VipState::Releasing;
         }
-        self.refused.retain(|address| self.vips.values().any(|vip| vip.addresses.contains(address)));
         self.keep_configured_addresses();
+        self.forget_unconfigured_refusals(now());
         self.watch_addresses(now());
         // A time in the past makes the check due at once.
         self.next_check = Some(BootTime::default());
@@ -491,10 +491,6 @@ impl<I: Interfaces> VipAddresses<I> {
         let present = kernel.addresses;
         self.own_addresses.clone_from(&present);
         self.was_read = true;
-        let is_back = |address: &InterfaceAddress| {
-            self.held.contains_key(address) && address.is_in_with_any_prefix(&present)
-        };
-        self.refused.retain(|address| !is_back(address));
 
         let mut failed = BTreeSet::new();
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
@@ -512,11 +508,13 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.announce(Some(id), now);
                 continue;
             }
-            self.check_by(now + RETRY);
             if address.is_in_with_any_prefix(&present) {
                 // Clients still reach the address, which only has its former prefix length.
                 self.refused.remove(&address);
+                self.check_by(now + RETRY);
             } else {
+                // The address is now missing, like one that the kernel has refused in the takeover.
+                self.held.remove(&address);
                 failed.insert(id);
             }
         }

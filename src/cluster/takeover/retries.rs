@@ -1,9 +1,13 @@
-//! Paces the attempts to take over a VIP for which this node has the lease, but has failed to add any address or the SNAT rules.
+//! Paces the attempts to add the addresses that a VIP lacks although this node has its lease.
+//!
+//! A VIP lacks an address because the kernel has refused it, its SNAT rules have failed, another host has it, or a reload has added it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use failover::{BootTime, VipId};
+
+use super::neighbours::ProbeResult;
 
 /// The first delays are short, because the VIP moves only after `migration_threshold` failures. Each delay is twice the last one.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
@@ -16,7 +20,9 @@ pub(super) struct Retries(BTreeMap<VipId, Retry>);
 struct Retry {
     /// `None` while an attempt runs.
     at: Option<BootTime>,
+    /// Zero until an attempt has failed.
     delay: Duration,
+    last_probe: ProbeResult,
 }
 
 /// An attempt that is due.
@@ -28,13 +34,32 @@ pub(super) struct Attempt {
 }
 
 impl Retries {
-    pub(super) fn has_failed(&self, vip: VipId) -> bool {
+    pub(super) fn contains(&self, vip: VipId) -> bool {
         self.0.contains_key(&vip)
     }
 
+    /// Schedules a first attempt, unless the VIP already has one.
+    pub(super) fn begin(&mut self, vip: VipId, at: BootTime) {
+        self.entry(vip, at);
+    }
+
+    /// Schedules the next attempt after one that has left addresses missing.
     pub(super) fn schedule(&mut self, vip: VipId, now: BootTime) {
-        let delay = self.0.get(&vip).map_or(FIRST_DELAY, |last| (last.delay * 2).min(LONGEST_DELAY));
-        self.0.insert(vip, Retry { at: Some(now + delay), delay });
+        let retry = self.entry(vip, now);
+        // Other hosts are asked only once per second.
+        let shortest = if retry.last_probe == ProbeResult::Free { FIRST_DELAY } else { LONGEST_DELAY };
+        retry.delay = (retry.delay * 2).clamp(shortest, LONGEST_DELAY);
+        retry.at = Some(now + retry.delay);
+    }
+
+    /// Stores the result of an attempt's probe, and returns the result before it.
+    pub(super) fn replace_probe(&mut self, vip: VipId, result: ProbeResult, now: BootTime) -> ProbeResult {
+        std::mem::replace(&mut self.entry(vip, now).last_probe, result)
+    }
+
+    fn entry(&mut self, vip: VipId, at: BootTime) -> &mut Retry {
+        let first = Retry { at: Some(at), delay: Duration::ZERO, last_probe: ProbeResult::Free };
+        self.0.entry(vip).or_insert(first)
     }
 
     pub(super) fn cancel(&mut self, vip: VipId) {

@@ -158,6 +158,27 @@ fn a_takeover_that_fails_is_repeated_more_and_more_slowly() {
 }
 
 #[test]
+fn a_failed_restore_of_an_address_is_repeated_like_a_takeover() {
+    let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
+    let address = on_eth0("192.0.2.1/24");
+    node.fake.state().failing = [Call::Add].into();
+    node.fake.remove_address(&address);
+    node.run(1, 500);
+    let outcomes = node.takeover.take_outcomes();
+    assert_eq!(outcomes[..2], [Outcome::Serving(WEB, false), Outcome::AcquireFailed(WEB)]);
+    assert!(outcomes.len() > 3, "the VIP can move after three failures: {outcomes:?}");
+    node.run(500, 20_000);
+    assert!((15..25).contains(&node.takeover.take_outcomes().len()));
+    assert_eq!(node.events(), ["InterfaceError(\"add 192.0.2.1/24 to eth0: refused\")"]);
+
+    node.fake.state().failing.clear();
+    node.run(20_000, 21_200);
+    assert!(node.fake.has(&address));
+    assert_eq!(node.takeover.take_outcomes(), [Outcome::Serving(WEB, true)]);
+    assert_eq!(node.takeover.status().refused, []);
+}
+
+#[test]
 fn a_resumed_lease_covers_no_further_address() {
     let node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
     let end = os::now() + Duration::from_secs(1000);

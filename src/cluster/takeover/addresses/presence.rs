@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use failover::VipId;
+use failover::{BootTime, VipId};
 
 use super::{Outcome, VipAddresses, VipState};
 use crate::cluster::takeover::interfaces::Interfaces;
@@ -22,6 +22,19 @@ impl<I: Interfaces> VipAddresses<I> {
         is_added
     }
 
+    /// Forgets the refused addresses that have left the file. The attempt to add such an address has put its lease into the filter.
+    pub(super) fn forget_unconfigured_refusals(&mut self, now: BootTime) {
+        for address in std::mem::take(&mut self.refused) {
+            let ip = address.net.addr();
+            if self.vips.values().any(|vip| vip.addresses.contains(&address)) {
+                self.refused.insert(address);
+            } else if self.held.keys().all(|held| held.net.addr() != ip) {
+                self.removed.insert(ip, now);
+                self.unenforced.remove(&ip);
+            }
+        }
+    }
+
     /// Reports a failed attempt, unless the VIP's interface is missing or down. That is a fault of its own, which ends with its cause.
     pub(in crate::cluster) fn report_failure(&mut self, id: VipId) {
         if self.faults().all(|(faulty, _)| faulty != id) {
@@ -35,8 +48,8 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Whether the kernel has an address of an acquired VIP, or this node yields all of them.
     pub(in crate::cluster) fn is_serving(&self, id: VipId) -> bool {
-        let has_address = self.present(id).any(|address| !self.refused.contains(address));
-        let needs_none = self.present(id).chain(self.missing(id)).next().is_none();
+        let has_address = self.present(id).next().is_some();
+        let needs_none = self.missing(id).next().is_none();
         self.is_acquired(id) && (has_address || needs_none)
     }
 

@@ -64,23 +64,6 @@ fn links_that_cannot_be_read_stay_as_they_were_until_a_retry() {
 }
 
 #[test]
-fn a_failed_restore_of_an_address_is_retried_and_reported_once() {
-    let (fake, mut addresses) = owner(&[vip(WEB, &["192.0.2.1/24"])], &[WEB]);
-    let address = on_eth0("192.0.2.1/24");
-    fake.state().failing = [Call::Add].into();
-    fake.remove_address(&address);
-    run(&mut addresses, 1, 3000);
-    let failure = "InterfaceError(\"add 192.0.2.1/24 to eth0: refused\")";
-    assert_eq!(events(&mut addresses), [failure]);
-    assert!((3..100).contains(&fake.state().writes), "{} attempts", fake.state().writes);
-    assert!(!addresses.is_serving(WEB) && addresses.take_outcomes().contains(&Outcome::AcquireFailed(WEB)));
-    fake.state().failing.clear();
-    run(&mut addresses, 3000, 4000);
-    assert!(fake.has(&address) && addresses.is_serving(WEB));
-    assert_eq!(events(&mut addresses).len(), 1, "one event for the restored address");
-}
-
-#[test]
 fn an_address_that_came_before_this_machines_own_is_added_again() {
     let (fake, mut addresses) = owner(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])], &[WEB]);
     fake.add_address(&on_eth0("192.0.2.7/24"));
