@@ -93,10 +93,12 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// Whether the failures can be blamed on the realserver: they began after the last network outage, or outlasted it by `SETTLING`.
+    /// Whether the failures can be blamed on the realserver: they began `SETTLING` after the last network outage, or outlasted it by
+    /// that time. An outage ends later than its last silent round.
     pub(super) fn confirms(&self, failures: Failures) -> bool {
         self.interruption.is_none_or(|Interruption { last_silence, first_answer }| {
-            failures.first > last_silence || first_answer.is_some_and(|at| failures.latest >= at + SETTLING)
+            let began_later = failures.first >= last_silence + SETTLING;
+            began_later || first_answer.is_some_and(|at| failures.latest >= at + SETTLING)
         })
     }
 }

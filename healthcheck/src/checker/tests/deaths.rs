@@ -80,6 +80,30 @@ fn nobody_is_dead_after_an_interruption_unless_it_stays_silent() {
 }
 
 #[test]
+fn another_kind_of_failure_at_the_end_of_an_interruption_is_no_death() {
+    let mut monitor = Arc::unwrap_or_clone(monitor(Check::Tcp));
+    monitor.pace.down_interval = SECOND;
+    let monitors = [Arc::new(monitor)];
+    let member = |number| Target { group: Some("dns".into()), ..target(number, &monitors) };
+    let mut world = World::new(0, &[("a", member(1)), ("b", member(2))]);
+    world.run(5 * SECOND, Duration::ZERO, |_| true);
+    let mut run = |time: Duration, code_of: fn(SocketAddr) -> Code| {
+        let end = world.now + time;
+        while world.now < end {
+            world.now += 10 * MILLI;
+            while let Some(check) = world.checker.poll(world.now) {
+                world.checker.finish(world.now, check.id, Outcome::new(code_of(check.address), "", MILLI));
+            }
+        }
+    };
+    // A datagram gets no answer until ARP has given up, which one host can still report when the other answers again.
+    run(10 * SECOND, |_| Code::L7Timeout);
+    run(2 * SECOND, |address| if address == server(1) { Code::L7Timeout } else { Code::L4Ok });
+    run(2 * SECOND, |address| if address == server(1) { Code::L4Connection } else { Code::L4Ok });
+    assert_eq!(deaths(&mut world), [].into());
+}
+
+#[test]
 fn a_shared_check_is_confirmed_by_any_of_its_services() {
     let monitors = [monitor(Check::Tcp)];
     let member = |number, group: &str| Target { group: Some(group.into()), ..target(number, &monitors) };
