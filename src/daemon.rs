@@ -84,9 +84,10 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
 
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
-    let (kernel, nat) = open_kernel(settings.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
-    cluster::release_removed_vips(&store, settings.as_ref())?;
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
+    let is_witness = settings.as_ref().is_some_and(ClusterSettings::is_witness);
+    let (kernel, nat) = open_kernel(is_witness, &store, &watchdog)?;
+    cluster::release_removed_vips(&store, settings.as_ref())?;
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
         settings.adopt = *adopt && choice.allows_adoption();
@@ -280,14 +281,19 @@ async fn until_applied(events: &Events, last: &mut u64) {
 }
 
 /// Opens IPVS, nftables and the interfaces. A witness needs them only to remove what it has left there as a director.
-fn open_kernel(is_witness: bool, store: &Store) -> anyhow::Result<(kernel::Handle, RulesThread)> {
+fn open_kernel(
+    is_witness: bool,
+    store: &Store,
+    watchdog: &Watchdog,
+) -> anyhow::Result<(kernel::Handle, RulesThread)> {
+    let start_rules = || RulesThread::start_watched(Nft::watched(watchdog.clone()), watchdog.clone());
     let (kernel, nat) = if !is_witness {
-        (kernel::Handle::new(Linux::open()?), RulesThread::start(Nft::default()))
+        (kernel::Handle::new(Linux::open()?), start_rules())
     } else if matches!(state::peek(store.directory())?, Found::State(state) if state.has_objects()) {
         let kernel = Linux::open().context(
             "this witness was a director, and cannot remove what it left in the kernel; run `lvsd release` as root",
         )?;
-        (kernel::Handle::new(kernel), RulesThread::start(Nft::default()))
+        (kernel::Handle::new(kernel), start_rules())
     } else {
         (kernel::Handle::new(NullKernel), RulesThread::start(NullKernel))
     };

@@ -138,7 +138,7 @@ impl Driver {
 
         let now = now();
         let seed = u64::from_ne_bytes(random()?);
-        let relay = Relay::start().context("start a thread")?;
+        let relay = Relay::start(watchdog.clone()).context("start a thread")?;
         let mut handovers = Handovers::new(vips, relay.clone(), waker.clone());
         let mut core = Core::new(settings.core.clone(), now, hard_state, documents, seed);
         for (vip, lease) in leases.iter() {

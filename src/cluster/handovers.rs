@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_vip_is_released_when_its_connections_were_transferred_or_the_time_is_up() {
         let (vips, mut requests) = Vips::channel();
-        let relay = Relay::start().unwrap();
+        let relay = Relay::start(crate::support::watchdog::Watchdog::default()).unwrap();
         let mut handovers = Handovers::new(vips, relay.clone(), Waker::new().unwrap());
         let web = VipId::of("web");
         let mail = VipId::of("mail");

@@ -5,13 +5,14 @@
 //! same order. It has the same priority, so the queue between the two causes no such wait.
 
 use std::io;
-use std::sync::mpsc::{self, Sender};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::task::{Context, Poll, Waker};
 
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::os;
 use crate::support::threads;
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 type Delivery = Box<dyn FnOnce() + Send>;
 
@@ -20,14 +21,23 @@ type Delivery = Box<dyn FnOnce() + Send>;
 pub(super) struct Relay(Sender<Delivery>);
 
 impl Relay {
-    pub(super) fn start() -> io::Result<Self> {
+    pub(super) fn start(watchdog: Watchdog) -> io::Result<Self> {
         let (queue, deliveries) = mpsc::channel::<Delivery>();
         threads::spawn("relay", move || {
             // The cluster thread reports a missing permission.
             let _ = os::raise_priority();
-            for deliver in deliveries {
-                deliver();
+            loop {
+                watchdog.report(Component::Relay);
+                match deliveries.recv_timeout(IDLE_REPORT_INTERVAL) {
+                    Ok(deliver) => {
+                        watchdog.report(Component::Relay);
+                        deliver();
+                    }
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => break,
+                }
             }
+            watchdog.end(Component::Relay);
         })?;
         Ok(Self(queue))
     }
@@ -64,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_reader_that_holds_a_report_delays_only_the_delivery() {
-        let relay = Relay::start().unwrap();
+        let relay = Relay::start(Watchdog::default()).unwrap();
         let (sender, reports) = watch::channel(Vec::new());
         let held = reports.borrow();
         for number in 1..=3 {

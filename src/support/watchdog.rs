@@ -18,6 +18,8 @@ pub(crate) const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(7);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A component that has not reported to the watchdog for this long counts as hung. The kernel may need 5 s for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The bit of a counter that says whether its component is watched. The count survives a pause, so that a later report is always new.
+const WATCHED: u32 = 1;
 
 /// A part of the daemon with a loop of its own, which the watchdog monitors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, VariantArray)]
@@ -29,6 +31,8 @@ pub enum Component {
     Cluster,
     Takeover,
     Sync,
+    Rules,
+    Relay,
 }
 
 impl Component {
@@ -44,7 +48,7 @@ pub struct Watchdog(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// How often each component has reported progress to the watchdog.
+    /// Twice the number of each component's reports, and the bit [`WATCHED`].
     reports: [AtomicU32; Component::VARIANTS.len()],
     /// A bit mask of the components that the watchdog considers hung.
     hung: AtomicU8,
@@ -62,14 +66,15 @@ impl Watchdog {
     /// Records that a component has made progress. A component is watched only after its first report.
     pub fn report(&self, component: Component) {
         if let Some(reports) = self.0.reports.get(component as usize) {
-            reports.fetch_add(1, Ordering::Relaxed);
+            reports.fetch_add(2, Ordering::Relaxed);
+            reports.fetch_or(WATCHED, Ordering::Relaxed);
         }
     }
 
-    /// Stops watching a component that has ended.
+    /// Stops watching a component until its next report.
     pub fn end(&self, component: Component) {
         if let Some(reports) = self.0.reports.get(component as usize) {
-            reports.store(0, Ordering::Relaxed);
+            reports.fetch_and(!WATCHED, Ordering::Relaxed);
         }
     }
 
@@ -90,7 +95,7 @@ fn watch(shared: &Weak<Shared>) {
     let mut silences = Silences::default();
     while let Some(shared) = shared.upgrade() {
         let reports = shared.reports.each_ref().map(|count| count.load(Ordering::Relaxed));
-        let hung = silences.update(reports);
+        let hung = silences.update(reports.map(|count| if count & WATCHED == 0 { 0 } else { count }));
         let hung_before = shared.hung.swap(hung, Ordering::Relaxed);
         for component in Component::VARIANTS.iter().copied() {
             let was_hung = component.is_in(hung_before);
@@ -182,11 +187,11 @@ mod tests {
     #[test]
     fn a_component_hangs_after_ten_checks_without_a_report() {
         let mut silences = Silences::default();
-        assert_eq!(silences.update([1, 1, 0, 1, 0, 0]), 0);
+        assert_eq!(silences.update([1, 1, 0, 1, 0, 0, 0, 0]), 0);
         for check in 2..=10 {
-            assert_eq!(silences.update([check, 1, 0, check, 0, 0]), 0, "check {check}");
+            assert_eq!(silences.update([check, 1, 0, check, 0, 0, 0, 0]), 0, "check {check}");
         }
-        assert_eq!(silences.update([11, 1, 0, 11, 0, 0]), 0b0010, "the third has not started");
-        assert_eq!(silences.update([12, 2, 0, 12, 0, 0]), 0);
+        assert_eq!(silences.update([11, 1, 0, 11, 0, 0, 0, 0]), 0b0010, "the third has not started");
+        assert_eq!(silences.update([12, 2, 0, 12, 0, 0, 0, 0]), 0);
     }
 }

@@ -34,6 +34,7 @@ use crate::kernel::NullKernel;
 use crate::kernel::netlink::{Subscription, messages};
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 use crate::support::time_limit::TimeLimit;
+use crate::support::watchdog::{Component, Watchdog};
 
 /// No other program uses this nftables table.
 const FAMILY: &str = "inet";
@@ -135,11 +136,16 @@ pub trait Table: Send {
 struct Runner {
     limit: TimeLimit,
     is_stopping: Arc<AtomicBool>,
+    watchdog: Watchdog,
 }
 
 impl Default for Runner {
     fn default() -> Self {
-        Self { limit: TimeLimit::new(MIN_TIMEOUT, MAX_TIMEOUT), is_stopping: Arc::default() }
+        Self {
+            limit: TimeLimit::new(MIN_TIMEOUT, MAX_TIMEOUT),
+            is_stopping: Arc::default(),
+            watchdog: Watchdog::default(),
+        }
     }
 }
 
@@ -149,8 +155,11 @@ impl Runner {
     }
 
     fn run(&self, arguments: &[&str], input: &str) -> Result<String, Error> {
-        let timeout =
-            || if self.is_stopping.load(Ordering::Relaxed) { MIN_TIMEOUT } else { self.limit.get() };
+        let timeout = || {
+            // The thread that waits for a slow `nft` does not hang.
+            self.watchdog.report(Component::Rules);
+            if self.is_stopping.load(Ordering::Relaxed) { MIN_TIMEOUT } else { self.limit.get() }
+        };
         self.limit.measure(|| run_within(&timeout, arguments, input))
     }
 }
@@ -172,6 +181,12 @@ pub struct Nft {
 }
 
 impl Nft {
+    /// Reports the progress of the `rules` thread while `nft` runs.
+    #[must_use]
+    pub fn watched(watchdog: Watchdog) -> Self {
+        Self { runner: Runner { watchdog, ..Runner::default() }, ..Self::default() }
+    }
+
     const fn follows_host(&self) -> bool {
         self.needs_timeouts && !self.refuses_timeouts
     }

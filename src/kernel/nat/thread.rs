@@ -21,6 +21,7 @@ use crate::kernel::KernelError;
 use crate::kernel::error_text;
 use crate::support::events::{Cause, Events, Kind};
 use crate::support::threads;
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two reads of the nftables table, in case another program changes it all the time.
@@ -72,12 +73,17 @@ pub struct RulesThread {
 }
 
 impl RulesThread {
+    /// Starts a thread that no watchdog observes.
     pub fn start(table: impl Table + 'static) -> io::Result<Self> {
+        Self::start_watched(table, Watchdog::default())
+    }
+
+    pub fn start_watched(table: impl Table + 'static, watchdog: Watchdog) -> io::Result<Self> {
         let shared = Arc::new(Shared::new()?);
         let rules = Rules(Arc::clone(&shared));
         let (sender, events) = mpsc::channel(MAX_EVENTS);
         let stop_flag = table.stop_flag();
-        let run = move || Worker::new(&shared, table, sender).run();
+        let run = move || Worker::new(&shared, table, sender, watchdog).run();
         let thread = threads::spawn("rules", run)?;
         Ok(Self { rules, events, thread: Some(thread), stop_flag })
     }
@@ -97,6 +103,7 @@ struct Worker<'a, T> {
     shared: &'a Shared,
     table: T,
     events: mpsc::Sender<NatEvent>,
+    watchdog: Watchdog,
     /// The NAT rules in the kernel. `None` if another program may have changed them.
     installed: Option<Vec<InstalledRule>>,
     /// The NAT rules that the kernel had before this process first changed them.
@@ -119,11 +126,12 @@ struct Worker<'a, T> {
 }
 
 impl<'a, T: Table> Worker<'a, T> {
-    fn new(shared: &'a Shared, table: T, events: mpsc::Sender<NatEvent>) -> Self {
+    fn new(shared: &'a Shared, table: T, events: mpsc::Sender<NatEvent>, watchdog: Watchdog) -> Self {
         Self {
             shared,
             table,
             events,
+            watchdog,
             installed: None,
             initial: None,
             former_sources: BTreeSet::new(),
@@ -140,8 +148,10 @@ impl<'a, T: Table> Worker<'a, T> {
     fn run(mut self) {
         let mut released = BTreeSet::new();
         loop {
+            self.watchdog.report(Component::Rules);
             let must_exit = self.update();
             if must_exit {
+                self.watchdog.end(Component::Rules);
                 return;
             }
             released.extend(self.shared.take_released());
@@ -151,6 +161,7 @@ impl<'a, T: Table> Worker<'a, T> {
                     released.clear();
                 }
             }
+            self.watchdog.report(Component::Rules);
             self.wait();
         }
     }
@@ -265,6 +276,7 @@ impl<'a, T: Table> Worker<'a, T> {
 
     /// Returns `false` if the work must be repeated: a takeover may wait for new rules, and a large conntrack table takes seconds.
     fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> bool {
+        self.pause_watchdog();
         let result = self.table.make_liberal(vips, &|| self.shared.has_urgent_work());
         match result {
             Ok(is_finished) => is_finished,
@@ -292,11 +304,17 @@ impl<'a, T: Table> Worker<'a, T> {
             services,
             former_services,
         };
+        self.pause_watchdog();
         match self.table.delete_flows(&stale) {
             Ok(0) => {}
             Ok(count) => self.send(NatEvent::FlowsDeleted(count)),
             Err(error) => self.send(NatEvent::Failed(error.to_string())),
         }
+    }
+
+    /// The time for a pass through conntrack grows with its table, and each answer of the kernel has a timeout of its own.
+    fn pause_watchdog(&self) {
+        self.watchdog.end(Component::Rules);
     }
 
     fn send(&self, event: NatEvent) {
@@ -310,11 +328,10 @@ impl<'a, T: Table> Worker<'a, T> {
             return;
         }
         let next_read = if self.installed.is_none() { Some(self.next_read) } else { self.table.next_poll() };
-        let timeout = self.next_retry.or(next_read).map_or(PollTimeout::NONE, |at| {
-            // Round the timeout up, since `poll` has a resolution of a millisecond.
-            let timeout = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
-            PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX)
-        });
+        // Round the timeout up, since `poll` has a resolution of a millisecond.
+        let until = |at: Instant| at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
+        let timeout = self.next_retry.or(next_read).map_or(IDLE_REPORT_INTERVAL, until);
+        let timeout = PollTimeout::try_from(timeout.min(IDLE_REPORT_INTERVAL)).unwrap_or(PollTimeout::MAX);
         let fds = [Some(self.shared.wake.as_fd()), self.table.change_fd()];
         let mut fds: Vec<PollFd<'_>> =
             fds.into_iter().flatten().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
