@@ -18,8 +18,8 @@
 //! connections over. After `Event::Released`, its heartbeats omit the VIP, and the grantors can grant the VIP to the next owner.
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
-//! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `trust` (flap damping) and `coordinator`
-//! (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state
+//! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `expiries`, `trust` (flap damping) and
+//! `coordinator` (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state
 //! out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs. `resignation` replaces a DC
 //! that cannot reach a director that is needed.
 
@@ -30,6 +30,7 @@ mod coordinator;
 mod election;
 mod env;
 mod event;
+mod expiries;
 mod fail_counts;
 mod grace;
 mod heartbeat;
@@ -76,6 +77,7 @@ use coordinator::{Coordinator, Nodes};
 use election::{Election, ElectionContext, Leadership};
 use env::Env;
 use event::Outbox;
+use expiries::Expiries;
 use fail_counts::FailCounts;
 use heartbeat::{AckRequest, Heartbeats};
 use lease::{Grantor, Leases};
@@ -105,6 +107,7 @@ pub struct Core {
     heartbeats: Heartbeats,
     election: Election,
     leases: Leases,
+    expiries: Expiries,
     grantor: Grantor,
     replica: Replica,
     confirmations: Confirmations,
@@ -163,6 +166,7 @@ impl Core {
             heartbeats: Heartbeats::default(),
             election: Election::new(now, stored, random),
             leases: Leases::default(),
+            expiries: Expiries::default(),
             grantor: Grantor::new(now + hold_off),
             replica,
             confirmations: Confirmations::default(),
@@ -180,6 +184,7 @@ impl Core {
             core.election.suspend_storing();
         }
         core.election.store_lease(core.env.settings.deadtime, &mut core.out);
+        core.fail_counts.committed(&core.env, &core.constraints, &mut core.out);
         core
     }
 
@@ -265,7 +270,7 @@ impl Core {
         self.update_resignation();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
         self.update_leases();
-        self.confirmations.follow(&self.env, &self.leases);
+        self.confirmations.follow(&self.env, &self.leases, &self.expiries);
         self.election.update_quorum(&self.env, &mut self.out);
         self.send_heartbeats();
         self.timeout = self.next_timeout();
@@ -292,6 +297,7 @@ impl Core {
         let timeouts =
             timeouts.chain(self.coordinator.timeouts(env, &self.constraints)).chain(self.next_broadcast());
         let timeouts = timeouts.chain(self.trust.timeouts()).chain(self.resignation.timeout(env));
+        let timeouts = timeouts.chain(self.expiries.timeout(env));
         timeouts.filter(|at| *at > env.now).min()
     }
 
@@ -395,7 +401,9 @@ impl Core {
         let context = self.election_context();
         self.election.expire(&self.env, &context);
         let quorum = self.quorum();
+        self.out.urgent |= self.expiries.expire(&self.env);
         if self.leases.expire(&self.env, quorum, &mut self.out) {
+            self.expiries.record(&self.env);
             // An expired lease counts as a disconnection: another node may take the VIP before this node notices the loss of its peers.
             self.membership.reconnected(self.env.now);
         }
@@ -505,7 +513,7 @@ impl Core {
 
     /// Updates what this node lacks. A takeover that has timed out counts as a failure.
     fn update_confirmations(&mut self) {
-        self.confirmations.follow(&self.env, &self.leases);
+        self.confirmations.follow(&self.env, &self.leases, &self.expiries);
         let owner_has_address = |vip| {
             let owner =
                 self.placements.owner(vip).and_then(|owner| self.membership.heartbeat(&self.env, owner));
@@ -666,6 +674,7 @@ impl Core {
             }
         }
 
+        self.constraints.disabled = self.env.disabled;
         self.coordinator.grace.update(&self.env, &reports, &self.placements, &mut self.constraints);
         for vip in &mut self.constraints.vips {
             if self.leaving.is_some() && self.leases.is_sole(vip.id) {

@@ -75,12 +75,23 @@ pub enum Guard {
     QuietWriter,
     /// Prevents each candidacy from timing out before its votes are on disk. In `core/election.rs`.
     LateVote,
+    /// Prevents the copies of a vote from resuming the candidacies of a split vote for ever. In `core/election.rs`.
+    FirstCopy,
     /// Prevents each round of pre-votes from timing out on slow links. In `core/election.rs`.
     Patience,
     /// Prevents a VIP from staying on a node whose links are too slow for a lease. In `core/view.rs`.
     TimelyGrants,
+    /// Prevents a VIP from staying on a node that loses its lease again and again. In `core/expiries.rs`.
+    RepeatedExpiry,
     /// Prevents fail counts from leaving a VIP without an owner. In `core.rs`.
     LastCandidate,
+    /// Prevents a VIP from going to a director that gets no lease, instead of one that hangs but can add addresses. In
+    /// `core/coordinator.rs`.
+    HungCandidate,
+    /// Prevents a sole voter from keeping a VIP that it cannot serve from the other director. In `placement/scores.rs`.
+    SpareDirector,
+    /// Prevents a VIP from waiting for the result of an optional monitor that a director's file does not have. In `placement/scores.rs`.
+    MissingMonitor,
     /// Prevents an owner without addresses from keeping its VIP. In `core/confirmations.rs`.
     Confirmation,
     /// Prevents a VIP from staying on a failing director after another director was repaired. In `core/confirmations.rs`.

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use super::env::Env;
 use super::event::{Notice, Outbox, Output};
+use super::expiries::Expiries;
 use super::fail_counts::FailCounts;
 use super::lease::{Leases, State};
 use crate::boot_time::BootTime;
@@ -51,6 +52,8 @@ struct Record {
     has_failed: bool,
     /// The daemon works on the takeover, or on one before it.
     has_begun: bool,
+    /// The present lease will probably expire before a slow takeover ends, and the next lease would begin a new turn.
+    is_lease_unstable: bool,
     /// How often this node has stalled and lost the VIP since it last served it.
     turns: u32,
     /// Another owner has had an address for a while. A new owner reports no lack at first.
@@ -85,7 +88,7 @@ enum Phase {
 
 impl Confirmations {
     /// Adapts the phases to leases that have begun or ended.
-    pub(super) fn follow(&mut self, env: &Env, leases: &Leases) {
+    pub(super) fn follow(&mut self, env: &Env, leases: &Leases, expiries: &Expiries) {
         for vip in leases.requests() {
             self.0.entry(vip).or_default();
         }
@@ -95,6 +98,7 @@ impl Confirmations {
             if lease != record.lease {
                 record.lease = lease;
                 record.has_begun = is_busy;
+                record.is_lease_unstable = expiries.are_repeated();
                 record.on_lease_changed(env);
             }
         }
@@ -229,6 +233,9 @@ impl Record {
 
     /// The time in which the daemon must add an address. More time helps only if the daemon is slow, and not if it fails.
     fn turn(&self, env: &Env) -> Duration {
+        if self.is_lease_unstable {
+            return grace(env);
+        }
         if self.has_failed || !env.guards(Guard::LongerTurns) {
             return limit(env);
         }

@@ -15,7 +15,7 @@ use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
 use crate::reachability::Reachabilities;
-use crate::types::{NodeId, NodeSet, NodeState, Placement, PlacementReason, Placements, VipId};
+use crate::types::{NodeId, NodeSet, NodeState, NotReady, Placement, PlacementReason, Placements, VipId};
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
@@ -63,6 +63,10 @@ impl Nodes<'_> {
         owner: Option<NodeId>,
     ) -> Readiness {
         let Some(status) = report.connected() else { return Readiness::Minority };
+        let is_hung_standby = status.not_ready == Some(NotReady::Hung) && owner != Some(report.node);
+        if is_hung_standby && !env.guards(Guard::HungCandidate) {
+            return Readiness::Minority;
+        }
         let has_majority_config = file_digest(status.config_digest) == config;
         let hears_majority = !reach.is_minority(env, report.node, owner);
         let hears_owner =

@@ -539,8 +539,8 @@ impl Election {
             }
             Some(ElectionMessage::Vote(term, node)) if term == self.term() && node == me => {
                 // Each request causes another copy of a vote. If a copy resumed the candidacy, a split vote would never end.
-                if let Some(arrived) = self.open_candidacy.as_mut().filter(|arrived| !arrived.contains(from))
-                {
+                let is_new = |arrived: &NodeSet| !arrived.contains(from) || !env.guards(Guard::FirstCopy);
+                if let Some(arrived) = self.open_candidacy.as_mut().filter(|arrived| is_new(arrived)) {
                     arrived.insert(from);
                     self.resume_candidacy(env, out);
                 }

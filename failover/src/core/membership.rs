@@ -338,15 +338,15 @@ impl Membership {
         (self.has_majority != Some(false) || ignores_quorum(env)).then_some(self.connected_since)
     }
 
-    /// Whether a node is connected, has no VIP interface down and does not hang; `None` while the node starts or stops. `own` is the local
-    /// node's status.
+    /// Whether a node is connected, has no VIP interface down, keeps its leases and does not hang; `None` while the node starts or stops.
+    /// `own` is the local node's status.
     pub(super) fn works(&self, env: &Env, node: NodeId, own: &NodeStatus) -> Option<bool> {
         let is_well = |status: &NodeStatus| {
             let has_link = !status
                 .faults
                 .iter()
                 .any(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
-            has_link && status.not_ready != Some(NotReady::Hung)
+            has_link && !matches!(status.not_ready, Some(NotReady::Hung | NotReady::Leases))
         };
         if node == env.settings.me {
             // A lost majority is not held against this node in a two-node cluster, where the peer may have failed, nor with the policy

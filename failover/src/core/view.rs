@@ -326,6 +326,11 @@ impl Core {
         NodeStatus {
             leaving: self.leaving.is_some(),
             not_ready: match self.status.not_ready {
+                None | Some(NotReady::Config | NotReady::Checks)
+                    if has_additions && self.expiries.are_repeated() =>
+                {
+                    Some(NotReady::Leases)
+                }
                 None | Some(NotReady::Config) if self.missing().is_any() => Some(NotReady::Checks),
                 reason => reason,
             },

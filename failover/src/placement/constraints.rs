@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cib::{Cib, Expression, Location, LocationScore, Operation, Resource, Rule};
+use crate::guard::Guard;
 use crate::score::Score;
 use crate::types::Role;
 use crate::types::{MemberId, NodeId, NodeSet, Placements, VipId};
@@ -23,6 +24,8 @@ pub struct Constraints {
     pub(super) pingd_multiplier: u32,
     /// Indices of `vips` in the order of allocation: each VIP comes after those that its constraints refer to.
     pub(super) sequence: Vec<usize>,
+    /// The rule that the simulation has disabled. `None` in production.
+    pub(crate) disabled: Option<Guard>,
 }
 
 /// A VIP and its constraints.
@@ -96,6 +99,7 @@ impl Constraints {
             nodes: nodes.iter().map(|(name, role)| (name.clone(), effective_role(name, *role))).collect(),
             pingd_multiplier: declared.multiplier,
             sequence,
+            disabled: None,
         }
     }
 

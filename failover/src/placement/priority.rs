@@ -181,6 +181,7 @@ impl Constraints {
 
             let readiness = match facts.readiness {
                 Readiness::Hung if is_owner => Readiness::HungOwner,
+                Readiness::Leases if is_owner => Readiness::LeasesOwner,
                 // A node in a minority gets no lease, so it cannot serve even as the owner.
                 Readiness::Minority => Readiness::Minority,
                 _ if is_owner => Readiness::Ready,

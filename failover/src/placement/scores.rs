@@ -6,6 +6,7 @@ use super::constraints::{Constraints, Vip};
 use super::standing::{Attempts, Standing};
 use crate::cib::LocationScore;
 use crate::coverage::Coverage;
+use crate::guard::Guard;
 use crate::reachability::Reachabilities;
 use crate::score::Score;
 use crate::types::{Lack, NodeId, NodeState, NotReady, Role, VipFault, VipId};
@@ -63,7 +64,7 @@ impl NodeFacts<'_> {
     fn monitor_terms<'a>(
         &self,
         vip: &'a Vip,
-        is_owner: bool,
+        needs_results: bool,
     ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
         let Verdicts { required, failing, unknown, .. } = self.verdicts_of(vip);
         let names = |set| vip.declared.monitor_names(set);
@@ -73,7 +74,6 @@ impl NodeFacts<'_> {
             names(failing & required).map(|name| never(Reason::MonitorFails { name, required: true }));
         let optional_failures = names(failing & !required)
             .map(move |name| remark(Reason::MonitorFails { name, required: false }));
-        let needs_results = (!is_owner || vip.has_unchecked_owner) && !self.lacks_optional_monitors(vip);
         let missing_results = names(unknown).map(move |name| {
             let reason = Reason::NoResult { name };
             if needs_results { never(reason) } else { remark(reason) }
@@ -81,10 +81,11 @@ impl NodeFacts<'_> {
         required_failures.chain(optional_failures).chain(missing_results)
     }
 
-    /// Whether the node runs, but its file does not have the monitors of a VIP that requires none. It will never have their results.
+    /// Whether the node does not run the monitors of a VIP that requires none. If its file lacks them, it will never have their results.
+    /// If it is only starting, the node itself waits for them; see `core/monitors.rs`.
     fn lacks_optional_monitors(&self, vip: &Vip) -> bool {
         let runs_monitors = self.verdicts.iter().any(|verdicts| verdicts.vip == vip.id);
-        !runs_monitors && !vip.declared.has_required_monitor() && self.readiness > Readiness::Checks
+        !runs_monitors && !vip.declared.has_required_monitor()
     }
 
     pub(super) const fn attempts(&self) -> Attempts<'_> {
@@ -118,9 +119,15 @@ pub enum Readiness {
     /// The node's IPVS table lacks the configured services. Earlier releases also report missing connections with this value.
     #[strum(to_string = "its kernel lacks services or connections")]
     Ipvs,
+    /// The node's links are too slow or lose too many heartbeats.
+    #[strum(to_string = "its leases expire again and again")]
+    Leases,
     /// The node does not know yet which realservers are up, or lacks connections of the current owner.
     #[strum(to_string = "it does not have all connections and results of checks yet")]
     Checks,
+    /// The node's leases expire repeatedly, but the node owns the VIP, and serves it in between.
+    #[strum(to_string = "its leases expire again and again")]
+    LeasesOwner,
     /// A part of the node's daemon hangs, but the node owns the VIP, and its kernel continues to balance.
     #[strum(to_string = "a part of its daemon hangs")]
     HungOwner,
@@ -141,6 +148,7 @@ impl Readiness {
             Some(NotReady::Ipvs) => Self::Ipvs,
             Some(NotReady::Checks) => Self::Checks,
             Some(NotReady::Hung) => Self::Hung,
+            Some(NotReady::Leases) => Self::Leases,
             Some(NotReady::Other) => Self::Other,
             None if has_majority_config => Self::Ready,
             Some(NotReady::Config) | None => Self::Config,
@@ -293,8 +301,9 @@ impl Constraints {
             }
             let vetoes =
                 role_veto.into_iter().chain(state_veto).chain(faults).chain(leader_veto).chain(restart_veto);
-            let monitors =
-                monitored_node.into_iter().flat_map(move |facts| facts.monitor_terms(vip, is_owner));
+            let monitors = monitored_node
+                .into_iter()
+                .flat_map(move |facts| facts.monitor_terms(vip, self.needs_results(vip, facts, is_owner)));
 
             vetoes
                 .map(never)
@@ -303,6 +312,12 @@ impl Constraints {
                 .chain(self.location_terms(vip, node, facts, is_owner))
                 .chain(self.dependency_terms(vip, node, places))
         })
+    }
+
+    /// Whether a node can have a VIP only with the results of its monitors.
+    fn needs_results(&self, vip: &Vip, facts: &NodeFacts<'_>, is_owner: bool) -> bool {
+        let gets_none = facts.lacks_optional_monitors(vip) && self.disabled != Some(Guard::MissingMonitor);
+        (!is_owner || vip.has_unchecked_owner) && !gets_none
     }
 
     /// Why a node's role bars it from all VIPs.
@@ -336,7 +351,7 @@ impl Constraints {
         let is_banned = locations.any(|term| term.score == Score::NEG_INFINITY);
         let has_failed = self.standing(leader, voter, facts.attempts(), is_owner) < Standing::Good;
         let can_serve = !(has_fault || fails_monitor || is_banned || has_failed);
-        can_serve.then_some(Reason::NoVote)
+        (can_serve || self.disabled == Some(Guard::SpareDirector)).then_some(Reason::NoVote)
     }
 
     /// Why a node's state bars it from a VIP.

@@ -14,7 +14,7 @@
 //! | `leader`         | 1          | node, or 15 for none                                                          |
 //! | `lease`          | 8          | nanoseconds                                                                   |
 //! | `leaving`        | 1          | 0 or 1                                                                        |
-//! | `not_ready`      | 1          | 0 ready, 1 `Ipvs`, 2 `Checks`, 3 `Hung`, 4 `Config`, 5+ `Other`               |
+//! | `not_ready`      | 1          | 0 ready, 1 `Ipvs`, 2 `Checks`, 3 `Hung`, 4 `Config`, 5 `Leases`, 6+ `Other`   |
 //! | `config_digest`  | 8          |                                                                               |
 //! | `peers_heard`    | 2          | one bit for each node, the lowest for the first                               |
 //! | `pings`          | 1          |                                                                               |
@@ -227,6 +227,7 @@ fn write_status(out: &mut Vec<u8>, status: &NodeStatus) {
         Some(NotReady::Checks) => 2,
         Some(NotReady::Hung) => 3,
         Some(NotReady::Config) => 4,
+        Some(NotReady::Leases) => 5,
     });
     out.extend(status.config_digest.to_be_bytes());
     out.extend(status.peers_heard.bits().to_be_bytes());
@@ -246,6 +247,7 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
             2 => Some(NotReady::Checks),
             3 => Some(NotReady::Hung),
             4 => Some(NotReady::Config),
+            5 => Some(NotReady::Leases),
             _ => Some(NotReady::Other),
         },
         config_digest: reader.u64()?,

@@ -124,6 +124,8 @@ impl MoveError {
             Readiness::Config => vec![SAME_FILE.to_owned()],
             Readiness::Hung
             | Readiness::HungOwner
+            | Readiness::Leases
+            | Readiness::LeasesOwner
             | Readiness::Minority
             | Readiness::Other
             | Readiness::Ipvs

@@ -209,6 +209,47 @@ fn no_director_waits_for_copies_from_a_thread_that_hangs() {
 }
 
 #[test]
+fn the_watchdog_finds_each_thread_that_a_takeover_needs() {
+    let cluster = started(VIPS);
+    let stopped = ["rules", "relay"].map(|thread| (thread, Stopped::new(&cluster.directors[1], thread)));
+    for (thread, _) in &stopped {
+        until("the watchdog finds the thread", || {
+            cluster.directors[1].log().contains(&format!("{thread} makes no progress"))
+        });
+    }
+    until("the owner knows that the standby is not ready", || {
+        cluster.status(0).cluster.unwrap().nodes[1].not_ready.is_some()
+    });
+    drop(stopped);
+    cluster.until_settled();
+}
+
+#[test]
+fn a_vip_leaves_an_owner_whose_lease_expires_again_and_again() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    let nodes = with_witness().replace("200ms", "100ms").replace("\"1s\"", "\"4s\"");
+    cluster.prepare(NAMES.len(), &config_with_realservers(&nodes, VIPS, 2));
+    cluster.launch();
+    cluster.until_settled();
+    let watcher = cluster.watch_arp();
+
+    // The lease ends after 3.56 s without an answer, but no node counts as dead.
+    let interrupt = || {
+        cluster.drop_heartbeats(0, &["input"]);
+        until("the lease expires", || !cluster.has_vip(0));
+        cluster.restore_heartbeats();
+    };
+    interrupt();
+    cluster.until_owner(0);
+    throughout(Duration::from_secs(3), "one loss moves no VIP", || cluster.owners() == [0]);
+    interrupt();
+    cluster.until_owner(1);
+    until_served(&cluster);
+    until("the status has the reason", || has_problem(&cluster, 1, "its leases expire again and again"));
+    watcher.assert_one_owner();
+}
+
+#[test]
 fn a_director_keeps_its_whole_program_in_memory() {
     let cluster = started(VIPS);
     until("all mapped files are resident and locked", || {

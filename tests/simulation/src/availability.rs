@@ -13,7 +13,7 @@ use crate::checks::{Violation, ensure};
 use crate::network::Path;
 use crate::node::{Node, Takeover};
 use crate::world::World;
-use crate::{faults, members, setup};
+use crate::{faults, members, monitors, setup};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Availability {
@@ -21,8 +21,8 @@ pub(crate) struct Availability {
     pub(crate) keeps_faults: bool,
     /// The time of the last restart or repair.
     last_change: Duration,
-    /// Since when each VIP is not served although it could be.
-    outages: BTreeMap<VipId, Duration>,
+    /// When each VIP was first and last found unserved although it could be served. A moment of service does not end an outage.
+    outages: BTreeMap<VipId, (Duration, Duration)>,
     /// When there last was such a VIP.
     last_outage: Duration,
 }
@@ -45,16 +45,19 @@ impl Availability {
         for vip in vips {
             let mut connected = majorities.iter().flat_map(|nodes| nodes.iter());
             let Some(director) = connected.find(|id| could_serve(world, *id, vip)) else { continue };
+            let known = self.outages.get(&vip).copied();
             if is_served(world, vip, director) || follows_deaf_dc(world, director) {
+                let recent = known.filter(|(_, last)| world.now < *last + world.config.deadtime * 2);
+                outages.extend(recent.map(|outage| (vip, outage)));
                 continue;
             }
-            let since = self.outages.get(&vip).copied().unwrap_or(world.now);
+            let since = known.map_or(world.now, |(first, _)| first);
             ensure!(
                 world.now < since + limit,
                 "I23",
                 "{vip:?} is not served since {since:?}, although {director} could serve it"
             );
-            outages.insert(vip, since);
+            outages.insert(vip, (since, world.now));
             self.last_outage = world.now;
         }
         self.outages = outages;
@@ -131,10 +134,22 @@ fn could_serve(world: &World, id: NodeId, vip: VipId) -> bool {
     let node = world.node(id);
     let name = setup::name(id.index());
     let is_standby = documents(world).any(|document| document.cib().standby.contains(&name));
-    let is_spare = |document: &Document| members::sole_voter(document.cib()).is_some_and(|voter| voter != id);
-    faults::can_own(world, id, vip)
+    // A director without a vote serves only if the sole voter cannot.
+    let has_carrier = |voter: NodeId| !world.node(voter).local_status.faults.contains_key(&vip);
+    let must_yield = |document: &Document| {
+        members::sole_voter(document.cib()).is_some_and(|voter| voter != id && has_carrier(voter))
+    };
+    let is_member = !world.kind.changes_members()
+        || world.view(id).is_some_and(|view| members::is_current_director(&view, id));
+    let is_fit = faults::declared(world, vip).is_none_or(|vip| {
+        let lacks_monitor = node.lacks_monitor() && vip.with.is_none();
+        lacks_monitor || monitors::are_met(vip, &node.local_status.verdicts)
+    });
+    faults::is_allowed(world, id, vip)
+        && is_member
+        && is_fit
         && !is_standby
-        && !documents(world).any(is_spare)
+        && !documents(world).any(must_yield)
         && !node.local_status.faults.contains_key(&vip)
         && !matches!(node.takeover, Takeover::Fails | Takeover::Hangs)
 }
@@ -158,11 +173,15 @@ fn is_majority(world: &World, nodes: NodeSet) -> bool {
     if documents(world).next().is_some() { documents(world).all(among_voters) } else { among_all }
 }
 
-/// Whether a member runs with the present file, has its state, and can write to its disk.
+/// Whether a member runs with the present file or lacks only its monitor, has its state, and can write to its disk.
 fn works(world: &World, id: NodeId) -> bool {
     let node = world.node(id);
-    let has_file =
-        node.settings.declaration == world.config.declaration && node.settings.ids == world.config.ids;
+    let has_declaration = if node.lacks_monitor() {
+        node.settings.declaration == monitors::without_monitors(&world.config.declaration)
+    } else {
+        node.settings.declaration == world.config.declaration
+    };
+    let has_file = has_declaration && node.settings.ids == world.config.ids;
     let has_state = world.config.ids.len() <= 1 || node.disk.has_state();
     let stays = node.process.as_ref().is_some_and(|process| !process.leaving);
     node.runs()

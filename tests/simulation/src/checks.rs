@@ -117,6 +117,8 @@ pub(crate) struct Checks {
 struct Reception {
     /// When the latest message was sent.
     sent: Duration,
+    /// When the latest heartbeat was sent. Other messages say nothing about their sender.
+    heartbeat_sent: Duration,
     /// When the last message was accepted.
     accepted: Duration,
     /// The end of the last silence of more than a lease.
@@ -212,7 +214,13 @@ impl Checks {
         history.silent = silent;
         history.term = Term(0);
         history.incarnations.fill(0);
-        history.receptions.fill(Reception { sent: now, accepted: now, returned: now, met: now });
+        history.receptions.fill(Reception {
+            sent: now,
+            accepted: now,
+            returned: now,
+            met: now,
+            ..Reception::default()
+        });
     }
 
     /// A node has all connections of another one.
@@ -458,7 +466,8 @@ impl Checks {
                 changed.max(met).is_none_or(|changed| changed + self.dampen + self.lease < now)
             };
             let hears_owner = |node: &NodeId| {
-                let heard = self.nodes.get(id.index()).and_then(|it| *it.heard.get(node.index())?);
+                let heard = self.nodes.get(id.index()).and_then(|it| it.receptions.get(node.index()));
+                let heard = heard.map(|it| it.heartbeat_sent);
                 before.is_none_or(|owner| {
                     let known = self.nodes.get(node.index()).and_then(|it| it.owners.get(&owner));
                     known.is_some_and(|since| heard > Some(*since))
@@ -598,6 +607,7 @@ impl Checks {
         now: Duration,
         id: NodeId,
         datagram: &Datagram,
+        is_heartbeat: bool,
     ) -> Result<(), Violation> {
         let path = datagram.path;
         ensure!(path.to == id && path.from != id, "I14", "{id} accepts {datagram:?}");
@@ -614,6 +624,9 @@ impl Checks {
             // Neither a delay nor a stopped process is a silence.
             if reception.sent + silence < datagram.sent && reception.accepted + silence < now {
                 reception.returned = now;
+            }
+            if is_heartbeat {
+                reception.heartbeat_sent = reception.heartbeat_sent.max(datagram.sent);
             }
             (reception.sent, reception.accepted) = (reception.sent.max(datagram.sent), now);
         }

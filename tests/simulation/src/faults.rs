@@ -8,6 +8,7 @@ pub(crate) mod voters;
 
 use std::time::Duration;
 
+use failover::cib::Resource;
 use failover::core::Event;
 use failover::{
     Assignment, Connectivity, Network, NodeId, NodeSet, NotReady, Reachability, Role, Score, VipFault, VipId,
@@ -486,6 +487,7 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
     for node in world.ids() {
         world.node_mut(node).disk.hangs = false;
         world.node_mut(node).local_status.is_sync_hung = false;
+        monitors::restore(world, node);
         end(world, &Fault::Stop(node))?;
         end(world, &Fault::Leave(node))?;
         end(world, &Fault::TornWrite(node))?;
@@ -513,13 +515,20 @@ pub(crate) fn is_standby(world: &World, id: NodeId) -> bool {
 
 /// Whether a node can certainly own a VIP.
 pub(crate) fn can_own(world: &World, id: NodeId, vip: VipId) -> bool {
-    let node = world.node(id);
-    let vip = world.config.declaration.vips.iter().find(|known| VipId::of(&known.name) == vip);
-    let name = setup::name(id.index());
-    let preference = vip.and_then(|vip| vip.prefer.get(&name)).copied().unwrap_or_default();
-    let director = world.config.role(id) == Role::Director;
-    let is_fit = vip.is_none_or(|vip| monitors::are_met(vip, &node.local_status.verdicts));
+    let verdicts = &world.node(id).local_status.verdicts;
+    let is_fit = declared(world, vip).is_none_or(|vip| monitors::are_met(vip, verdicts));
     let may_own =
         !world.kind.changes_members() || world.view(id).is_some_and(|view| members::may_own(&view, id));
-    director && may_own && is_fit && !is_standby(world, id) && preference > Score::NEG_INFINITY
+    is_allowed(world, id, vip) && may_own && is_fit
+}
+
+/// Whether the operators let a node own a VIP.
+pub(crate) fn is_allowed(world: &World, id: NodeId, vip: VipId) -> bool {
+    let name = setup::name(id.index());
+    let preference = declared(world, vip).and_then(|vip| vip.prefer.get(&name)).copied().unwrap_or_default();
+    world.config.role(id) == Role::Director && !is_standby(world, id) && preference > Score::NEG_INFINITY
+}
+
+pub(crate) fn declared(world: &World, vip: VipId) -> Option<&Resource> {
+    world.config.declaration.vips.iter().find(|known| VipId::of(&known.name) == vip)
 }

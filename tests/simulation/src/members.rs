@@ -113,11 +113,15 @@ pub(crate) fn sole_voter(cib: &Cib) -> Option<NodeId> {
 
 /// Whether the voters certainly let a node own VIPs.
 pub(crate) fn may_own(view: &View, id: NodeId) -> bool {
+    sole_voter(view.document.cib()).is_none_or(|sole| sole == id) && is_current_director(view, id)
+}
+
+/// Whether a node is a director that stays a member, and has the document of the DC.
+pub(crate) fn is_current_director(view: &View, id: NodeId) -> bool {
     let cib = view.document.cib();
     let (Some(voters), Some(node)) = (&cib.voters, view.node(id)) else { return cib.voters.is_none() };
     let own = view.leader.and_then(|dc| view.node(dc)?.document).map(|it| it.id);
-    sole_voter(cib).is_none_or(|sole| sole == id)
-        && !voters.retiring.contains(&node.member)
+    !voters.retiring.contains(&node.member)
         && cib.declaration.nodes.contains(&(node.name.clone(), Role::Director))
         && node.document.map(|it| it.id) == own
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use failover::cib::{DeclaredMonitor, Resource};
-use failover::core::{Core, Output, Shutdown, View};
+use failover::cib::{Declaration, DeclaredMonitor, Resource};
+use failover::core::{Core, Event, Output, Shutdown, View};
 use failover::{BootTime, NodeId, PlacementReason, Placements, Score, Verdicts, VipId};
 
 use crate::checks::{Violation, ensure};
@@ -53,6 +53,41 @@ pub(crate) fn time_out(world: &mut World, node: NodeId) {
         verdicts.failing |= std::mem::take(&mut verdicts.unknown);
     }
     world.after(Duration::ZERO, Occurrence::ReportStatus(node));
+}
+
+/// Gives a running node a file without the monitor, if that monitor is optional.
+pub(crate) fn remove(world: &mut World, node: NodeId) {
+    let is_optional = world.node(node).local_status.verdicts.iter().any(|verdicts| verdicts.required == 0);
+    if !is_optional || !world.node(node).runs() {
+        return;
+    }
+    let mut settings = world.node(node).settings.clone();
+    settings.declaration = without_monitors(&settings.declaration);
+    let config_digest = world.random.number();
+    let machine = world.node_mut(node);
+    machine.former_status = Some(machine.local_status.clone());
+    machine.local_status.verdicts.clear();
+    machine.local_status.config_digest = config_digest;
+
+    let incarnation = machine.incarnation;
+    let event = Box::new(Event::Reconfigured { settings: Box::new(settings), config_digest });
+    world.after(Duration::ZERO, Occurrence::Deliver { node, incarnation, event });
+    world.after(Duration::ZERO, Occurrence::ReportStatus(node));
+}
+
+/// Undoes [`remove`] before the next reload.
+pub(crate) fn restore(world: &mut World, node: NodeId) {
+    let machine = world.node_mut(node);
+    if let Some(former) = machine.former_status.take() {
+        machine.local_status.verdicts = former.verdicts;
+        machine.local_status.config_digest = former.config_digest;
+    }
+}
+
+pub(crate) fn without_monitors(declaration: &Declaration) -> Declaration {
+    let mut declaration = declaration.clone();
+    declaration.vips.iter_mut().for_each(|vip| vip.monitors.clear());
+    declaration
 }
 
 /// Chooses what a stopping node expects. Without a monitor, that has no effect.

@@ -20,6 +20,8 @@ pub(crate) struct Node {
     pub(crate) file: Option<File>,
     /// The file from before the last change of the members.
     pub(crate) former_file: Option<File>,
+    /// The status from before the node got a file without the monitor.
+    pub(crate) former_status: Option<LocalStatus>,
     pub(crate) clock: Clock,
     pub(crate) process: Option<Process>,
     /// The number of processes until now.
@@ -124,6 +126,10 @@ impl Address {
 impl Node {
     pub(crate) fn now(&self, real: Duration) -> BootTime {
         self.clock.shows(real)
+    }
+
+    pub(crate) const fn lacks_monitor(&self) -> bool {
+        self.former_status.is_some()
     }
 
     pub(crate) fn runs(&self) -> bool {

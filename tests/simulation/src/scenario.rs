@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failover::cib::Document;
-use failover::{Connectivity, NodeId, NodeState, Term, VipId};
+use failover::{Connectivity, NodeId, NodeState, NotReady, Term, VipId};
 
 use crate::availability::{Availability, takeover_limit};
 use crate::checks::{Violation, ensure, is_ready};
@@ -346,6 +346,9 @@ pub(crate) fn settled(world: &World) -> Result<Settled, String> {
         }
         if let Some(lacking) = view.nodes.iter().find(|node| !node.status.lacks.is_empty()) {
             return Err(format!("{me} sees that {} lacks {:?}", lacking.name, lacking.status.lacks));
+        }
+        if let Some(slow) = view.nodes.iter().find(|node| node.status.not_ready == Some(NotReady::Leases)) {
+            return Err(format!("{me} sees that the leases of {} have expired repeatedly", slow.name));
         }
         if !node.disk.writing_documents.is_empty() {
             return Err(format!("{me} is writing a document"));

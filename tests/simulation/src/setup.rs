@@ -136,6 +136,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
         settings: Settings { me: id, ..config.clone() },
         file: File::of(config, id),
         former_file: None,
+        former_status: None,
         clock: Clock::new(origin, rate),
         process: None,
         incarnation: 0,

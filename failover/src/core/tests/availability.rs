@@ -182,6 +182,41 @@ fn a_director_that_fails_interrupts_a_worse_owner_less_and_less_often() {
 }
 
 #[test]
+fn a_vip_leaves_an_owner_after_its_second_loss_of_the_lease_unless_no_other_director_is_ready() {
+    for (not_ready, owner) in [(None, 1), (Some(NotReady::Checks), 0)] {
+        let mut net = settled();
+        net.change_status(1, |status| status.not_ready = not_ready);
+        for loss in 1..=2 {
+            net.cut(0, 1);
+            net.cut(0, 2);
+            while net.lease(0).is_some() {
+                net.run(ms(1));
+            }
+            net.restore_links();
+            net.run(three().deadtime * 2);
+            assert_eq!(net.owners(), [if loss == 1 { 0 } else { owner }], "{not_ready:?}, loss {loss}");
+        }
+        assert_eq!(net.view(2).nodes[0].status.not_ready, Some(NotReady::Leases));
+        net.run(three().deadtime * 7);
+        assert_eq!(net.view(2).nodes[0].status.not_ready, None);
+    }
+}
+
+#[test]
+fn a_director_still_reports_its_failures_after_a_restart() {
+    let mut net = settled();
+    set_takeover(&mut net, 1, Takeover::Fails);
+    net.standby(0, true);
+    net.run(LONG);
+    net.standby(0, false);
+    net.run(LONG);
+    net.kill(1);
+    net.start(1);
+    net.run(LONG);
+    assert_eq!(net.view(2).nodes[1].status.faults, [(VIP, VipFault::FailedTooOften)]);
+}
+
+#[test]
 fn nobody_waits_for_copies_from_a_thread_that_hangs() {
     let mut net = Net::new(&with_witness());
     net.change_status(1, |status| status.recovery.synced = Some(BTreeMap::new()));

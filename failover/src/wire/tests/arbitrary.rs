@@ -128,7 +128,13 @@ fn fault() -> impl Strategy<Value = VipFault> {
 fn status() -> impl Strategy<Value = NodeStatus> {
     (
         any::<bool>(),
-        option::of(select(vec![NotReady::Ipvs, NotReady::Checks, NotReady::Hung, NotReady::Config])),
+        option::of(select(vec![
+            NotReady::Ipvs,
+            NotReady::Checks,
+            NotReady::Hung,
+            NotReady::Config,
+            NotReady::Leases,
+        ])),
         any::<u64>(),
         any::<u16>().prop_map(NodeSet::from_bits),
         (any::<u8>(), 0..=2u8).prop_map(|(pings, realservers)| Connectivity { pings, realservers }),

@@ -47,7 +47,7 @@ fn unknown_reasons_and_faults_have_a_safe_meaning() {
     let known = with(None, VipFault::LinkDown, PlacementReason::Dead(node(1)));
     let other =
         with(Some(NotReady::Other), VipFault::Other, PlacementReason::Fault(node(1), VipFault::Other));
-    for (not_ready, fault, reason) in [(5, 7, 0xf1), (255, 255, 0xf1)] {
+    for (not_ready, fault, reason) in [(6, 7, 0xf1), (255, 255, 0xf1)] {
         let mut body = body::write_heartbeat(&known);
         body[18] = not_ready;
         body[36] = fault;

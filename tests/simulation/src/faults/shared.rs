@@ -32,14 +32,15 @@ pub(crate) fn begin(world: &mut World) -> (Vec<&'static str>, Duration) {
 /// Returns the name of the fault, and the delay of its last step.
 fn any_fault(world: &mut World) -> (&'static str, Duration) {
     let deadtime = world.config.deadtime;
-    let name = match world.random.below(32) {
+    let name = match world.random.below(38) {
         0..=5 => {
             let latency = world.random.time(world.config.keepalive / 3..deadtime * 8);
             world.nodes.iter_mut().for_each(|node| node.disk.latency = latency);
             "slow disks of all"
         }
         6 | 7 => {
-            delay_first_node(world);
+            let delay = world.random.time(deadtime / 5..deadtime * 5 / 8);
+            impair_first_node(world, Effect::Latency(delay));
             "slow links of one"
         }
         8..=10 => {
@@ -85,6 +86,17 @@ fn any_fault(world: &mut World) -> (&'static str, Duration) {
             restart_owner(world);
             "hanging takeover"
         }
+        30 | 31 => {
+            let loss = 96 + world.random.number() % 112;
+            impair_first_node(world, Effect::Loss(loss));
+            "lossy links of one"
+        }
+        32..=35 => {
+            let node = any(world);
+            leave_only(world, node);
+            monitors::remove(world, node);
+            "one director left"
+        }
         _ => return ("hanging copies", hang_copies(world)),
     };
     (name, Duration::ZERO)
@@ -99,22 +111,24 @@ fn separate_dc(world: &mut World) {
         Impairment { affected: affected.collect(), link: None, effect: Effect::Loss(256), flap_period: None };
     let id = world.random.number();
     world.network.impair(id, impairment);
+    leave_only(world, ends[1]);
+}
 
+/// Takes the carrier from all other nodes.
+fn leave_only(world: &mut World, last: NodeId) {
     let faults: Vec<_> = world.vips().into_iter().map(|vip| (vip, VipFault::LinkDown)).collect();
-    for node in world.ids().filter(|node| *node != ends[1]) {
+    for node in world.ids().filter(|node| *node != last) {
         world.node_mut(node).local_status.faults.extend(faults.iter().copied());
         report_status(world, node, Duration::ZERO);
     }
 }
 
-/// Delays all datagrams from and to the node that stands first in elections.
-fn delay_first_node(world: &mut World) {
+/// Impairs all datagrams from and to the node that stands first in elections.
+fn impair_first_node(world: &mut World, effect: Effect) {
     let Some(first) = world.config.nodes().next() else { return };
     let all: NodeSet = world.ids().collect();
     let affected =
         world.ids().map(|from| if from == first { all } else { NodeSet::from_iter([first]) }).collect();
-    let deadtime = world.config.deadtime;
-    let effect = Effect::Latency(world.random.time(deadtime / 5..deadtime * 5 / 8));
     let id = world.random.number();
     world.network.impair(id, Impairment { affected, link: None, effect, flap_period: None });
 }

@@ -257,7 +257,7 @@ impl World {
         let Occurrence::Receive { datagram, .. } = occurrence else { return Ok(()) };
         match process.channel.open(moment, &datagram.bytes) {
             Ok(Received::Message(origin, message)) => {
-                self.checks.accepts(now, to, &datagram)?;
+                self.checks.accepts(now, to, &datagram, matches!(message, Message::Heartbeat(_)))?;
                 if let Message::Heartbeat(heartbeat) = &message {
                     self.checks.receives(now, origin.from, heartbeat);
                 }
