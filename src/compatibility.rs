@@ -31,7 +31,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 38] = [
+const BROKEN: [(&str, &str); 39] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -68,6 +68,7 @@ const BROKEN: [(&str, &str); 38] = [
     ("777ffa7: a node of a joined cluster votes at once after it has lost its state", LOST_VOTES),
     ("777ffa7: `reaches` of `lvsd vip explain` says `few` or `most realservers`", EXACTLY_HALF),
     ("928e853: `migration_threshold` bars a director, also the last one", LAST_DIRECTOR),
+    ("928e853: `lvsd_takeover_ready` is 0 above `migration_threshold`", LAST_DIRECTOR),
     ("928e853: a director without a vote never owns a VIP", LAST_DIRECTOR),
     ("928e853: a director adds all addresses of a VIP, or none", LAST_DIRECTOR),
 ];
