@@ -52,10 +52,11 @@ fn drop_unused_code(site: &mut Site) {
 }
 
 fn hang_disk(site: &mut Site) {
-    let _hanging = site.owner.disk().hang();
+    site.owner.disk().hang();
     let nodes = || site.peers.iter().chain([&site.owner]).map(|machine| &machine.node);
     nodes().for_each(packet_filter::drop_heartbeats);
     sleep(Duration::from_millis(1500));
     nodes().for_each(packet_filter::accept_heartbeats);
     sleep(HANG);
+    site.owner.disk().resume();
 }

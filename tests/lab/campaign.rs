@@ -20,6 +20,7 @@ mod provider;
 mod run;
 mod scenario;
 mod schedule;
+mod shared;
 mod testbed;
 mod vlan;
 mod wrong_files;

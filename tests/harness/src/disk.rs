@@ -38,7 +38,7 @@ impl Disk {
         disk
     }
 
-    fn unmounted(node: &Node, name: &str) -> Self {
+    pub(crate) fn unmounted(node: &Node, name: &str) -> Self {
         let path = node.directory().join(name);
         fs::create_dir(&path).expect("a directory");
         Self { path, node: node.clone() }

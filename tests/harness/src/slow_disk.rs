@@ -1,17 +1,15 @@
 //! A file system on a block device whose writes can be slow, or that can hang. The device mapper's target `delay` provides both.
 
-use std::path::PathBuf;
+use std::ops::Deref;
 use std::process::{self, Command};
 use std::time::Duration;
 
-use nix::mount::{MntFlags, umount2};
-
-use crate::director::Director;
+use crate::disk::Disk;
 use crate::network::Node;
 
 /// Unmounted when dropped.
 pub struct SlowDisk {
-    pub path: PathBuf,
+    file_system: Disk,
     /// The name of the mapped device.
     name: String,
     loop_device: String,
@@ -25,8 +23,8 @@ impl SlowDisk {
     }
 
     pub fn with_size(node: &Node, mebibytes: u64) -> Self {
-        let path = node.directory().join("disk");
-        let image = format!("{}.img", path.display());
+        let file_system = Disk::unmounted(node, "disk");
+        let image = format!("{}.img", file_system.path.display());
         node.run(["modprobe", "--all", "loop", "dm-delay"]);
         node.run([
             "mkfs.ext4",
@@ -41,29 +39,27 @@ impl SlowDisk {
         let loop_device = node.run(["losetup", "--find", "--show", &image]).trim().to_owned();
 
         let name = format!("{}-{}", node.name(), process::id());
-        let disk = Self { path, name, loop_device, sectors: mebibytes * 2048 };
+        let disk = Self { file_system, name, loop_device, sectors: mebibytes * 2048 };
         disk.dmsetup(&["create", "--table", &disk.table(Duration::ZERO)]);
         disk.dmsetup(&["mknodes"]);
         let device = format!("/dev/mapper/{}", disk.name);
-        node.run(["mount", "--mkdir", &device, disk.path.to_str().unwrap()]);
+        node.run(["mount", &device, disk.path.to_str().unwrap()]);
         disk
-    }
-
-    pub fn give_to(&self, director: &mut Director) {
-        director.set_env("STATE_DIRECTORY", &self.path);
     }
 
     /// Makes each `fdatasync` of a changed block take this long. It consists of a write and a flush, which are both delayed.
     pub fn set_sync_time(&self, time: Duration) {
         self.dmsetup(&["reload", "--table", &self.table(time / 2)]);
-        self.dmsetup(&["resume", "--nolockfs"]);
+        self.resume();
     }
 
-    /// All reads and writes block until the result is dropped.
-    #[must_use]
-    pub fn hang(&self) -> Hanging<'_> {
+    /// All reads and writes block until [`resume`](Self::resume). A process that waits for them cannot end.
+    pub fn hang(&self) {
         self.dmsetup(&["suspend", "--nolockfs"]);
-        Hanging(self)
+    }
+
+    pub fn resume(&self) {
+        self.dmsetup(&["resume", "--nolockfs"]);
     }
 
     fn table(&self, write_delay: Duration) -> String {
@@ -84,19 +80,19 @@ impl SlowDisk {
     }
 }
 
-impl Drop for SlowDisk {
-    fn drop(&mut self) {
-        // The daemon may still have open files there. The kernel removes both devices after their last use.
-        let _ = umount2(&self.path, MntFlags::MNT_DETACH);
-        drop(self.command(&["remove", "--deferred"]).output());
-        drop(Command::new("losetup").args(["--detach", &self.loop_device]).output());
+impl Deref for SlowDisk {
+    type Target = Disk;
+
+    fn deref(&self) -> &Disk {
+        &self.file_system
     }
 }
 
-pub struct Hanging<'a>(&'a SlowDisk);
-
-impl Drop for Hanging<'_> {
+impl Drop for SlowDisk {
     fn drop(&mut self) {
-        drop(self.0.command(&["resume"]).output());
+        drop(self.command(&["resume", "--nolockfs"]).output());
+        // The daemon may still have open files there. The kernel removes both devices after their last use.
+        drop(self.command(&["remove", "--deferred"]).output());
+        drop(Command::new("losetup").args(["--detach", &self.loop_device]).output());
     }
 }

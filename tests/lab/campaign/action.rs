@@ -25,6 +25,16 @@ pub(super) enum Action {
     /// The other nodes lose power, and this director restarts without `[cluster]`, as docs/runbooks/no-quorum.md says.
     LoseMajority(usize),
     Intervene(usize, Intervention),
+    /// All nodes become slow, or fast again. Clients may wait longer meanwhile, but all other rules apply.
+    Slow(Option<Slowness>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Slowness {
+    /// The time of each `fdatasync`.
+    Disks(Duration),
+    /// The delay of each packet between a node and its switches.
+    Links(Duration),
 }
 
 /// What an operator or a tool does to a director. No client may notice that.
@@ -59,6 +69,8 @@ pub(super) enum OldFile {
 pub(super) enum Fault {
     Node(usize, Outage),
     FullDisk(usize),
+    /// Reads and writes of the state directory block.
+    HungDisk(usize),
     /// The program that the monitors of VIPs check ends on a director.
     Program(usize),
     /// A host that is not a node answers nothing.
@@ -128,6 +140,17 @@ pub(super) enum Edit {
     Scheduler(usize, &'static str),
 }
 
+impl Step {
+    pub(super) fn is_blackout(&self) -> bool {
+        is_blackout(self.0.iter().copied())
+    }
+}
+
+/// Whether the actions of a step take several nodes down, so that no majority is left.
+pub(super) fn is_blackout(actions: impl Iterator<Item = Action>) -> bool {
+    actions.filter(|action| matches!(action, Action::Begin(Fault::Node(..), _))).count() > 1
+}
+
 impl Outage {
     pub(super) const fn has_uplink(self) -> bool {
         !matches!(self, Self::PoweredOff | Self::Disconnected | Self::WithoutUplink | Self::WithoutVlan)
@@ -154,6 +177,8 @@ impl fmt::Display for Action {
             Self::Command(node, command) => write!(f, "on {}: {command}", NAMES[node]),
             Self::Reload(edit) => write!(f, "reload: {edit}"),
             Self::Intervene(node, intervention) => write!(f, "on {}: {intervention:?}", NAMES[node]),
+            Self::Slow(Some(slowness)) => write!(f, "begin: all nodes have slow {slowness:?}"),
+            Self::Slow(None) => f.write_str("end: all nodes are slow"),
             Self::ChangeMembers => f.write_str("change the witnesses and the key"),
             Self::LoseMajority(node) => {
                 write!(f, "only {} is left, and restarts without [cluster]", NAMES[node])
@@ -167,6 +192,7 @@ impl fmt::Display for Fault {
         match *self {
             Self::Node(node, outage) => write!(f, "{} is {outage:?}", NAMES[node]),
             Self::FullDisk(node) => write!(f, "the disk of {} is full", NAMES[node]),
+            Self::HungDisk(node) => write!(f, "the disk of {} hangs", NAMES[node]),
             Self::Program(node) => write!(f, "the program of {} refuses", NAMES[node]),
             Self::Host(host) => write!(f, "{} is silent", host_name(host)),
             Self::Server(target) => write!(f, "{target} refuses"),

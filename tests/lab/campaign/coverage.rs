@@ -40,7 +40,12 @@ fn features(seed: u64) -> Features {
     if scenario.realservers.iter().any(|realserver| realserver.host < scenario.directors) {
         features.insert("a director as realserver".to_owned());
     }
-    for action in plan.steps.iter().flat_map(|(_, step)| &step.0) {
+    for (_, step) in plan.steps.iter().filter(|(_, step)| step.is_blackout()) {
+        if let Action::Begin(Fault::Node(_, outage), _) = step.0[0] {
+            features.insert(format!("all nodes are {outage:?}"));
+        }
+    }
+    for action in plan.steps.iter().filter(|(_, step)| !step.is_blackout()).flat_map(|(_, step)| &step.0) {
         features.insert(match action {
             Action::ChangeMembers => format!("{action}, with {} directors", scenario.directors),
             Action::Reload(Edit::Scheduler(..)) => "another scheduler".to_owned(),

@@ -9,7 +9,7 @@ use super::model::Model;
 use super::plan::Plan;
 use super::{schedule, variable};
 
-/// These steps have the same numbers in all seeds. No other step has such a high number.
+/// These steps have the same numbers in all seeds.
 const CONVERSION: usize = 101;
 const NEW_LINK: usize = 102;
 const HARMFUL_FILES: usize = 103;

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lvsd::config::Node;
 
-use super::action::{Action, Command, Edit, Fault, Intervention, Outage, Override, Target};
+use super::action::{Action, Command, Edit, Fault, Intervention, Outage, Override, Slowness, Target};
 use super::scenario::{NODES, Scenario};
 
 #[derive(Clone)]
 pub(super) struct Model {
     pub(super) scenario: Scenario,
     pub(super) faults: Vec<Fault>,
+    pub(super) slowness: Option<Slowness>,
     pub(super) standby: BTreeSet<usize>,
     /// The node of each VIP that an operator has moved.
     pub(super) moved: BTreeMap<usize, usize>,
@@ -41,6 +42,7 @@ impl Model {
         Self {
             scenario,
             faults: Vec::new(),
+            slowness: None,
             standby: BTreeSet::new(),
             moved: BTreeMap::new(),
             overrides: BTreeMap::new(),
@@ -94,6 +96,7 @@ impl Model {
             Action::Intervene(_, Intervention::RemoveStatusPage) => self.has_status_page = false,
             Action::Intervene(_, Intervention::RollBack) => self.has_status_page = true,
             Action::Intervene(node, Intervention::BackUpState) => _ = self.backups.insert(node),
+            Action::Slow(slowness) => self.slowness = slowness,
             Action::ChangeMembers | Action::Intervene(..) => {}
             Action::LoseMajority(node) => {
                 self.is_standalone = true;
@@ -168,7 +171,7 @@ impl Model {
         let on_host = |host| all.iter().filter(move |it| it.host == host).map(|it| it.service);
         Some(match action {
             Action::Begin(fault, _) | Action::End(fault) => match fault {
-                Fault::Node(..) | Fault::FullDisk(_) | Fault::Program(_) => return None,
+                Fault::Node(..) | Fault::FullDisk(_) | Fault::HungDisk(_) | Fault::Program(_) => return None,
                 Fault::Host(host) => on_host(host).collect(),
                 Fault::Server(target) | Fault::HealthPort(target) => {
                     [all[self.members(target)[0]].service].into()
@@ -191,6 +194,7 @@ impl Model {
                 | Edit::Scheduler(it, _),
             ) => [it].into(),
             Action::ChangeMembers
+            | Action::Slow(_)
             | Action::Intervene(
                 _,
                 Intervention::Convert
@@ -213,6 +217,11 @@ impl Model {
         (0..NODES).find(|node| self.faults.contains(&Fault::FullDisk(*node)))
     }
 
+    /// The node whose disk is full or hangs.
+    pub(super) fn failed_disk(&self) -> Option<usize> {
+        self.full_disk().or_else(|| (0..NODES).find(|node| self.faults.contains(&Fault::HungDisk(*node))))
+    }
+
     /// The directors that run and hear the majority.
     pub(super) fn connected(&self) -> impl Iterator<Item = usize> {
         (0..self.scenario.directors).filter(|node| self.outage(*node).is_none())
@@ -225,6 +234,14 @@ impl Model {
     /// The directors that can own VIPs, and on which their monitors pass.
     pub(super) fn eligible(&self) -> BTreeSet<usize> {
         self.connected().filter(|node| !self.standby.contains(node) && self.program_runs(*node)).collect()
+    }
+
+    /// Guesses the owner of the first VIP, since a schedule must not depend on what lvsd does.
+    pub(super) fn likely_owner(&self) -> usize {
+        let eligible = self.eligible();
+        let choices =
+            [self.moved.get(&0).copied(), self.scenario.vips[0].preferred, eligible.first().copied()];
+        choices.into_iter().flatten().find(|node| eligible.contains(node)).unwrap()
     }
 
     /// The services in the file.

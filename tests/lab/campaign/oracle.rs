@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use super::action::{Action, Fault, Outage};
+use super::action::{self, Action, Fault, Outage, Slowness};
 use super::config::{DEADTIME, FALL, INTERVAL, TIMEOUT};
 use super::forwarders::Forwarders;
 use super::model::Model;
@@ -26,6 +26,8 @@ const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT
 const REACTION: Duration = DETECTION.saturating_add(DEADTIME).saturating_add(Duration::from_secs(2));
 /// docs/concepts/failover.md, "The return of a director": a VIP waits for a minute at most.
 const RETURN: Duration = Duration::from_secs(60);
+/// The same page, "Failover time": how long the status names a slow disk.
+const SLOW_DISK_REPORT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
@@ -68,6 +70,8 @@ pub(super) struct History {
     pub(super) was_warned: bool,
     /// When the last outage of a node began.
     pub(super) outage_began: Instant,
+    /// The end of the last step with a disk that was slow or hung.
+    pub(super) disks_were_slow: Option<Instant>,
 }
 
 impl Rule {
@@ -101,8 +105,30 @@ impl History {
         self.phases.iter().any(|phase| phase.forwarders[vip].changed.is_some())
     }
 
+    fn is_blackout(&self) -> bool {
+        action::is_blackout(self.actions())
+    }
+
+    /// What was slow on all nodes during the step.
+    fn slowness(&self) -> Option<Slowness> {
+        self.models().find_map(|model| model.slowness)
+    }
+
+    pub(super) fn has_slow_disk(&self) -> bool {
+        let has_hung_disk = |model: &Model| model.faults.iter().any(|it| matches!(it, Fault::HungDisk(_)));
+        matches!(self.slowness(), Some(Slowness::Disks(_))) || self.models().any(has_hung_disk)
+    }
+
+    /// Whether the status may name a slow disk.
+    fn had_slow_disks(&self) -> bool {
+        self.has_slow_disk() || self.disks_were_slow.is_some_and(|at| at.elapsed() < SLOW_DISK_REPORT)
+    }
+
     /// Whether a director has failed while it forwarded the VIP's packets.
     fn has_lost_forwarder(&self, vip: usize) -> bool {
+        if self.is_blackout() {
+            return true;
+        }
         self.phases.iter().any(|phase| match phase.action {
             Some(Action::Begin(Fault::Node(node, outage), _)) => {
                 !matches!(outage, Outage::Stopped | Outage::Restarted)
@@ -157,18 +183,29 @@ impl History {
 
     /// The time after the last action in which VIPs and tables must be right.
     pub(super) fn grace(&self) -> Duration {
-        if self.has_return() { RETURN } else { REACTION }
+        if self.has_return() { RETURN } else { REACTION + self.delay_by_slowness() }
+    }
+
+    /// How much later lvsd may react (docs/concepts/failover.md, "Failover time").
+    fn delay_by_slowness(&self) -> Duration {
+        match self.slowness() {
+            // A vote takes two calls of `fdatasync`.
+            Some(Slowness::Disks(time)) => (2 * time).saturating_sub(DEADTIME / 3),
+            // A round trip has four delays. A client needs two of them, and so does a move.
+            Some(Slowness::Links(delay)) => 4 * 4 * delay,
+            None => Duration::ZERO,
+        }
     }
 
     /// The time after the last action in which lvsd can still begin to react, so that it is too early to accept the step.
     pub(super) fn shortest_wait(&self) -> Duration {
         match self.now().action {
-            Some(Action::Begin(Fault::FullDisk(_), _)) => INTERVAL,
+            Some(Action::Begin(Fault::FullDisk(_) | Fault::HungDisk(_), _) | Action::Slow(_)) => INTERVAL,
             Some(
                 Action::Command(..)
                 | Action::Reload(_)
                 | Action::Intervene(..)
-                | Action::End(Fault::FullDisk(_)),
+                | Action::End(Fault::FullDisk(_) | Fault::HungDisk(_)),
             ) => DETECTION,
             _ => DETECTION + DEADTIME,
         }

@@ -5,7 +5,7 @@ use fixtures::random::Random;
 use super::action::Step;
 use super::model::Model;
 use super::scenario::Scenario;
-use super::{members, mishaps, schedule, vlan};
+use super::{members, mishaps, schedule, shared, vlan};
 
 pub(super) struct Plan {
     pub(super) model: Model,
@@ -21,6 +21,7 @@ impl Plan {
         let mut plan = Self::for_release(seed);
         plan.model.scenario.choose_new_keys(&mut Random::new(Random::new(seed + (1 << 26)).number()));
         vlan::add_steps(seed, &plan.model, &mut plan.steps);
+        shared::add_steps(seed, &mut plan);
         mishaps::add_steps(seed, &mut plan);
         plan
     }

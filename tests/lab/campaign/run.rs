@@ -56,6 +56,7 @@ pub(super) struct Run {
     known: BTreeSet<String>,
     /// When the last outage of a node began.
     outage_began: Instant,
+    disks_were_slow: Option<Instant>,
     operator: Option<Operator>,
     testbed: Testbed,
 }
@@ -84,6 +85,7 @@ impl Run {
             gaps: Gaps::default(),
             known: BTreeSet::new(),
             outage_began: Instant::now(),
+            disks_were_slow: None,
             operator: None,
             testbed,
             model,
@@ -168,6 +170,9 @@ impl Run {
         violations.extend(self.sessions.iter().filter_map(|it| it.judge_gap(&history, &mut self.gaps)));
         self.sessions.retain_mut(|it| it.finish_step(&history, observed, &mut self.exemptions));
         self.open_sessions(history.now());
+        if history.has_slow_disk() {
+            self.disks_were_slow = Some(Instant::now());
+        }
         self.testbed.print_logs();
         println!("the step took {:.1?}", history.phases[0].began.elapsed());
 
@@ -194,6 +199,7 @@ impl Run {
             phases: Vec::new(),
             was_warned: false,
             outage_began: self.outage_began,
+            disks_were_slow: self.disks_were_slow,
         };
         let phase = |action, began, model: &Model| Phase {
             action,
@@ -303,7 +309,7 @@ impl Run {
 
     /// Whether a director is still returning. The times of the next step would not apply to it.
     fn has_unready_director(&self, status: &Value) -> bool {
-        let mut directors = self.model.connected().filter(|it| self.model.full_disk() != Some(*it));
+        let mut directors = self.model.connected().filter(|it| self.model.failed_disk() != Some(*it));
         directors.any(|it| !status["cluster"]["nodes"][it]["not_ready"].is_null())
     }
 

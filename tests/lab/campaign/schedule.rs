@@ -111,10 +111,29 @@ fn reversals(model: &Model, random: &mut Random) -> Vec<Action> {
 
 /// Returns the model after a step, or `None` if the step is impossible or would leave no director for the VIPs.
 pub(super) fn after(model: &Model, step: &Step) -> Option<Model> {
+    if step.is_blackout() {
+        return after_blackout(model, step);
+    }
     step.0.iter().try_fold(model.clone(), |mut model, action| {
         allows(&model, *action).then(|| model.apply(*action))?;
         (!model.eligible().is_empty()).then_some(model)
     })
+}
+
+/// Only within such a step may the majority and all directors be down. A node that was down before must have no power.
+fn after_blackout(model: &Model, step: &Step) -> Option<Model> {
+    let is_up_or_dead = |node| model.outage(node).is_none_or(|outage| outage == Outage::PoweredOff);
+    if model.failed_disk().is_some() || !(0..NODES).all(is_up_or_dead) {
+        return None;
+    }
+    let mut model = model.clone();
+    for action in &step.0 {
+        if matches!(action, Action::Begin(Fault::Node(node, _), _) if model.outage(*node).is_some()) {
+            return None;
+        }
+        model.apply(*action);
+    }
+    Some(model)
 }
 
 pub(super) fn allows(model: &Model, action: Action) -> bool {
@@ -124,8 +143,9 @@ pub(super) fn allows(model: &Model, action: Action) -> bool {
         Action::Command(node, command) => model.outage(node).is_none() && allows_command(model, command),
         Action::Reload(edit) => allows_edit(model, edit),
         Action::ChangeMembers => {
-            !model.faults.iter().any(|it| matches!(it, Fault::Node(..) | Fault::FullDisk(_)))
+            model.failed_disk().is_none() && (0..NODES).all(|node| model.outage(node).is_none())
         }
+        Action::Slow(slowness) => slowness.is_some() != model.slowness.is_some(),
         Action::LoseMajority(_) => model.faults.is_empty(),
         Action::Intervene(node, intervention) => allows_intervention(model, node, intervention),
     }
@@ -148,8 +168,9 @@ fn allows_fault(model: &Model, fault: Fault) -> bool {
     match fault {
         // A majority of the nodes must run and be able to store the document.
         Fault::Node(node, _) | Fault::FullDisk(node) => {
-            (0..NODES).all(|it| model.outage(it).is_none()) && model.full_disk().is_none_or(|it| it == node)
+            (0..NODES).all(|it| model.outage(it).is_none()) && model.failed_disk().is_none_or(|it| it == node)
         }
+        Fault::HungDisk(_) => allows(model, Action::ChangeMembers),
         Fault::Host(host) => host >= NODES,
         Fault::Server(_) | Fault::Program(_) => true,
         Fault::HealthPort(target) => scenario.service_of(model.members(target)[0]).health_port.is_some(),

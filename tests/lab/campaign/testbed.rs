@@ -7,18 +7,20 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use harness::director::Director;
 use harness::disk::Disk;
 use harness::network::Node;
 use harness::realserver::endpoint;
 use harness::responder::Responder;
+use harness::slow_disk::SlowDisk;
 use harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, drop_packets};
 use harness::tokens;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::action::{Action, Command, Fault, Outage};
+use super::action::{Action, Command, Fault, Outage, Slowness};
 use super::model::Model;
 use super::scenario::{NODES, host_number};
 use super::{config, network, provider, runs_release};
@@ -30,7 +32,7 @@ pub(super) struct Testbed {
     servers: BTreeMap<(usize, u16), Responder>,
     /// What the monitors of VIPs check, by director.
     programs: BTreeMap<usize, Responder>,
-    disks: [Disk; NODES],
+    disks: [SlowDisk; NODES],
     runtime_disks: [Disk; NODES],
     /// The number of bytes of each log that have been printed.
     printed: [usize; NODES],
@@ -42,7 +44,7 @@ impl Testbed {
         let cluster = network::build(&model.scenario);
         provider::install(&cluster);
         let (disks, runtime_disks) =
-            (cluster.nodes.each_ref().map(Disk::new), cluster.nodes.each_ref().map(Disk::runtime));
+            (cluster.nodes.each_ref().map(SlowDisk::new), cluster.nodes.each_ref().map(Disk::runtime));
         let mut testbed = Self {
             program,
             servers: BTreeMap::new(),
@@ -77,6 +79,9 @@ impl Testbed {
             Action::End(Fault::Node(node, outage)) => self.end_outage(model, node, outage),
             Action::Begin(Fault::FullDisk(node), _) => self.disks[node].fill(),
             Action::End(Fault::FullDisk(node)) => self.disks[node].make_space(),
+            Action::Begin(Fault::HungDisk(node), _) => self.disks[node].hang(),
+            Action::End(Fault::HungDisk(node)) => self.disks[node].resume(),
+            Action::Slow(slowness) => self.set_slowness(slowness),
             Action::Begin(Fault::Host(host), _) => self.host(host).eth(0).cut(),
             Action::End(Fault::Host(host)) => self.host(host).eth(0).restore(),
             Action::Begin(Fault::Path(_, target), _) | Action::End(Fault::Path(_, target)) => {
@@ -112,6 +117,29 @@ impl Testbed {
         Ok(())
     }
 
+    fn set_slowness(&self, slowness: Option<Slowness>) {
+        match slowness {
+            Some(Slowness::Disks(time)) => self.disks.iter().for_each(|disk| disk.set_sync_time(time)),
+            Some(Slowness::Links(delay)) => (0..NODES).for_each(|node| self.delay_links(node, delay)),
+            None => {
+                self.disks.iter().for_each(|disk| disk.set_sync_time(Duration::ZERO));
+                // Without any delay, the kernel would drop the packets that still wait.
+                (0..NODES).for_each(|node| self.delay_links(node, Duration::from_micros(1)));
+            }
+        }
+    }
+
+    fn delay_links(&self, node: usize, delay: Duration) {
+        (0..2).for_each(|link| self.cluster.nodes[node].eth(link).delay(delay));
+    }
+
+    /// A link that is new or repaired has no delay.
+    fn keep_links_slow(&self, model: &Model, node: usize) {
+        if let Some(Slowness::Links(delay)) = model.slowness {
+            self.delay_links(node, delay);
+        }
+    }
+
     fn begin_outage(&mut self, node: usize, outage: Outage) {
         let cluster = &mut self.cluster;
         match outage {
@@ -143,6 +171,7 @@ impl Testbed {
                 let firewall = saved_rules::listing(&self.cluster.nodes[node]);
                 self.empty_runtime_directory(node);
                 self.cluster.replace_node(node);
+                self.keep_links_slow(model, node);
                 // The lab's addresses skip duplicate address detection, but the kernel's link-local address does not. For 2 s, the machine
                 // would pass checks, yet lack a source from which to solicit its router for the answers of a VIP on `lo`.
                 self.cluster.nodes[node].add_address("eth0", &format!("fe80::{}/64", host_number(node)));
@@ -158,7 +187,8 @@ impl Testbed {
                 self.cluster.start_again(node);
             }
             Outage::Disconnected | Outage::WithoutUplink | Outage::WithoutVlan => {
-                self.cluster.reconnect(node)
+                self.cluster.reconnect(node);
+                self.keep_links_slow(model, node);
             }
             Outage::Partitioned => accept_all(&self.cluster.nodes[node]),
         }

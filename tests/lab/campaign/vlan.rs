@@ -21,7 +21,7 @@ pub(super) fn add_steps(seed: u64, model: &Model, steps: &mut Vec<(usize, Step)>
     let mut model = model.clone();
     let mut places = Vec::new();
     for (first, (_, step)) in steps.iter().enumerate() {
-        let fault = Fault::Node(likely_owner(&model), Outage::WithoutVlan);
+        let fault = Fault::Node(model.likely_owner(), Outage::WithoutVlan);
         let mut during = schedule::after(&model, &begin(fault));
         for (last, (_, next)) in steps.iter().enumerate().skip(first).take(MAX_STEPS_BETWEEN + 1) {
             let Some(current) = during else { break };
@@ -41,11 +41,4 @@ pub(super) fn add_steps(seed: u64, model: &Model, steps: &mut Vec<(usize, Step)>
 
 fn begin(fault: Fault) -> Step {
     Step(vec![Action::Begin(fault, Duration::ZERO)])
-}
-
-/// Guesses the owner of the first VIP, since a schedule must not depend on what lvsd does.
-fn likely_owner(model: &Model) -> usize {
-    let eligible = model.eligible();
-    let choices = [model.moved.get(&0).copied(), model.scenario.vips[0].preferred, eligible.first().copied()];
-    choices.into_iter().flatten().find(|node| eligible.contains(node)).unwrap()
 }

@@ -204,7 +204,9 @@ impl Tracked {
         let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver)) && may_forward(it);
         let forgot_drain =
             |it: &usize| model.forgotten_drains.contains(&(*it, realserver)) && may_forward(it);
+        let has_no_power = |node| model.outage(node) == Some(Outage::PoweredOff);
         let cases = [
+            (Exemption::PowerLossOfAll, (0..model.scenario.directors).all(has_no_power)),
             (Exemption::DeadRealserver, model.is_dead(realserver)),
             (Exemption::DisabledRealserver, model.overrides.get(&realserver) == Some(&Override::Disable)),
             (Exemption::UnreachableRealserver, forwarders.seen.iter().any(misses_realserver)),

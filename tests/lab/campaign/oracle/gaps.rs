@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::placement::WITHDRAWAL;
 use super::{History, REACTION, Rule, Violation, requests};
-use crate::campaign::action::{Action, Fault, Outage};
+use crate::campaign::action::{Action, Fault, Outage, Slowness};
 use crate::campaign::clients::PAUSE;
 use crate::campaign::config::DEADTIME;
 
@@ -14,6 +14,9 @@ use crate::campaign::config::DEADTIME;
 const SCHEDULING: Duration = Duration::from_millis(500);
 /// docs/concepts/failover.md, "A VIP is where its network is": the time in which an owner notices that it reaches no host.
 const SILENCE: Duration = Duration::from_secs(3);
+
+/// The default of `initdead`: how long the DC waits for a node that stays down after all nodes have started.
+const INITDEAD: Duration = Duration::from_secs(5);
 
 /// What a step means for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +31,8 @@ enum Impact {
     Checks,
     /// The cluster starts, or its last director restarts alone.
     Start,
+    /// All nodes were down, and a majority has returned.
+    Blackout,
 }
 
 /// The longest gaps of a run.
@@ -45,6 +50,7 @@ impl Impact {
         let has_lost_forwarder = history.has_lost_forwarder(vip);
         match history.phases[0].action {
             None | Some(Action::LoseMajority(_)) => Self::Start,
+            _ if history.is_blackout() => Self::Blackout,
             _ if concerns_realserver => Self::Checks,
             Some(Action::Begin(Fault::Program(_) | Fault::Node(_, Outage::WithoutUplink), _))
                 if has_lost_forwarder =>
@@ -64,6 +70,14 @@ impl Impact {
 
     /// The longest time in which packets may be lost.
     fn outage(self, history: &History, vip: usize) -> Duration {
+        // Slow disks delay only an election.
+        let may_elect = !matches!(self, Self::None | Self::PlannedMove);
+        let is_delayed = may_elect || matches!(history.slowness(), Some(Slowness::Links(_)));
+        let delay = if is_delayed { history.delay_by_slowness() } else { Duration::ZERO };
+        self.usual_outage(history, vip) + delay
+    }
+
+    fn usual_outage(self, history: &History, vip: usize) -> Duration {
         match self {
             Self::None => Duration::ZERO,
             // docs/concepts/failover.md, "Connections after a move": the next owner waits so long for copies.
@@ -71,9 +85,10 @@ impl Impact {
             // The lease ends after the first `deadtime`. The second is for an election.
             Self::Failover => 2 * DEADTIME,
             // The move begins after `dampen`.
-            Self::LostVlan => SILENCE + DEADTIME + Self::PlannedMove.outage(history, vip),
+            Self::LostVlan => SILENCE + DEADTIME + Self::PlannedMove.usual_outage(history, vip),
             Self::Checks if history.before.scenario.vips[vip].is_routed => REACTION + WITHDRAWAL,
             Self::Checks | Self::Start => REACTION,
+            Self::Blackout => history.now().applied - history.phases[0].began + INITDEAD + REACTION,
         }
     }
 }

@@ -72,8 +72,13 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
         problem["what"].as_str().unwrap().starts_with("redundancy is lost")
             && now.model.standby.iter().any(|node| problem["object"] == format!("node {}", NAMES[*node]))
     };
+    let is_about_slow_disk = |problem: &Value| {
+        problem["what"].as_str().unwrap().starts_with("is on a slow disk") && history.had_slow_disks()
+    };
     let is_explained = !problems.is_empty()
-        && problems.iter().all(|it| is_about_missing_drain(now, it) || is_about_standby(it));
+        && problems
+            .iter()
+            .all(|it| is_about_missing_drain(now, it) || is_about_standby(it) || is_about_slow_disk(it));
     if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" && !is_explained {
         println!("{node} has the problems {}", status["problems"]);
         if problems.iter().all(is_about_missing_copies) {
