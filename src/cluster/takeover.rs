@@ -469,6 +469,9 @@ impl<I: Interfaces> Takeover<I> {
                 if !is_first_conflict {
                     self.addresses.leave_former_interface(vip, now);
                     self.forget_removed_addresses();
+                    if self.addresses.retry_refused(vip, address, now) == Acquisition::Added {
+                        self.confirm_addresses(vip, now);
+                    }
                 }
             }
         }
@@ -514,6 +517,11 @@ impl<I: Interfaces> Takeover<I> {
             Acquisition::Unchanged => return,
             Acquisition::Refused => return self.retries.schedule(vip, now),
         }
+        self.confirm_addresses(vip, now);
+    }
+
+    /// Asks the neighbours whether they have learnt the new location of a VIP's addresses.
+    fn confirm_addresses(&mut self, vip: VipId, now: BootTime) {
         for address in self.addresses.present(vip) {
             self.neighbours.add_address(address.net.addr(), address.interface.clone());
             self.neighbours.confirm(now, vip, address.net.addr(), &self.hosts.confirming(address));

@@ -35,6 +35,7 @@ use crate::kernel::rtnetlink::{Error, Link};
 use crate::kernel::{InterfaceAddress, error_text};
 
 use local_node::LocalNode;
+use presence::Refusal;
 
 /// How soon the removal of an address is retried. It is short because another node may be waiting for it.
 const REMOVE_RETRY: Duration = Duration::from_millis(20);
@@ -108,7 +109,7 @@ pub(in crate::cluster) struct VipAddresses<I> {
     /// The last error for each address, so that a retry reports only other errors.
     failures: BTreeMap<InterfaceAddress, String>,
     /// The addresses that this node needs, but has failed to add or to restore.
-    refused: BTreeSet<InterfaceAddress>,
+    refused: BTreeMap<InterfaceAddress, Refusal>,
     /// The addresses whose leases the kernel does not enforce, each with the reason.
     unenforced: BTreeMap<IpAddr, String>,
     /// The held addresses that have a lifetime, since the kernel does not enforce their leases.
@@ -193,7 +194,7 @@ impl<I: Interfaces> VipAddresses<I> {
             removed: BTreeMap::new(),
             next_check: None,
             failures: BTreeMap::new(),
-            refused: BTreeSet::new(),
+            refused: BTreeMap::new(),
             unenforced: BTreeMap::new(),
             expiring: BTreeSet::new(),
             deadtime,
@@ -304,6 +305,15 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Adds the missing addresses of a VIP if this node has the lease. The addresses that the kernel refuses stay [missing](Self::missing).
     pub(in crate::cluster) fn acquire(&mut self, id: VipId, now: BootTime) -> Acquisition {
+        self.acquire_addresses(id, self.missing(id).cloned().collect(), now)
+    }
+
+    fn acquire_addresses(
+        &mut self,
+        id: VipId,
+        addresses: Vec<InterfaceAddress>,
+        now: BootTime,
+    ) -> Acquisition {
         let Some(lease) = self.valid_lease(id) else { return Acquisition::Unchanged };
         let Some(vip) = self.vips.get_mut(&id) else { return Acquisition::Unchanged };
 
@@ -317,7 +327,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let is_replacement = self.leave_former_interface(id, now);
         let mut has_added = false;
         let mut has_failed = false;
-        for address in self.missing(id).cloned().collect::<Vec<_>>() {
+        for address in addresses {
             if self.valid_lease(id).is_none() {
                 self.release(id, now);
                 return Acquisition::Unchanged;
@@ -326,7 +336,7 @@ impl<I: Interfaces> VipAddresses<I> {
                 self.outdated.insert(address.clone());
             }
             let added = self.add(&address, lease);
-            if self.check_addition(&address, added) {
+            if self.check_addition(id, &address, added) {
                 // If a reload changed the prefix length, removing the old address would remove the new one as well.
                 self.held.retain(|held, _| !held.is_same_address(&address));
                 self.just_added.insert(address.net.addr());
@@ -503,18 +513,16 @@ impl<I: Interfaces> VipAddresses<I> {
                 continue;
             };
             let added = self.add(&address, lease);
-            if self.check_addition(&address, added) {
+            if self.check_result(&address, added) {
                 self.events.push(ClusterEvent::AddressRestored(address));
                 self.announce(Some(id), now);
                 continue;
             }
             if address.is_in_with_any_prefix(&present) {
                 // Clients still reach the address, which only has its former prefix length.
-                self.refused.remove(&address);
                 self.check_by(now + RETRY);
             } else {
-                // The address is now missing, like one that the kernel has refused in the takeover.
-                self.held.remove(&address);
+                self.lose(id, address);
                 failed.insert(id);
             }
         }

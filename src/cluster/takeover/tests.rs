@@ -176,6 +176,23 @@ fn a_failed_restore_of_an_address_is_repeated_like_a_takeover() {
     assert!(node.fake.has(&address));
     assert_eq!(node.takeover.take_outcomes(), [Outcome::Serving(WEB, true)]);
     assert_eq!(node.takeover.status().refused, []);
+    assert!(matches!(&node.events()[..], [event] if event.starts_with("AddressRestored")));
+}
+
+#[test]
+fn a_conflict_about_one_address_does_not_prevent_the_restore_of_another() {
+    let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
+    let address = on_eth0("192.0.2.1/24");
+    node.configure(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])]);
+    for now in 1..6000 {
+        if now == 2000 {
+            node.fake.remove_address(&address);
+        }
+        node.fake.state().failing = (2000..3000).contains(&now).then_some(Call::Add).into_iter().collect();
+        node.run(now, now + 1);
+        node.claim(Ipv4Addr::new(192, 0, 2, 2));
+    }
+    assert!(node.fake.has(&address) && !node.fake.has(&on_eth0("192.0.2.2/24")));
 }
 
 #[test]

@@ -5,29 +5,61 @@ use std::net::IpAddr;
 
 use failover::{BootTime, VipId};
 
-use super::{Outcome, VipAddresses, VipState};
+use super::{Acquisition, Outcome, VipAddresses, VipState};
+use crate::cluster::report::ClusterEvent;
 use crate::cluster::takeover::interfaces::Interfaces;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::rtnetlink::Error;
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Refusal {
+    vip: VipId,
+    /// This node had the address, until another program or the kernel removed it.
+    was_held: bool,
+}
+
 impl<I: Interfaces> VipAddresses<I> {
     /// Records the result of adding an address that the interface did not have. Returns whether it succeeded.
-    pub(super) fn check_addition(&mut self, address: &InterfaceAddress, result: Result<(), Error>) -> bool {
+    pub(super) fn check_addition(
+        &mut self,
+        vip: VipId,
+        address: &InterfaceAddress,
+        result: Result<(), Error>,
+    ) -> bool {
         let is_added = self.check_result(address, result);
-        if is_added {
-            self.refused.remove(address);
-        } else {
-            self.refused.insert(address.clone());
+        if !is_added {
+            self.refused.entry(address.clone()).or_insert(Refusal { vip, was_held: false });
+        } else if self.refused.remove(address).is_some_and(|refusal| refusal.was_held) {
+            self.events.push(ClusterEvent::AddressRestored(address.clone()));
         }
         is_added
     }
 
-    /// Forgets the refused addresses that have left the file. The attempt to add such an address has put its lease into the filter.
+    /// Records that a removed address could not be restored. It is then missing, like one that the kernel has refused in the takeover.
+    pub(super) fn lose(&mut self, vip: VipId, address: InterfaceAddress) {
+        self.held.remove(&address);
+        self.expiring.remove(&address.net.addr());
+        self.refused.insert(address, Refusal { vip, was_held: true });
+    }
+
+    /// Tries the refused addresses of an acquired VIP again, although another host has the address `in_use`.
+    pub(in crate::cluster) fn retry_refused(
+        &mut self,
+        id: VipId,
+        in_use: IpAddr,
+        now: BootTime,
+    ) -> Acquisition {
+        let is_due =
+            |address: &&InterfaceAddress| self.refused.contains_key(address) && address.net.addr() != in_use;
+        self.acquire_addresses(id, self.missing(id).filter(is_due).cloned().collect(), now)
+    }
+
+    /// Forgets the refused addresses that have left their VIPs. The attempt to add such an address has put its lease into the filter.
     pub(super) fn forget_unconfigured_refusals(&mut self, now: BootTime) {
-        for address in std::mem::take(&mut self.refused) {
+        for (address, refusal) in std::mem::take(&mut self.refused) {
             let ip = address.net.addr();
-            if self.vips.values().any(|vip| vip.addresses.contains(&address)) {
-                self.refused.insert(address);
+            if self.vips.get(&refusal.vip).is_some_and(|vip| vip.addresses.contains(&address)) {
+                self.refused.insert(address, refusal);
             } else if self.held.keys().all(|held| held.net.addr() != ip) {
                 self.removed.insert(ip, now);
                 self.unenforced.remove(&ip);
@@ -58,7 +90,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let configured =
             self.vips.iter().flat_map(|(id, vip)| vip.addresses.iter().map(move |address| (*id, address)));
         let refused =
-            configured.filter(|(_, address)| self.refused.contains(address) && !self.is_yielded(address));
+            configured.filter(|(_, address)| self.refused.contains_key(address) && !self.is_yielded(address));
         refused.map(|(id, address)| (id, address.net.addr()))
     }
 
