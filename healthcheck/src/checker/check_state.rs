@@ -198,8 +198,9 @@ impl<K> CheckState<K> {
         } else {
             self.latest = Some((now, Arc::new(outcome)));
         }
-        // If a faulty realserver becomes unreachable, the cause may be the network of the director.
-        if self.failure() > former_failure {
+        // If a faulty realserver becomes unreachable, the cause may be the network of the director. Failures that were never
+        // confirmed keep their beginning, so that an outage of that network still explains them.
+        if self.failure() > former_failure && self.confirmed.is_some() {
             self.failures = Some(Failures { first: latest, latest });
         }
 
