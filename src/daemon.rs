@@ -85,8 +85,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
-    let is_witness = settings.as_ref().is_some_and(ClusterSettings::is_witness);
-    let (kernel, nat) = open_kernel(is_witness, &store, &watchdog)?;
+    let (kernel, nat) = open_kernel(settings.as_ref(), &store, &watchdog)?;
     cluster::release_removed_vips(&store, settings.as_ref())?;
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
@@ -282,12 +281,12 @@ async fn until_applied(events: &Events, last: &mut u64) {
 
 /// Opens IPVS, nftables and the interfaces. A witness needs them only to remove what it has left there as a director.
 fn open_kernel(
-    is_witness: bool,
+    settings: Option<&ClusterSettings>,
     store: &Store,
     watchdog: &Watchdog,
 ) -> anyhow::Result<(kernel::Handle, RulesThread)> {
     let start_rules = || RulesThread::start_watched(Nft::watched(watchdog.clone()), watchdog.clone());
-    let (kernel, nat) = if !is_witness {
+    let (kernel, nat) = if !settings.is_some_and(ClusterSettings::is_witness) {
         (kernel::Handle::new(Linux::open()?), start_rules())
     } else if matches!(state::peek(store.directory())?, Found::State(state) if state.has_objects()) {
         let kernel = Linux::open().context(

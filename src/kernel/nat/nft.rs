@@ -155,12 +155,17 @@ impl Runner {
     }
 
     fn run(&self, arguments: &[&str], input: &str) -> Result<String, Error> {
-        let timeout = || {
-            // The thread that waits for a slow `nft` does not hang.
-            self.watchdog.report(Component::Rules);
-            if self.is_stopping.load(Ordering::Relaxed) { MIN_TIMEOUT } else { self.limit.get() }
-        };
-        self.limit.measure(|| run_within(&timeout, arguments, input))
+        self.limit.measure(|| run_within(self, arguments, input))
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.is_stopping.load(Ordering::Relaxed) { MIN_TIMEOUT } else { self.limit.get() }
+    }
+
+    /// The thread does not hang while it waits for `nft`. A restart would not help if `nft` waits for a disk.
+    fn sleep(&self, time: Duration) {
+        self.watchdog.report(Component::Rules);
+        thread::sleep(time);
     }
 }
 
@@ -462,7 +467,7 @@ pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
 }
 
 /// Input and output are files in memory, since a full pipe would block. The `timeout` can become shorter while `nft` runs.
-fn run_within(timeout: &dyn Fn() -> Duration, arguments: &[&str], input: &str) -> Result<String, Error> {
+fn run_within(runner: &Runner, arguments: &[&str], input: &str) -> Result<String, Error> {
     let mut stdin = memory_file()?;
     let mut stdout = memory_file()?;
     let mut stderr = memory_file()?;
@@ -481,7 +486,7 @@ fn run_within(timeout: &dyn Fn() -> Duration, arguments: &[&str], input: &str) -
             io::ErrorKind::NotFound => Error::NotInstalled,
             _ => Error::Start(error),
         })?;
-    let status = wait(child, timeout)?;
+    let status = wait(child, runner)?;
     if status.success() {
         return read_text(&mut stdout);
     }
@@ -492,25 +497,25 @@ fn run_within(timeout: &dyn Fn() -> Duration, arguments: &[&str], input: &str) -
     Err(Error::Failed(if message.is_empty() { status.to_string() } else { message }))
 }
 
-fn wait(mut child: Child, timeout: &dyn Fn() -> Duration) -> Result<ExitStatus, Error> {
+fn wait(mut child: Child, runner: &Runner) -> Result<ExitStatus, Error> {
     let start = Instant::now();
     loop {
         if let Some(status) = child.try_wait().map_err(Error::Start)? {
             return Ok(status);
         }
         let elapsed = start.elapsed();
-        if elapsed >= timeout() {
+        if elapsed >= runner.timeout() {
             break;
         }
-        thread::sleep(if elapsed < SLOW_RUN { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
+        runner.sleep(if elapsed < SLOW_RUN { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
     }
     let group = i32::try_from(child.id()).map(Pid::from_raw);
-    // Reap `nft` only if the kill succeeded, or `wait` could block for ever.
+    // Reap `nft` only if the kill succeeded, or the wait could last for ever.
     let is_killed = group.is_ok_and(|group| killpg(group, Signal::SIGKILL).is_ok());
-    if is_killed {
-        let _ = child.wait();
+    while is_killed && matches!(child.try_wait(), Ok(None)) {
+        runner.sleep(SLOW_POLL_INTERVAL);
     }
-    Err(Error::Timeout(timeout()))
+    Err(Error::Timeout(runner.timeout()))
 }
 
 fn memory_file() -> Result<File, Error> {

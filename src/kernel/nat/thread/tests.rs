@@ -9,6 +9,7 @@ use crate::kernel::nat::fake::Fake;
 use crate::kernel::nat::nft::TableChange;
 use crate::kernel::nat::rules::tests::rule_set;
 use crate::kernel::nat::{InstalledRule, Outcome, RuleSet};
+use crate::support::watchdog::Watchdog;
 
 fn installed(fake: &Fake) -> Vec<InstalledRule> {
     fake.kernel().rules.clone()
@@ -21,7 +22,7 @@ fn has_rules(thread: &RulesThread, vip: &str) -> bool {
 #[test]
 fn the_thread_sleeps_until_there_is_a_configuration() {
     let shared = Shared::new().unwrap();
-    let mut worker = Worker::new(&shared, Fake::default(), mpsc::channel(1).0);
+    let mut worker = Worker::new(&shared, Fake::default(), mpsc::channel(1).0, Watchdog::default());
     let start = Instant::now();
     // As after a first configuration that was undone.
     worker.next_retry = Some(start);
