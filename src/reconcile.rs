@@ -109,6 +109,8 @@ pub struct Reconciler {
     rules: Option<RuleSet>,
     /// Whether the `rules` thread works on the rules of a reload that is not active yet.
     awaits_rules: bool,
+    /// The services of that reload to which its rules will send clients. They are in `desired` already.
+    early_services: Vec<ServiceId>,
     paths: Paths,
     /// Whether addresses, routes or other directors' addresses have changed since the monitors for checks through VIPs were last built.
     has_moved: bool,
@@ -202,6 +204,7 @@ impl Reconciler {
             desired: Desired::default(),
             rules: None,
             awaits_rules: false,
+            early_services: Vec::new(),
             paths: Paths::default(),
             has_moved: false,
             check_sources: Arc::default(),

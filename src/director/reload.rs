@@ -38,20 +38,22 @@ impl Director {
     pub(super) async fn on_step(&mut self, job: Job, step: Step) {
         let loaded = match step {
             Step::Read(Ok(loaded)) if matches!(job, Job::Preview { .. }) => Ok(*loaded),
-            Step::Read(Ok(loaded)) => match self.dry_run(&loaded.config, job.removal()) {
-                Ok(plan) => {
-                    // The state file must name an object before the kernel has it.
-                    let is_saving = self.reconciler.save_plan(&plan.kernel);
-                    if is_saving {
-                        self.loader.wait_for_disk(job, loaded, &self.storage.store);
-                        return;
+            Step::Read(Ok(loaded)) | Step::RulesInstalled(loaded, Ok(())) => {
+                match self.dry_run(&loaded.config, job.removal()) {
+                    Ok(plan) => {
+                        // The state file must name an object before the kernel has it.
+                        let is_saving = self.reconciler.save_plan(&plan.kernel);
+                        if is_saving {
+                            self.loader.wait_for_disk(job, loaded, &self.storage.store);
+                            return;
+                        }
+                        Ok(*loaded)
                     }
-                    Ok(*loaded)
+                    Err(error) => Err(error),
                 }
-                Err(error) => Err(error),
-            },
+            }
             Step::Read(Err(error)) => Err(error),
-            Step::Saved(loaded, Ok(())) | Step::RulesInstalled(loaded, Ok(())) => Ok(*loaded),
+            Step::Saved(loaded, Ok(())) => Ok(*loaded),
             Step::Saved(_, Err(error)) => Err(RequestError::Store(error)),
             Step::RulesInstalled(_, Err(error)) => {
                 Err(ApplyError::Failed(vec![Failure::Refused(error)]).into())

@@ -23,6 +23,7 @@ mod timeouts;
 pub(crate) mod trace;
 
 pub use chain::Branch;
+pub(crate) use handle::INSTALL_TIMEOUT;
 pub use handle::{Outcome, Revision, Rules, SlowRequest};
 pub(crate) use rules::ip_keyword;
 pub use rules::tracked::Services;

@@ -10,7 +10,7 @@ use super::Reconciler;
 use super::desired::Desired;
 use super::plan::{self, Plan};
 use super::state::State;
-use crate::kernel::nat::{RuleSet, SlowRequest};
+use crate::kernel::nat::{INSTALL_TIMEOUT, RuleSet, SlowRequest};
 use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState, Sysctl};
 use crate::support::events::Cause;
 
@@ -18,6 +18,8 @@ use crate::support::events::Cause;
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a start waits for rules that the configuration does not ask for.
 const OPTIONAL_RULES_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time for the rest of a start, after its rules.
+const START_MARGIN: Duration = Duration::from_secs(90);
 
 /// Why a configuration could not be applied to the kernel. The changes made so far were undone.
 #[derive(Debug, thiserror::Error)]
@@ -142,6 +144,7 @@ impl Reconciler {
             self.report_started_drains(&state, cause);
         }
         self.desired = desired;
+        self.early_services.clear();
         self.state = state;
         self.rules = Some(rules);
         self.paths = paths;
@@ -194,6 +197,13 @@ impl Reconciler {
         for (id, planned_service) in &planned.services {
             let service = state.services.entry(*id).or_insert_with(|| planned_service.clone());
             Arc::make_mut(&mut service.realservers).extend(planned_service.realservers.iter());
+        }
+        // `nft` can set the new marks at any moment, and the kernel refuses clients whose mark has no service that serves.
+        for &id in planned.marks.keys() {
+            if !self.desired.table.contains_key(&id) {
+                self.desired.copy_service(id, desired);
+                self.early_services.push(id);
+            }
         }
         if plan::hash_weights(desired, before) != state.hash_weights {
             state.hash_weights.clear();
@@ -250,6 +260,9 @@ impl Reconciler {
             return result;
         }
         tracing::warn!("nft is slow; lvsd waits for its rules");
+        // systemd would end a start after 90 s, and the next process would begin with the shortest limit for `nft` again.
+        let extension = u32::try_from((INSTALL_TIMEOUT + START_MARGIN).as_micros()).unwrap_or(u32::MAX);
+        let _ = sd_notify::notify(&[sd_notify::NotifyState::ExtendTimeoutUsec(extension)]);
         let revision = self.nat.configure(rules.clone());
         self.nat.installed(revision).await
     }
@@ -284,6 +297,12 @@ impl Reconciler {
     pub fn stop_awaiting_rules(&mut self) {
         if std::mem::take(&mut self.awaits_rules) {
             self.request_rules();
+        }
+        if !self.early_services.is_empty() {
+            for id in std::mem::take(&mut self.early_services) {
+                self.desired.copy_service(id, &Desired::default());
+            }
+            self.converge(Arc::clone(&self.observed), Cause::Reload);
         }
     }
 

@@ -158,6 +158,16 @@ pub(super) fn members(service: &VirtualService, id: ServiceId) -> BTreeSet<Endpo
 }
 
 impl Desired {
+    /// Makes an IPVS service equal to that of another configuration, which may lack the service.
+    pub(super) fn copy_service(&mut self, id: ServiceId, from: &Self) {
+        self.table.remove(&id);
+        self.services.remove(&id);
+        self.hash_weights.remove(&id);
+        self.table.extend(from.table.get(&id).map(|entry| (id, entry.clone())));
+        self.services.extend(from.services.get(&id).map(|info| (id, info.clone())));
+        self.hash_weights.extend(from.hash_weights.get(&id).map(|weights| (id, weights.clone())));
+    }
+
     /// A digest of the realservers that new clients of these services get. Directors with the same digest assign clients in the same
     /// way. Services without the scheduler `mh` do not matter. It is the same for all releases and machines.
     #[must_use]

@@ -19,7 +19,7 @@ use crate::kernel::KernelError;
 use crate::support::threads;
 
 /// How long to wait for NAT rules to be installed. This covers several runs of `nft`, each with twice the timeout of the one before.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// A request that is open for longer counts as slow. The director waits no longer than this, since it removes no realserver meanwhile.
 const SLOW_REQUEST: Duration = Duration::from_secs(2);
 

@@ -4,7 +4,9 @@ use std::fs;
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::thread;
+use std::time::Duration;
 
+use harness::client::Load;
 use harness::director::Director;
 use harness::realserver::{Forward, Realserver};
 use harness::three_directors::drop_packets;
@@ -17,11 +19,13 @@ const CHECKED: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'\nforward = 'nat'
                        monitor = { type = 'tcp', interval = '500ms', timeout = '300ms', via = 'realserver' }";
 const MASQUERADE: &str = "[host]\nmasquerade = [{ source = '192.168.73.0/24', out = 'eth0' }]\n";
 
-/// Starts a director whose `nft` needs so many seconds for each change.
+/// Starts a director whose `nft` needs so many seconds for each change, and a further second to end.
 fn start_with_slow_nft(topology: &Topology, file: &str, seconds: u32) -> Director {
     let directory = topology.director.directory().join("bin");
     fs::create_dir(&directory).unwrap();
-    let script = format!("#!/bin/sh\n[ \"$1\" != -f ] || sleep {seconds}\nexec /usr/sbin/nft \"$@\"\n");
+    let script = format!(
+        "#!/bin/sh\n[ \"$1\" != -f ] && exec /usr/sbin/nft \"$@\"\nsleep {seconds}\n/usr/sbin/nft \"$@\" && sleep 1\n"
+    );
     fs::write(directory.join("nft"), script).unwrap();
     fs::set_permissions(directory.join("nft"), fs::Permissions::from_mode(0o755)).unwrap();
 
@@ -66,6 +70,26 @@ fn a_reload_outlasts_a_slow_nft_and_a_failed_realserver_is_removed_meanwhile() {
     assert_eq!(topology.client.requests("192.168.71.205:80", 2), ["rs2", "rs2"]);
     assert_eq!(topology.client.request("192.168.71.205:81").unwrap(), "rs3");
     assert!(!director.log().contains("makes no progress"));
+}
+
+#[test]
+fn a_port_that_gets_another_mark_serves_while_nft_is_slow() {
+    let topology = Topology::new();
+    let realserver = topology.realserver(Forward::Dr);
+    let file = |ports: &str| {
+        config(&service(
+            &format!("vip = 'web'\nport = {ports}\nforward = 'dr'"),
+            [format!("'{}'", realserver.address)],
+        ))
+    };
+    let director = start_with_slow_nft(&topology, &file("[80, '8000-8999']"), 3);
+    let load = Load::probes(&topology.client, "192.168.71.205:80", Duration::from_millis(100));
+    load.wait_for_answers(2);
+
+    let output = director.reload(&file("[80, '9000-9999']"));
+    assert!(output.status.success(), "{output:?}");
+    assert!(director.log().contains("the former configuration stays active"));
+    load.stop().assert_no_failures();
 }
 
 #[test]
