@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail};
 use failover::{BootTime, MemberId, Role};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -17,7 +17,7 @@ use super::ping_host;
 use super::token::{Bearer, Refusal, Token, Tokens};
 use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
 use crate::kernel::random;
-use crate::rollout::text::has_start_with_stored_version;
+use crate::rollout::text::keys_after_0_4;
 use crate::rollout::{Rollout, link_test};
 use crate::support::events::{Cause, Kind};
 use crate::support::threads::lock;
@@ -152,11 +152,14 @@ impl Admission {
             Step::Try(Applicant { name, links, tie_break, knows_stored_version }) => {
                 let new = NewMember { name, role, links, key, tie_break };
                 let file = members::try_adding(&self.rollout, &new).await?;
-                ensure!(
-                    knows_stored_version || !has_start_with_stored_version(file.as_slice().into()).await,
-                    "it has an earlier release, which does not know `start_with_stored_version` of the cluster's file; upgrade this \
-                     machine, or apply the file without that key on a director"
-                );
+                if !knows_stored_version
+                    && let Some(key) = keys_after_0_4(file.as_slice().into()).await.first()
+                {
+                    bail!(
+                        "it has an earlier release, which does not know `{key}` of the cluster's file; upgrade this machine, or apply \
+                         the file without that key on a director"
+                    );
+                }
                 if let Some(host) = tie_break {
                     ping_host::check(host, "the director").await?;
                 }

@@ -1,5 +1,6 @@
 //! Questions about the text of a configuration file. Parsing a large file takes too long for the main thread.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -32,8 +33,7 @@ pub(crate) async fn without_tie_break(text: Text) -> Option<Text> {
     edited.map(Text::from)
 }
 
-/// Whether the file has this key with any value. Version 0.4.0 refuses such a file.
-pub(crate) async fn has_start_with_stored_version(text: Text) -> bool {
-    let value = spawn_blocking(move || edit::start_with_stored_version(&text)).await;
-    matches!(value, Ok(Some(_)))
+/// The keys of a file that version 0.4.0 refuses.
+pub(crate) async fn keys_after_0_4(text: Text) -> BTreeSet<&'static str> {
+    spawn_blocking(move || edit::keys_after_0_4(&text)).await.unwrap_or_default()
 }

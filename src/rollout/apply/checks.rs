@@ -11,7 +11,7 @@ use super::{Proposal, conflict};
 use crate::config::{Config, Purpose, VirtualService};
 use crate::rollout::document;
 use crate::rollout::peers::Peers;
-use crate::rollout::text::{Text, has_start_with_stored_version};
+use crate::rollout::text::{Text, keys_after_0_4};
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
@@ -117,24 +117,24 @@ impl Proposal<'_> {
         }
     }
 
-    /// Version 0.4.0 does not know this key. A node that runs refuses the key in the trial, but a node that is down cannot.
-    pub(super) async fn check_start_with_stored_version(&self) -> anyhow::Result<()> {
+    /// Version 0.4.0 does not know these keys. A node that runs refuses them in the trial, but a node that is down cannot.
+    pub(super) async fn check_keys_after_0_4(&self) -> anyhow::Result<()> {
         let Some(absent) = self.context.others().into_iter().find(|other| !other.is_heard) else {
             return Ok(());
         };
         // A dead node must not prevent the return to a version that the cluster has had.
-        if self.change.origin == Origin::Rollback
-            || !has_start_with_stored_version(Arc::clone(&self.text)).await
-        {
+        let keys = keys_after_0_4(Arc::clone(&self.text)).await;
+        if self.change.origin == Origin::Rollback || keys.is_empty() {
             return Ok(());
         }
         // Without a copy of the former file, `--supersede` must remain possible.
         let Some(former) = self.context.find_text(self.former).await? else { return Ok(()) };
-        ensure!(
-            has_start_with_stored_version(former).await,
-            "{} is down, and may have an earlier release, which does not know `start_with_stored_version`; start or remove that node first",
-            absent.name
-        );
+        if let Some(key) = keys.difference(&keys_after_0_4(former).await).next() {
+            bail!(
+                "{} is down, and may have an earlier release, which does not know `{key}`; start or remove that node first",
+                absent.name
+            );
+        }
         Ok(())
     }
 

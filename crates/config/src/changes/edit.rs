@@ -7,12 +7,14 @@ mod tests;
 mod tie_break;
 mod tokens;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use failover::Role;
-use toml::de::DeTable;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use crate::diagnostic::Span;
 use crate::files::cache::FileCache;
@@ -82,6 +84,29 @@ pub fn start_with_stored_version(bytes: &[u8]) -> Option<bool> {
     let text = text::decode(bytes);
     let file = DeTable::parse(&text).ok()?.into_inner();
     file.get("cluster")?.get_ref().get("start_with_stored_version")?.get_ref().as_bool()
+}
+
+/// The keys of a file that version 0.4.0 refuses.
+#[must_use]
+pub fn keys_after_0_4(bytes: &[u8]) -> BTreeSet<&'static str> {
+    const KEYS: [&str; 2] = ["start_with_stored_version", "synced_only"];
+    let text = text::decode(bytes);
+    let Ok(file) = DeTable::parse(&text) else { return BTreeSet::new() };
+    let file = DeValue::Table(file.into_inner());
+
+    let mut found = BTreeSet::new();
+    let mut values = vec![&file];
+    while let Some(value) = values.pop() {
+        match value {
+            DeValue::Table(table) => {
+                found.extend(KEYS.into_iter().filter(|key| table.contains_key(*key)));
+                values.extend(table.values().map(Spanned::get_ref));
+            }
+            DeValue::Array(array) => values.extend(array.iter().map(Spanned::get_ref)),
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Appends a cluster of one node to a file without a cluster.

@@ -185,3 +185,16 @@ fn the_tie_break_and_the_ping_hosts_of_an_operator_stay() {
     assert_eq!(with_tie_break(file.as_bytes(), [192, 0, 2, 253].into()), Err(EditError::OtherPingHosts));
     assert_eq!(with_tie_break(b"cluster = { name = 'c' }\n", host), Err(EditError::NoHeader));
 }
+
+#[test]
+fn new_keys_are_found_in_each_notation() {
+    let files = [
+        "[[service]]\nmonitor = [{ type = 'mysql', synced_only = false }]",
+        "[[vip]]\n[vip.monitor]\nsynced_only = true",
+        "[[service]]\nmonitor.'synced_only' = true",
+    ];
+    for file in files {
+        assert_eq!(keys_after_0_4(file.as_bytes()), ["synced_only"].into(), "{file}");
+    }
+    assert_eq!(keys_after_0_4(b"[[vip]]\nname = 'synced_only' # start_with_stored_version"), [].into());
+}
