@@ -270,7 +270,7 @@ impl Core {
         self.update_resignation();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
         self.update_leases();
-        self.confirmations.follow(&self.env, &self.leases, &self.expiries);
+        self.confirmations.follow(&self.env, &self.leases);
         self.election.update_quorum(&self.env, &mut self.out);
         self.send_heartbeats();
         self.timeout = self.next_timeout();
@@ -513,7 +513,7 @@ impl Core {
 
     /// Updates what this node lacks. A takeover that has timed out counts as a failure.
     fn update_confirmations(&mut self) {
-        self.confirmations.follow(&self.env, &self.leases, &self.expiries);
+        self.confirmations.follow(&self.env, &self.leases);
         let owner_has_address = |vip| {
             let owner =
                 self.placements.owner(vip).and_then(|owner| self.membership.heartbeat(&self.env, owner));

@@ -98,6 +98,8 @@ pub enum Guard {
     Turns,
     /// Prevents directors that are all slow from taking a VIP from each other for ever. In `core/confirmations.rs`.
     LongerTurns,
+    /// Prevents a slow takeover from getting a new turn whenever its lease expires. In `core/confirmations.rs`.
+    InterruptedTurn,
     /// Prevents a director from waiting for a copy from a thread that hangs. In `core/recovery.rs`.
     HungCopy,
     /// Prevents a DC from keeping a VIP from the only director that can serve it, but that the DC does not hear. In `core/resignation.rs`.

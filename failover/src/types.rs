@@ -279,7 +279,7 @@ pub enum NotReady {
     Hung,
     /// The node has not switched to the cluster's version of the configuration.
     Config,
-    /// The node's leases have expired repeatedly. Since format level 6.
+    /// The node's leases have expired repeatedly. It may also lack checks and connections, as after each loss of a lease.
     Leases,
     /// The node is not ready, for a reason that only a later release of lvsd knows.
     Other,

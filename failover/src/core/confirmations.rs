@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use super::env::Env;
 use super::event::{Notice, Outbox, Output};
-use super::expiries::Expiries;
 use super::fail_counts::FailCounts;
 use super::lease::{Leases, State};
 use crate::boot_time::BootTime;
@@ -37,6 +36,8 @@ const PAUSE_DOUBLINGS: u32 = 2;
 const SERVED_PAUSE_DOUBLINGS: u32 = 7;
 /// How often the time of a turn doubles once the daemon has begun. It may have to run `nft`, or to probe and add a thousand addresses.
 const BEGUN_DOUBLINGS: u32 = 3;
+/// How long an interrupted turn waits for the next lease, as a multiple of `deadtime`.
+const INTERRUPTION: u32 = 4;
 /// How often the time of a turn doubles. With default timers, the last turns take about a minute.
 const TURN_DOUBLINGS: u32 = 6;
 
@@ -52,8 +53,10 @@ struct Record {
     has_failed: bool,
     /// The daemon works on the takeover, or on one before it.
     has_begun: bool,
-    /// The present lease will probably expire before a slow takeover ends, and the next lease would begin a new turn.
-    is_lease_unstable: bool,
+    /// How long this turn has waited under earlier leases. Otherwise, leases that expire before a slow takeover ends would prolong it for ever.
+    waited: Duration,
+    /// When the last of these leases ended.
+    interrupted: Option<BootTime>,
     /// How often this node has stalled and lost the VIP since it last served it.
     turns: u32,
     /// Another owner has had an address for a while. A new owner reports no lack at first.
@@ -88,7 +91,7 @@ enum Phase {
 
 impl Confirmations {
     /// Adapts the phases to leases that have begun or ended.
-    pub(super) fn follow(&mut self, env: &Env, leases: &Leases, expiries: &Expiries) {
+    pub(super) fn follow(&mut self, env: &Env, leases: &Leases) {
         for vip in leases.requests() {
             self.0.entry(vip).or_default();
         }
@@ -98,7 +101,6 @@ impl Confirmations {
             if lease != record.lease {
                 record.lease = lease;
                 record.has_begun = is_busy;
-                record.is_lease_unstable = expiries.are_repeated();
                 record.on_lease_changed(env);
             }
         }
@@ -119,6 +121,7 @@ impl Confirmations {
             record.has_failed = false;
             record.has_begun = false;
             record.turns = 0;
+            record.end_interruption();
         } else if record.phase == Phase::Serving {
             record.phase = Phase::Waiting { since: env.now };
         }
@@ -152,13 +155,18 @@ impl Confirmations {
     pub(super) fn expire(&mut self, env: &Env, fail_counts: &FailCounts, out: &mut Outbox) -> Vec<VipId> {
         let mut timed_out = Vec::new();
         for (vip, record) in &mut self.0 {
+            let is_forgotten = |at: BootTime| at + env.settings.deadtime * INTERRUPTION <= env.now;
+            if !record.is_waiting() && record.interrupted.is_some_and(is_forgotten) {
+                record.end_interruption();
+            }
             match record.phase {
                 Phase::Waiting { .. } if !env.guards(Guard::Confirmation) => {}
                 Phase::Waiting { .. } if record.has_failed && fail_counts.is_exceeded(*vip) => {
                     record.phase = Phase::Stalled;
                 }
-                Phase::Waiting { since } if since + record.turn(env) <= env.now => {
+                Phase::Waiting { since } if since + record.rest_of_turn(env) <= env.now => {
                     record.phase = Phase::Stalled;
+                    record.end_interruption();
                     if !record.has_failed {
                         out.notify(Notice::Unconfirmed(*vip, record.turn(env)));
                         timed_out.push(*vip);
@@ -178,7 +186,9 @@ impl Confirmations {
                 out.push(Output::LacksChanged);
             }
         }
-        self.0.retain(|_, record| record.phase != Phase::Idle || record.turns > 0);
+        self.0.retain(|_, record| {
+            record.phase != Phase::Idle || record.turns > 0 || record.interrupted.is_some()
+        });
         timed_out
     }
 
@@ -193,7 +203,7 @@ impl Confirmations {
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
         let times = self.0.values().flat_map(|record| match record.phase {
             Phase::Requested { since } => [Some(since + grace(env)), None],
-            Phase::Waiting { since } => [Some(since + grace(env)), Some(since + record.turn(env))],
+            Phase::Waiting { since } => [Some(since + grace(env)), Some(since + record.rest_of_turn(env))],
             Phase::Releasing { since } => [Some(since + limit(env)), None],
             Phase::Paused { since } => [Some(since + record.pause(env)), None],
             Phase::Idle | Phase::Serving | Phase::Stalled => [None, None],
@@ -204,6 +214,13 @@ impl Confirmations {
 
 impl Record {
     fn on_lease_changed(&mut self, env: &Env) {
+        if let Phase::Waiting { since } = self.phase
+            && env.guards(Guard::InterruptedTurn)
+        {
+            self.waited += env.now.since(since);
+            self.interrupted = Some(env.now);
+        }
+
         let since = env.now;
         self.phase = match (self.lease, self.phase) {
             (Some(State::Requested), _) => Phase::Requested { since },
@@ -221,6 +238,11 @@ impl Record {
         };
     }
 
+    const fn end_interruption(&mut self) {
+        self.waited = Duration::ZERO;
+        self.interrupted = None;
+    }
+
     const fn is_waiting(&self) -> bool {
         matches!(self.phase, Phase::Waiting { .. })
     }
@@ -231,11 +253,13 @@ impl Record {
         limit(env) * (FIRST_PAUSE << earlier_turns.min(most))
     }
 
+    /// The time that the present lease has for an address. With each lease, the daemon gets the whole time to begin.
+    fn rest_of_turn(&self, env: &Env) -> Duration {
+        if self.has_begun { self.turn(env).saturating_sub(self.waited) } else { self.turn(env) }
+    }
+
     /// The time in which the daemon must add an address. More time helps only if the daemon is slow, and not if it fails.
     fn turn(&self, env: &Env) -> Duration {
-        if self.is_lease_unstable {
-            return grace(env);
-        }
         if self.has_failed || !env.guards(Guard::LongerTurns) {
             return limit(env);
         }

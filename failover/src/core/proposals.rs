@@ -1,6 +1,7 @@
 //! Changes of the CIB document that this node proposes, one after the other.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::env::Env;
 use super::event::{Outbox, Output, ProposalError};
@@ -10,6 +11,11 @@ use crate::message::{DocumentMessage, ProposalOutcome};
 use crate::types::NodeId;
 
 const MAX_PROPOSALS: usize = 16;
+/// While there is a DC, a proposal waits at least so long for the next write of a document to end. A commit needs two writes in a row, and
+/// can wait behind other commits. A full or hanging disk looks like a slow one, so a longer time would delay the error.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Ends the wait if other changes always come first.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Proposals(VecDeque<Proposal>);
@@ -20,12 +26,24 @@ struct Proposal {
     /// The committed version of the CIB that a proposed change is based on, and is to replace.
     base: Version,
     document: Document,
-    /// When this node stops waiting for its proposed CIB change to be committed.
-    deadline: BootTime,
+    proposed: BootTime,
+    /// When a document last took a step towards its commit, at the earliest `proposed`.
+    last_progress: BootTime,
     /// When the proposed CIB change was last announced to the cluster leader (DC).
     sent: Option<BootTime>,
     /// A cluster leader (DC) may have received the CIB document, so the proposal may be committed even after its deadline.
     is_fetched: bool,
+}
+
+impl Proposal {
+    /// When this node stops waiting for the commit.
+    fn deadline(&self, env: &Env, has_dc: bool) -> BootTime {
+        let shortest = self.proposed + env.settings.deadtime * 2;
+        if !has_dc {
+            return shortest;
+        }
+        (self.last_progress + WRITE_TIMEOUT).min(self.proposed + LONGEST_WAIT).max(shortest)
+    }
 }
 
 impl Proposals {
@@ -40,8 +58,16 @@ impl Proposals {
         if self.0.len() == MAX_PROPOSALS {
             return out.push(Output::ProposalDone(ticket, Err(ProposalError::Busy)));
         }
-        let deadline = env.now + env.settings.deadtime * 2;
-        self.0.push_back(Proposal { ticket, base, document, deadline, sent: None, is_fetched: false });
+        let now = env.now;
+        self.0.push_back(Proposal {
+            ticket,
+            base,
+            document,
+            proposed: now,
+            last_progress: now,
+            sent: None,
+            is_fetched: false,
+        });
     }
 
     /// The oldest pending CIB change of this node: the version that it is based on, and its new content.
@@ -57,9 +83,14 @@ impl Proposals {
         if self.0.front().is_some_and(condition) { self.0.pop_front() } else { None }
     }
 
+    /// Notes that this node has begun or ended the write of a document, or has learnt of a commit.
+    pub(super) fn note_progress(&mut self, env: &Env) {
+        self.0.iter_mut().for_each(|proposal| proposal.last_progress = env.now);
+    }
+
     /// Fails the proposed CIB changes that were not committed before their deadline.
-    pub(super) fn expire(&mut self, env: &Env, out: &mut Outbox) {
-        while let Some(late) = self.take_first_if(|first| first.deadline <= env.now) {
+    pub(super) fn expire(&mut self, env: &Env, has_dc: bool, out: &mut Outbox) {
+        while let Some(late) = self.take_first_if(|first| first.deadline(env, has_dc) <= env.now) {
             let error = if late.is_fetched { ProposalError::Uncertain } else { ProposalError::NoQuorum };
             out.push(Output::ProposalDone(late.ticket, Err(error)));
         }
@@ -104,6 +135,8 @@ impl Proposals {
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
         let sent = self.0.front().and_then(|first| first.sent).map(|sent| sent + env.settings.keepalive / 2);
-        self.0.iter().map(|proposal| proposal.deadline).chain(sent)
+        let deadlines =
+            self.0.iter().flat_map(|proposal| [false, true].map(|has_dc| proposal.deadline(env, has_dc)));
+        deadlines.chain(sent)
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Replica {
     inspected: Option<Document>,
     download: Option<Download>,
     pub(super) proposals: Proposals,
+    /// The result of [`Self::stage`] at the last tick.
+    last_stage: Option<[Option<DocumentId>; 3]>,
     /// On the cluster leader (DC): the author and digest of the proposed CIB change being replicated, kept to send the outcome.
     proposer: Option<(NodeId, Digest)>,
     /// The last CIB document that this node could not read.
@@ -53,6 +55,7 @@ impl Replica {
             inspected: None,
             download: None,
             proposals: Proposals::default(),
+            last_stage: None,
             proposer: None,
             rejected: None,
         }
@@ -414,9 +417,18 @@ impl Replica {
             download.tick(env, out);
         }
 
-        self.proposals.expire(env, out);
+        let stage = self.stage();
+        if self.last_stage.replace(stage) != Some(stage) {
+            self.proposals.note_progress(env);
+        }
+        self.proposals.expire(env, leadership.leader.is_some(), out);
         self.continue_proposals(env, leadership, out);
         has_committed
+    }
+
+    /// The documents that this node writes, has accepted and has committed.
+    fn stage(&self) -> [Option<DocumentId>; 3] {
+        [self.writing.as_ref().map(Document::id), Some(self.accepted.id()), Some(self.committed.id())]
     }
 
     fn continue_proposals(&mut self, env: &Env, leadership: Leadership, out: &mut Outbox) {

@@ -24,6 +24,8 @@ const ADDITIONS_LEVEL: u8 = 1;
 const NO_INTERFACE_LEVEL: u8 = 5;
 /// The lowest format level at which a node without its stored state abstains.
 const ABSTENTION_LEVEL: u8 = 5;
+/// The format level from which a DC knows [`NotReady::Leases`].
+const EXPIRIES_LEVEL: u8 = 6;
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -322,15 +324,13 @@ impl Core {
         let is_barred =
             |vip| faults.iter().any(|fault| fault.0 == vip && fault.1 != VipFault::FailedTooOften);
         let coverage = self.status.coverage.iter().filter(|entry| !is_barred(entry.vip));
-        let has_additions = self.membership.format_level(&self.env) >= ADDITIONS_LEVEL;
+        let format_level = self.membership.format_level(&self.env);
+        let has_additions = format_level >= ADDITIONS_LEVEL;
+        let loses_leases = self.expiries.are_repeated() && format_level >= EXPIRIES_LEVEL;
         NodeStatus {
             leaving: self.leaving.is_some(),
             not_ready: match self.status.not_ready {
-                None | Some(NotReady::Config | NotReady::Checks)
-                    if has_additions && self.expiries.are_repeated() =>
-                {
-                    Some(NotReady::Leases)
-                }
+                None | Some(NotReady::Config | NotReady::Checks) if loses_leases => Some(NotReady::Leases),
                 None | Some(NotReady::Config) if self.missing().is_any() => Some(NotReady::Checks),
                 reason => reason,
             },

@@ -23,8 +23,8 @@ pub struct Priority {
     pub is_assignable: bool,
     /// How many of the VIP's monitors fail on the node.
     pub failing_monitors: Reverse<u32>,
-    /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
-    /// reloads its configuration or restarts its checks.
+    /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs, gets no lease or keeps losing it, so that it
+    /// keeps the VIP when it reloads its configuration or restarts its checks.
     pub readiness: Readiness,
     /// Whether the node has failed to add all addresses of the group.
     pub standing: Standing,
@@ -161,6 +161,13 @@ impl Constraints {
             self.isolated_vips(vip, input.nodes, eligible, eligible_owner.map(|(node, _)| node));
         let uses_pingd = self.uses_pingd(index);
         let owner_facts = owner.and_then(|owner| input.nodes.get(owner.index()));
+        // An owner that stops or goes into standby still has connections, which only some candidates may be able to continue.
+        let has_heir = |owner: &NodeId| {
+            let mut candidates = nodes().filter(|(node, _)| eligible.contains(*node));
+            candidates.any(|(_, facts)| facts.coverage_of(vip.id).deficit(*owner) == Deficit::None)
+        };
+        let heard_owner =
+            owner.filter(|_| owner_facts.is_some_and(|facts| facts.state.is_heard())).filter(has_heir);
         let has_owner_stalled = owner_facts.is_some_and(|facts| facts.attempts().has_stalled(vip));
 
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
@@ -171,6 +178,7 @@ impl Constraints {
                 // The VIP needs a new owner in any case, so the candidates are compared with each other.
                 None => eligible.iter().map(|other| coverage.deficit(other)).max().unwrap_or_default(),
             };
+            let owner_deficit = heard_owner.map(|owner| coverage.deficit(owner)).unwrap_or_default();
             let services = match eligible_owner {
                 _ if deficit >= Deficit::Service => Ordering::Less,
                 Some((_, owner_coverage)) if owner_coverage.deficit(node) == Deficit::ConfirmedService => {
@@ -232,7 +240,7 @@ impl Constraints {
                 moved,
                 services,
                 connectivity: Connectivity { pings, realservers: coverage.realservers },
-                has_realservers: deficit == Deficit::None,
+                has_realservers: deficit.max(owner_deficit) == Deficit::None,
                 score,
                 is_owner,
                 vips: Reverse(vips),

@@ -109,8 +109,8 @@ fn candidates(
         } else {
             None
         };
-        let is_ready =
-            if id == me { route.serving.is_some() } else { node.status.not_ready != Some(NotReady::Checks) };
+        let may_lack_checks = matches!(node.status.not_ready, Some(NotReady::Checks | NotReady::Leases));
+        let is_ready = if id == me { route.serving.is_some() } else { !may_lack_checks };
         candidates.push(Candidate { node: names.node(id), state: node.state, report, is_ready });
     }
     candidates

@@ -53,6 +53,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Confirmation => 33,
         Guard::Turns => 4,
         Guard::LongerTurns => 3934,
+        Guard::InterruptedTurn => 0,
         Guard::HungCopy => 228,
         Guard::Resignation => 531,
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::LONG;
-use super::net::{Net, Takeover, VIP, ms, node, three};
+use super::net::{Net, Takeover, VIP, ms, name, node, three};
 use crate::cib::DeclaredMonitor;
 use crate::core::Settings;
-use crate::{Lack, NotReady, Role, Verdicts, VipFault};
+use crate::{Coverage, Deficit, Lack, NotReady, Role, Verdicts, VipFault};
 
 fn with_witness() -> Settings {
     let mut settings = three();
@@ -214,6 +214,32 @@ fn a_director_still_reports_its_failures_after_a_restart() {
     net.start(1);
     net.run(LONG);
     assert_eq!(net.view(2).nodes[1].status.faults, [(VIP, VipFault::FailedTooOften)]);
+}
+
+#[test]
+fn a_change_of_the_document_waits_for_slow_disks() {
+    for proposer in [0, 1] {
+        let mut net = settled();
+        net.write_times[..3].fill(ms(4_000));
+        net.edit(proposer, |cib| {
+            cib.standby.insert(name(1));
+        });
+        net.run(ms(9_000));
+        assert!(matches!(net.answers[..], [(_, Ok(_))]), "{:?}", net.answers);
+    }
+}
+
+#[test]
+fn a_stopping_owner_prefers_the_director_that_continues_its_drains() {
+    let mut net = Net::new(&three());
+    net.run(LONG);
+    let mut coverage = Coverage::without_deficits(VIP, 2);
+    coverage.add(node(0), Deficit::Realserver);
+    net.change_status(1, |status| status.coverage = vec![coverage]);
+    net.run(LONG);
+    net.leave(0);
+    net.run(ms(500));
+    assert_eq!(net.owners(), [2]);
 }
 
 #[test]

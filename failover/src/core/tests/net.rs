@@ -432,7 +432,7 @@ impl Net {
                 Output::Probe(vip) => self.probes.push((id, vip)),
                 Output::StoreDocument(_) if self.full_disks.contains(&id) => {}
                 Output::StoreDocument(document) => {
-                    self.schedule(STEP, id, Event::DocumentStored(document.id()));
+                    self.schedule(self.write_times[id], id, Event::DocumentStored(document.id()));
                     self.documents[id].accepted = Some(document);
                 }
                 Output::Committed(document) => self.documents[id].committed = Some(document),

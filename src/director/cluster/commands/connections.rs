@@ -29,7 +29,8 @@ struct Transfer {
 impl Transfer {
     /// Whether the next owner lacks connections or results of checks. Its heartbeats do not tell which.
     fn is_early(self, view: &View) -> bool {
-        view.node(self.to).is_some_and(|node| node.status.not_ready == Some(NotReady::Checks))
+        view.node(self.to)
+            .is_some_and(|node| matches!(node.status.not_ready, Some(NotReady::Checks | NotReady::Leases)))
     }
 }
 
