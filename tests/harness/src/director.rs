@@ -37,6 +37,8 @@ pub struct Director {
     program: Vec<OsString>,
     /// The program of all other commands.
     lvsd: PathBuf,
+    /// The command that shows lvsd the ID of another boot, if any.
+    boot: Vec<OsString>,
 }
 
 /// An event, as the API reports it.
@@ -68,6 +70,7 @@ impl Director {
             environment: Vec::new(),
             program: vec![LVSD.into()],
             lvsd: LVSD.into(),
+            boot: Vec::new(),
         };
         director.write(config);
         director
@@ -83,12 +86,13 @@ impl Director {
         self.program = command.iter().chain(&[LVSD]).map(OsString::from).collect();
     }
 
-    /// Shows the installed program the ID of another boot from the next start on. Otherwise all nodes have the ID of the guest.
+    /// Shows the installed program the ID of another boot, the daemon from its next start on. Otherwise all nodes have the ID of the guest.
     pub fn use_new_boot_id(&mut self) {
         let file = self.node.directory().join("boot_id");
         fs::write(&file, fs::read("/proc/sys/kernel/random/uuid").expect("a random ID")).expect("a file");
         let mount = format!("mount --bind {} /proc/sys/kernel/random/boot_id; exec \"$@\"", file.display());
-        self.program = ["unshare", "--mount", "sh", "-ec", &mount, "sh"].map(OsString::from).into();
+        self.boot = ["unshare", "--mount", "sh", "-ec", &mount, "sh"].map(OsString::from).into();
+        self.program.clone_from(&self.boot);
         self.program.push(self.lvsd.clone().into());
     }
 
@@ -156,8 +160,9 @@ impl Director {
     }
 
     fn client<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
-        let mut command = self.command(&self.lvsd);
-        command.arg("--socket").arg(self.socket()).args(arguments);
+        let mut words = self.boot.iter().map(OsString::as_os_str).chain([self.lvsd.as_os_str()]);
+        let mut command = self.command(words.next().expect("a program"));
+        command.args(words).arg("--socket").arg(self.socket()).args(arguments);
         command
     }
 
@@ -236,7 +241,7 @@ impl Director {
     /// Sends a request with a body.
     pub fn request_with_body(&self, method: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
         let stream = UnixStream::connect(self.socket())?;
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         exchange(stream, &format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     }
 

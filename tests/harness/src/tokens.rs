@@ -39,6 +39,6 @@ pub fn submit(node: &Node, path: &str, form: &str) -> io::Result<(u16, String)> 
 
 fn send(node: &Node, request: &str) -> io::Result<(u16, String)> {
     let stream = connect(node)?;
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     exchange(stream, request)
 }

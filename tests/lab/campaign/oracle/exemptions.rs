@@ -19,7 +19,6 @@ pub(crate) enum Exemption {
     BootDuringDrain,
     // docs/concepts/failover.md, "Connections after a move".
     MasqueradingWithoutCluster,
-    /// The connections were only in the memory of the directors.
     PowerLossOfAll,
     /// docs/reference/status.md, "Different realservers".
     OtherAssignment,

@@ -9,6 +9,7 @@ use super::{History, REACTION, Rule, Violation, requests};
 use crate::campaign::action::{Action, Fault, Outage, Slowness};
 use crate::campaign::clients::PAUSE;
 use crate::campaign::config::DEADTIME;
+use crate::campaign::scenario::NODES;
 
 /// The time that clients can lose to the other programs of their guest. It is too short for a repeated SYN.
 const SCHEDULING: Duration = Duration::from_millis(500);
@@ -71,7 +72,7 @@ impl Impact {
     /// The longest time in which packets may be lost.
     fn outage(self, history: &History, vip: usize) -> Duration {
         // Slow disks delay only an election.
-        let may_elect = !matches!(self, Self::None | Self::PlannedMove);
+        let may_elect = history.has_lost_forwarder(vip) && self != Self::LostVlan;
         let is_delayed = may_elect || matches!(history.slowness(), Some(Slowness::Links(_)));
         let delay = if is_delayed { history.delay_by_slowness() } else { Duration::ZERO };
         self.usual_outage(history, vip) + delay
@@ -88,7 +89,10 @@ impl Impact {
             Self::LostVlan => SILENCE + DEADTIME + Self::PlannedMove.usual_outage(history, vip),
             Self::Checks if history.before.scenario.vips[vip].is_routed => REACTION + WITHDRAWAL,
             Self::Checks | Self::Start => REACTION,
-            Self::Blackout => history.now().applied - history.phases[0].began + INITDEAD + REACTION,
+            Self::Blackout => {
+                let wait = if starts_without_a_node(history) { INITDEAD } else { Duration::ZERO };
+                history.now().applied - history.phases[0].began + wait + REACTION
+            }
         }
     }
 }
@@ -131,6 +135,15 @@ impl Gaps {
         let limit = 2 * impact.outage(history, vip) + PAUSE / 2 + SCHEDULING;
         judge(session, gap, limit, impact)
     }
+}
+
+/// Whether the daemons have started again while a node stays down.
+fn starts_without_a_node(history: &History) -> bool {
+    let is_start = matches!(
+        history.now().action,
+        Some(Action::End(Fault::Node(_, Outage::Stopped | Outage::Killed | Outage::PoweredOff)))
+    );
+    is_start && (0..NODES).any(|node| history.now().model.outage(node).is_some())
 }
 
 /// How long the step left a director that got the service's clients without any server for them.
