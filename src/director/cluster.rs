@@ -260,6 +260,10 @@ impl ClusterMember {
         self.recovery.finish_renewal();
     }
 
+    pub(super) const fn has_former_results(&self) -> bool {
+        self.recovery.has_former_results()
+    }
+
     pub(super) fn update_routes(&mut self) {
         let report = self.handle.report.borrow();
         self.routes = ClusterRoutes::new(&report, self.me);

@@ -64,6 +64,7 @@ pub enum RouteState {
 
 /// The inputs to the decision whether to advertise a routed VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct RouteInputs {
     /// The number of services of the VIP that have a server here. `None` before the first checks.
     pub serving: Option<u8>,
@@ -74,6 +75,8 @@ pub struct RouteInputs {
     pub realservers: Realservers,
     /// Whether the checks of any realserver of the VIP fail here.
     pub has_failures: bool,
+    /// Whether some checks have not been repeated since this director joined its cluster. Their results can be those of the previous daemon.
+    pub has_former_results: bool,
     /// Whether this director reaches none of the realservers that it checks, and hears no majority of its cluster. One silent heartbeat
     /// link suffices while another director serves more.
     pub cut_off: bool,
@@ -240,8 +243,10 @@ impl RoutedVips {
             let inputs = inputs(name);
             // Without another director that serves, clients wait only until the heartbeats can have shown one.
             let is_alone = inputs.elsewhere.is_none_or(|serving| serving == 0);
-            let current_from =
+            let after_hang =
                 vip.outdated_until.map(|until| if is_alone { vip.since + DAMPEN } else { until });
+            let after_start = (inputs.has_former_results && !is_alone).then(|| vip.since + vip.catch_up);
+            let current_from = after_hang.max(after_start);
 
             // The failures of a director that was cut off are outdated. With them, `mh` would send open connections to other realservers.
             let wait = if is_alone { DAMPEN } else { vip.catch_up };
@@ -308,7 +313,7 @@ impl RoutedVips {
 }
 
 impl RoutedVip {
-    /// Applies a decision about the VIP's route. A route that the kernel has withdrawn is not advertised before `current_from`.
+    /// Applies a decision about the VIP's route. A route that is starting is not advertised before `current_from`.
     fn update(&mut self, now: Instant, decision: Decision, current_from: Option<Instant>) {
         let due = match (self.state, decision) {
             (RouteState::Starting, Decision::Advertise) => current_from.unwrap_or(now),

@@ -63,6 +63,11 @@ impl RecoveryTracker {
         }
     }
 
+    /// Whether the results of some checks are from before this director rejoined the cluster.
+    pub(super) const fn has_former_results(&self) -> bool {
+        self.returned.is_none() || self.renewal.is_some()
+    }
+
     /// Waits until all health checks have been repeated. Never completes if no repetition is in progress.
     pub(super) async fn renewed(&mut self) {
         if let Some(Renewal { task, .. }) = &mut self.renewal {

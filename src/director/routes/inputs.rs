@@ -63,6 +63,7 @@ impl Routing<'_> {
             elsewhere: serving_elsewhere,
             realservers,
             has_failures,
+            has_former_results: self.cluster.is_some_and(ClusterMember::has_former_results),
             cut_off: has_lost_network && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }

@@ -22,6 +22,20 @@ fn advertised(vips: &RoutedVips) -> usize {
 }
 
 #[test]
+fn a_starting_director_repeats_its_checks_first_if_another_director_serves() {
+    // (the services that another director serves, the seconds until this one advertises although its checks never finish)
+    for (elsewhere, wait) in [(None, 0), (Some(0), 0), (Some(2), 5)] {
+        let (mut vips, now) = (RoutedVips::default(), Instant::now());
+        vips.configure(&config(&["web"]), &BTreeSet::new(), false, now);
+        let inputs = RouteInputs { has_former_results: true, elsewhere, ..here(2) };
+        for second in 0..=wait {
+            vips.update(now + Duration::from_secs(second), |_| inputs);
+            assert_eq!(advertised(&vips), usize::from(second == wait), "{elsewhere:?} after {second} s");
+        }
+    }
+}
+
+#[test]
 fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
     let unknown = RouteInputs { serving: None, ..here(0) };
     let elsewhere = |serving, elsewhere| RouteInputs { elsewhere: Some(elsewhere), ..here(serving) };

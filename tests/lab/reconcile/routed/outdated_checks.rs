@@ -1,9 +1,10 @@
-//! A director returns to its network with the failures that it has seen without a cable.
+//! A director returns with outdated results of checks: those of its previous daemon, or the failures that it has seen without a cable.
 
 use std::time::Duration;
 
 use harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors};
 use harness::wait::{throughout, until};
+use nix::sys::signal::Signal;
 
 const ROUTED: &str = "[[vip]]\nname = 'web'\naddresses = ['203.0.113.1']\nrouted = true\n\
     [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.99'\n\
@@ -26,6 +27,24 @@ fn the_route_returns_after_the_realservers_even_with_a_fallback() {
     until("the VIP is advertised again", || count("vip_advertised") == 2);
     let earlier = kinds().into_iter().skip(before).take_while(|it| it != "vip_advertised");
     assert_eq!(earlier.filter(|it| it == "realserver_up").count(), 2, "{:?}", kinds());
+}
+
+#[test]
+fn after_a_restart_the_route_returns_without_a_realserver_that_has_died_meanwhile() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
+    let is_advertised = |cluster: &ThreeDirectors, index| cluster.has_event(index, "vip_advertised", "");
+    until("the VIP is advertised", || (0..3).all(|index| is_advertised(&cluster, index)));
+    cluster.stop(1, Signal::SIGTERM);
+    cluster.realservers[0].eth(0).cut();
+
+    let earlier_log = cluster.directors[1].log().len();
+    cluster.start_again(1);
+    let log = || cluster.directors[1].log().split_off(earlier_log);
+    until("the VIP is advertised again", || log().contains("vip_advertised"));
+    let log = log();
+    let (before, _) = log.split_once("vip_advertised").unwrap();
+    assert!(before.contains("realserver_down"), "{log}");
 }
 
 #[test]
