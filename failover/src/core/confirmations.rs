@@ -223,12 +223,17 @@ impl Record {
 
         let since = env.now;
         self.phase = match (self.lease, self.phase) {
+            // The lease has only expired, and the DC has yet to learn that this node is stalled.
+            (Some(State::Requested), Phase::Paused { since: paused }) if paused == env.now => {
+                self.turns = self.turns.saturating_sub(1);
+                Phase::Stalled
+            }
+            (Some(_), Phase::Stalled) => Phase::Stalled,
             (Some(State::Requested), _) => Phase::Requested { since },
             (Some(State::Held { .. }), _) => {
                 self.has_failed = false;
                 Phase::Waiting { since }
             }
-            (Some(State::Releasing), Phase::Stalled) => Phase::Stalled,
             (Some(State::Releasing), _) => Phase::Releasing { since },
             (None, Phase::Stalled) => {
                 self.turns = self.turns.saturating_add(1);
@@ -253,9 +258,9 @@ impl Record {
         limit(env) * (FIRST_PAUSE << earlier_turns.min(most))
     }
 
-    /// The time that the present lease has for an address. With each lease, the daemon gets the whole time to begin.
+    /// The time that the present lease has for an address. It is always enough for a usual takeover.
     fn rest_of_turn(&self, env: &Env) -> Duration {
-        if self.has_begun { self.turn(env).saturating_sub(self.waited) } else { self.turn(env) }
+        self.turn(env).saturating_sub(self.waited).max(grace(env))
     }
 
     /// The time in which the daemon must add an address. More time helps only if the daemon is slow, and not if it fails.

@@ -2,6 +2,8 @@
 //!
 //! For example, lb1 and lb2 do not hear each other, but both hear the witness. lb1 is the DC, and is put into standby. It cannot place the
 //! VIP on lb2, so it resigns. The witness hears both directors, becomes the DC, and places the VIP on lb2.
+//!
+//! The first DC of a cluster also resigns if its file differs from that of most nodes, since it may not declare any VIP then.
 
 use std::time::Duration;
 
@@ -17,11 +19,15 @@ use crate::types::{Lack, NodeId, NodeSet, Role};
 const FIRST_WAIT: u32 = 2;
 /// How often that time doubles. The next DC may be unable to place the VIP too, and each change of the DC can move other VIPs.
 const DOUBLINGS: u32 = 8;
+/// How long the VIPs must be served before the wait begins anew, as a multiple of `deadtime`.
+const RECOVERY: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Resignation {
     /// Since when this node is the DC, and another DC might place a VIP.
     since: Option<BootTime>,
+    /// When that was last the case. A link that only loses most heartbeats lets this node place the VIP for moments.
+    last: BootTime,
     /// How often this node has resigned since it last reached all directors as the DC.
     count: u32,
 }
@@ -45,7 +51,10 @@ impl Core {
         let unreachable = self.unreachable_directors();
         let might_serve =
             |vip: &Vip| unreachable.iter().any(|node| self.may_own(vip, node)) && !self.is_served(vip);
-        if !self.constraints.vips.iter().any(might_serve) {
+        if !self.constraints.vips.iter().any(might_serve) && !self.withholds_all_vips() {
+            if self.env.now < self.resignation.last + self.env.settings.deadtime * RECOVERY {
+                return;
+            }
             self.resignation.since = None;
             if unreachable.is_empty() {
                 self.resignation.count = 0;
@@ -53,13 +62,22 @@ impl Core {
             return;
         }
 
+        self.resignation.last = self.env.now;
         let since = *self.resignation.since.get_or_insert(self.env.now);
         if since + self.resignation.wait(&self.env) <= self.env.now {
-            self.resignation = Resignation { since: None, count: self.resignation.count.saturating_add(1) };
+            self.resignation.since = None;
+            self.resignation.count = self.resignation.count.saturating_add(1);
             let context = self.election_context();
             self.election.resign(&self.env, &context);
             self.out.urgent = true;
         }
+    }
+
+    /// Whether the document is still empty, although this DC has VIPs in its file and could write them.
+    fn withholds_all_vips(&self) -> bool {
+        !self.configured.is_empty()
+            && self.replica.committed().cib().declaration.nodes.is_empty()
+            && self.replica.is_writable(&self.env, self.leadership())
     }
 
     /// The directors that this node or a live peer hears.

@@ -43,12 +43,15 @@ impl Availability {
         let mut outages = BTreeMap::new();
         let vips = if is_demanded(world) { world.vips() } else { Vec::new() };
         for vip in vips {
-            let mut connected = majorities.iter().flat_map(|nodes| nodes.iter());
-            let Some(director) = connected.find(|id| could_serve(world, *id, vip)) else { continue };
+            let connected = majorities.iter().flat_map(|nodes| nodes.iter());
+            let directors: NodeSet = connected.filter(|id| could_serve(world, *id, vip)).collect();
+            let Some(director) = directors.iter().next() else { continue };
             let known = self.outages.get(&vip).copied();
             if is_served(world, vip, director) || follows_deaf_dc(world, director) {
                 let recent = known.filter(|(_, last)| world.now < *last + world.config.deadtime * 2);
-                outages.extend(recent.map(|outage| (vip, outage)));
+                // An owner with gaps is better than a director whose kernel lacks the services.
+                let has_relief = directors.iter().any(|id| world.node(id).local_status.not_ready.is_none());
+                outages.extend(recent.filter(|_| has_relief).map(|outage| (vip, outage)));
                 continue;
             }
             let since = known.map_or(world.now, |(first, _)| first);

@@ -44,7 +44,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::LateVote => 137,
         Guard::FirstCopy => 0,
         Guard::HungCandidate => 0,
-        Guard::SpareDirector => FIRST_OF_MEMBERS,
+        Guard::SpareDirector => FIRST_OF_MEMBERS + 88,
         Guard::MissingMonitor => 0,
         Guard::Patience => 204,
         Guard::TimelyGrants => 204,
@@ -53,7 +53,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Confirmation => 33,
         Guard::Turns => 4,
         Guard::LongerTurns => 3934,
-        Guard::InterruptedTurn => 0,
+        Guard::InterruptedTurn => 22,
         Guard::HungCopy => 228,
         Guard::Resignation => 531,
     }

@@ -48,7 +48,9 @@ pub(crate) fn operate(world: &mut World, may_begin: bool) {
     } else if may_begin {
         let node = faults::any(world);
         match world.config.member(node) {
-            None if world.random.once_in(2) => join(world, node, voters),
+            None if world.config.count() < world.most_members && world.random.once_in(2) => {
+                join(world, node, voters)
+            }
             Some(id)
                 if retiring.is_none()
                     && world.random.once_in(12)

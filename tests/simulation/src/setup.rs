@@ -58,6 +58,8 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     world.checks.keeps_leases = kind == Kind::MembersWithoutFaults;
     world.nodes.iter_mut().for_each(|node| node.boots = (seed % 3 == 1).then_some(0));
     world.without = without;
+    // Joins are faster than removals, so a pair with its sole voter would hardly ever meet the lasting faults.
+    world.most_members = if seed % 5 == 3 { 2 } else { MACHINES };
     world.nodes.iter_mut().for_each(|node| node.enforces_leases = without != Some(Guard::KernelLease));
     world.checks.hold_off = without != Some(Guard::HoldOff);
     (world, Scenario::new(kind, fault_period))

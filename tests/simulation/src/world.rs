@@ -117,6 +117,8 @@ pub(crate) struct World {
     pub(crate) config: Settings,
     pub(crate) trace: Trace,
     pub(crate) without: Option<Guard>,
+    /// No machine joins a cluster of this size.
+    pub(crate) most_members: usize,
     /// The names of the VIPs under maintenance.
     pub(crate) maintained: BTreeSet<String>,
     /// All faults have ended.
@@ -151,6 +153,7 @@ impl World {
             config,
             trace: Trace::default(),
             without: None,
+            most_members: usize::MAX,
             maintained: BTreeSet::new(),
             faults_ended: false,
             digest: DefaultHasher::new(),

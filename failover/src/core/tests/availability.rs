@@ -187,8 +187,7 @@ fn a_vip_leaves_an_owner_after_its_second_loss_of_the_lease_unless_no_other_dire
         let mut net = settled();
         net.change_status(1, |status| status.not_ready = not_ready);
         for loss in 1..=2 {
-            net.cut(0, 1);
-            net.cut(0, 2);
+            net.cut.extend([(1, 0), (2, 0)]);
             while net.lease(0).is_some() {
                 net.run(ms(1));
             }
@@ -240,6 +239,13 @@ fn a_stopping_owner_prefers_the_director_that_continues_its_drains() {
     net.leave(0);
     net.run(ms(500));
     assert_eq!(net.owners(), [2]);
+}
+
+#[test]
+fn a_new_cluster_gets_its_vip_although_the_file_of_its_first_node_differs() {
+    let mut net = Net::new(&with_witness());
+    net.reload(0, with_witness(), 2);
+    until_owner(&mut net, 1);
 }
 
 #[test]

@@ -137,7 +137,8 @@ pub(super) struct Net {
     pub(super) delay: Duration,
     /// The number of failed acquisitions.
     pub(super) failed_acquisitions: usize,
-    cut: BTreeSet<(usize, usize)>,
+    /// The senders and receivers between which all messages are lost.
+    pub(super) cut: BTreeSet<(usize, usize)>,
     in_flight: VecDeque<(BootTime, usize, Event)>,
     /// The sender and the receiver of each heartbeat.
     pub(super) heartbeats: Vec<(usize, usize)>,

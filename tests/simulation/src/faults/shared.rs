@@ -32,7 +32,7 @@ pub(crate) fn begin(world: &mut World) -> (Vec<&'static str>, Duration) {
 /// Returns the name of the fault, and the delay of its last step.
 fn any_fault(world: &mut World) -> (&'static str, Duration) {
     let deadtime = world.config.deadtime;
-    let name = match world.random.below(38) {
+    let name = match world.random.below(39) {
         0..=5 => {
             let latency = world.random.time(world.config.keepalive / 3..deadtime * 8);
             world.nodes.iter_mut().for_each(|node| node.disk.latency = latency);
@@ -97,6 +97,10 @@ fn any_fault(world: &mut World) -> (&'static str, Duration) {
             monitors::remove(world, node);
             "one director left"
         }
+        36 => {
+            interrupt_takeovers(world);
+            "leases shorter than a takeover"
+        }
         _ => return ("hanging copies", hang_copies(world)),
     };
     (name, Duration::ZERO)
@@ -126,11 +130,29 @@ fn leave_only(world: &mut World, last: NodeId) {
 /// Impairs all datagrams from and to the node that stands first in elections.
 fn impair_first_node(world: &mut World, effect: Effect) {
     let Some(first) = world.config.nodes().next() else { return };
+    impair_node(world, first, effect, None);
+}
+
+fn impair_node(world: &mut World, node: NodeId, effect: Effect, flap_period: Option<Duration>) {
     let all: NodeSet = world.ids().collect();
     let affected =
-        world.ids().map(|from| if from == first { all } else { NodeSet::from_iter([first]) }).collect();
+        world.ids().map(|from| if from == node { all } else { NodeSet::from_iter([node]) }).collect();
     let id = world.random.number();
-    world.network.impair(id, Impairment { affected, link: None, effect, flap_period: None });
+    world.network.impair(id, Impairment { affected, link: None, effect, flap_period });
+}
+
+/// Lets an owner lose its leases again and again before it has added an address. All other nodes lack their services.
+fn interrupt_takeovers(world: &mut World) {
+    let deadtime = world.config.deadtime;
+    let owner = owner(world);
+    set_takeover(world, owner, Takeover::Slow(deadtime * 3));
+    for node in world.ids().filter(|node| *node != owner) {
+        world.node_mut(node).local_status.not_ready = Some(NotReady::Ipvs);
+        report_status(world, node, Duration::ZERO);
+    }
+
+    // In each slow period, a round trip takes longer than a lease, but nobody is silent for that long.
+    impair_node(world, owner, Effect::Latency(deadtime * 15 / 32), Some(deadtime * 15 / 16));
 }
 
 fn dc(world: &mut World) -> NodeId {
