@@ -397,10 +397,10 @@ impl Election {
         self.restart_timeout(env, context);
     }
 
-    /// Steps down, and leaves the next election to the other nodes.
-    pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext) {
+    /// Steps down, and leaves the next election to the other nodes for the time `head_start`.
+    pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext, head_start: Duration) {
         self.step_down(env, context);
-        self.wait_for(env, env.settings.deadtime);
+        self.wait_for(env, head_start);
         self.begin_succession(env);
     }
 

@@ -37,6 +37,11 @@ impl Resignation {
         env.settings.deadtime * (FIRST_WAIT << self.count.min(DOUBLINGS))
     }
 
+    /// How long this node leaves the election to the others. If it was elected again before, their links may be slow.
+    fn head_start(&self, env: &Env) -> Duration {
+        env.settings.deadtime * if self.count == 0 { 1 } else { 3 }
+    }
+
     pub(super) fn timeout(&self, env: &Env) -> Option<BootTime> {
         self.since.map(|since| since + self.wait(env))
     }
@@ -65,10 +70,11 @@ impl Core {
         self.resignation.last = self.env.now;
         let since = *self.resignation.since.get_or_insert(self.env.now);
         if since + self.resignation.wait(&self.env) <= self.env.now {
+            let head_start = self.resignation.head_start(&self.env);
             self.resignation.since = None;
             self.resignation.count = self.resignation.count.saturating_add(1);
             let context = self.election_context();
-            self.election.resign(&self.env, &context);
+            self.election.resign(&self.env, &context, head_start);
             self.out.urgent = true;
         }
     }

@@ -283,7 +283,7 @@ impl Core {
     fn resign(&mut self) {
         if self.env.voters.among(self.accepted_by().without(self.env.settings.me)) > 0 {
             let context = self.election_context();
-            self.election.resign(&self.env, &context);
+            self.election.resign(&self.env, &context, self.env.settings.deadtime);
             self.out.urgent = true;
         }
     }
