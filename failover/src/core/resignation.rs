@@ -26,7 +26,7 @@ const RECOVERY: u32 = 4;
 pub(super) struct Resignation {
     /// Since when this node is the DC, and another DC might place a VIP.
     since: Option<BootTime>,
-    /// When that was last the case. A link that only loses most heartbeats lets this node place the VIP for moments.
+    /// When such a VIP last had no owner. A link that only loses most heartbeats lets this node place the VIP for moments.
     last: BootTime,
     /// How often this node has resigned since it last reached all directors as the DC.
     count: u32,
@@ -67,7 +67,10 @@ impl Core {
             return;
         }
 
-        self.resignation.last = self.env.now;
+        if self.constraints.vips.iter().any(|vip| might_serve(vip) && self.placements.owner(vip.id).is_none())
+        {
+            self.resignation.last = self.env.now;
+        }
         let since = *self.resignation.since.get_or_insert(self.env.now);
         if since + self.resignation.wait(&self.env) <= self.env.now {
             let head_start = self.resignation.head_start(&self.env);
