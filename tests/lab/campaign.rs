@@ -52,7 +52,7 @@ macro_rules! seeds {
 
 /// [`coverage`] checks these seeds, and proposes others if they lack a key or a step.
 mod extended {
-    seeds!(seed_20 seed_34 seed_64 seed_82 seed_119 seed_156);
+    seeds!(seed_20 seed_34 seed_52 seed_73 seed_119 seed_156);
 }
 
 mod long {
@@ -61,9 +61,9 @@ mod long {
         seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_21 seed_22 seed_23 seed_24 seed_25 seed_26
         seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_35 seed_36 seed_37 seed_38
         seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48 seed_49 seed_50
-        seed_51 seed_52 seed_53 seed_54 seed_55 seed_56 seed_57 seed_58 seed_59 seed_60 seed_61 seed_62
-        seed_63 seed_65 seed_66 seed_67 seed_68 seed_69 seed_70 seed_71 seed_72 seed_73 seed_74 seed_75
-        seed_76 seed_77 seed_78 seed_79 seed_80
+        seed_51 seed_53 seed_54 seed_55 seed_56 seed_57 seed_58 seed_59 seed_60 seed_61 seed_62
+        seed_63 seed_64 seed_65 seed_66 seed_67 seed_68 seed_69 seed_70 seed_71 seed_72 seed_74 seed_75
+        seed_76 seed_77 seed_78 seed_79 seed_80 seed_82
     );
 }
 
