@@ -19,9 +19,9 @@
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
 //! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `expiries`, `trust` (flap damping) and
-//! `coordinator` (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost its stored state
-//! out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs. `resignation` replaces a DC
-//! that cannot reach a director that is needed.
+//! `coordinator` (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost
+//! its stored state out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs.
+//! `resignation` replaces a DC that cannot reach a director that is needed.
 
 mod abstention;
 mod addresses;

@@ -53,7 +53,7 @@ struct Record {
     has_failed: bool,
     /// The daemon works on the takeover, or on one before it.
     has_begun: bool,
-    /// How long this turn has waited under earlier leases. Otherwise, leases that expire before a slow takeover ends would prolong it for ever.
+    /// How long this turn has waited under earlier leases, which have expired before a slow takeover could end.
     waited: Duration,
     /// When the last of these leases ended.
     interrupted: Option<BootTime>,
