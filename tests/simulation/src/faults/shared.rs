@@ -98,8 +98,12 @@ fn any_fault(world: &mut World) -> (&'static str, Duration) {
             "one director left"
         }
         36 => {
-            interrupt_takeovers(world);
-            "leases shorter than a takeover"
+            let node = owner(world);
+            interrupt_leases(world, node);
+            if world.random.once_in(2) {
+                outlast_leases(world, node);
+            }
+            "short leases of an owner"
         }
         _ => return ("hanging copies", hang_copies(world)),
     };
@@ -141,18 +145,19 @@ fn impair_node(world: &mut World, node: NodeId, effect: Effect, flap_period: Opt
     world.network.impair(id, Impairment { affected, link: None, effect, flap_period });
 }
 
-/// Lets an owner lose its leases again and again before it has added an address. All other nodes lack their services.
-fn interrupt_takeovers(world: &mut World) {
+/// In each slow period, a round trip takes longer than a lease, but nobody is silent for that long.
+fn interrupt_leases(world: &mut World, owner: NodeId) {
     let deadtime = world.config.deadtime;
-    let owner = owner(world);
-    set_takeover(world, owner, Takeover::Slow(deadtime * 3));
+    impair_node(world, owner, Effect::Latency(deadtime * 15 / 32), Some(deadtime * 15 / 16));
+}
+
+/// Makes the takeovers of that owner longer than its leases. All other nodes lack their services, and so rank below it.
+fn outlast_leases(world: &mut World, owner: NodeId) {
+    set_takeover(world, owner, Takeover::Slow(world.config.deadtime * 3));
     for node in world.ids().filter(|node| *node != owner) {
         world.node_mut(node).local_status.not_ready = Some(NotReady::Ipvs);
         report_status(world, node, Duration::ZERO);
     }
-
-    // In each slow period, a round trip takes longer than a lease, but nobody is silent for that long.
-    impair_node(world, owner, Effect::Latency(deadtime * 15 / 32), Some(deadtime * 15 / 16));
 }
 
 fn dc(world: &mut World) -> NodeId {
