@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use harness::director::Director;
 use harness::network::Node;
-use harness::three_directors::{CLUSTER, ThreeDirectors, VIP};
+use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP};
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
@@ -207,6 +207,10 @@ fn an_address_is_probed_on_its_new_interface() {
     site.until_dc(&[0, 1, 2]);
     let owner = &site.nodes[0];
     until_served(owner);
+    // Another director would take the VIP from an owner that has no address.
+    for name in &NAMES[1..] {
+        site.run(0, ["node", "standby", name]);
+    }
     let stranger = site.add_machine("stranger", 9);
     stranger.run(["ip", "link", "set", "eth0", "down"]);
     stranger.add_address("eth1", HOSTS[0]);
