@@ -13,7 +13,7 @@ use harness::responder::Responder;
 use socket2::Protocol;
 
 use crate::realservers::monitors::tls::Authority;
-use client::{Request, Traffic};
+use client::{Connections, Request, Traffic};
 use mutations::{Mutation, mutations};
 use site::Site;
 
@@ -23,9 +23,7 @@ const UNKNOWABLE: [(&str, &str); 2] = [
     ("vip.0.monitor.role = \"replica\"", "`role = \"replica\"`"),
 ];
 
-/// The requests to one port that an accepted change may cost without failing the test; the summary lists each such change. A request can
-/// be on its way to a realserver that leaves the file, the kernel refuses clients while it changes a scheduler, and a cluster places a
-/// renamed VIP anew. Because the client pauses, two failed connections can stand for almost 2 s, or 4 s with the database.
+/// The requests to one port that a change may cost if it [can interrupt clients](Mutation::may_interrupt). All other changes may cost none.
 const MAX_FAILURES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +31,7 @@ enum Effect {
     Refused,
     Reverted,
     Harmless,
-    /// The client has lost requests, but at most [`MAX_FAILURES`] to each port.
+    /// The client has lost connections, or at most [`MAX_FAILURES`] requests to each port.
     BriefInterruption,
     /// Clients are served at the new address, or at the ports and protocols that stay in the file.
     Intended,
@@ -57,6 +55,7 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request], traffic: &[Traf
     for port in traffic {
         port.take_failures();
     }
+    let connections = Connections::open(&site.client, site.vip, requests);
     let director = &site.directors[0];
     let output = director.lvsd(director.apply_command(&mutation.file, "").split(' '));
     let mut text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -68,6 +67,8 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request], traffic: &[Traf
             Effect::FalseAlarm
         } else if text.contains("returned to the former file") {
             Effect::Reverted
+        } else if connections.lost(|_| true) > 0 {
+            Effect::NotUndone
         } else {
             Effect::Refused
         };
@@ -81,20 +82,23 @@ fn apply(site: &Site, mutation: &Mutation, requests: &[Request], traffic: &[Traf
     let is_served = !offered.is_empty() && client::stays_served(&site.client, vip, &offered);
     let kept_ports = traffic.iter().filter(|port| vip == site.vip && is_offered(&port.request));
     let failures = kept_ports.map(Traffic::take_failures).max().unwrap_or_default();
-    text = format!("{text}{failures} requests to one port failed");
-    let effect = if !is_served || failures > MAX_FAILURES {
+    let lost = connections.lost(|request| vip == site.vip && is_offered(request));
+    text = format!("{text}{failures} requests to one port failed, and {lost} connections were lost");
+    let allowed_failures = if mutation.may_interrupt() { MAX_FAILURES } else { 0 };
+    let is_harmed = failures > allowed_failures || (lost > 0 && !mutation.renames_vip());
+    let effect = if !is_served || is_harmed {
         if is_explained(mutation) { Effect::Unknowable } else { Effect::OutageWithStatus0 }
-    } else if failures > 0 {
+    } else if failures + lost > 0 {
         Effect::BriefInterruption
     } else if vip == site.vip && offered.len() == requests.len() {
         Effect::Harmless
     } else {
         Effect::Intended
     };
-    if failures > 0 {
+    if failures + lost > 0 {
         let recipe = site.recipe;
         add_to_summary(&format!(
-            "recipe {recipe}, {mutation}: {effect:?}, failed requests to one port: {failures}\n"
+            "recipe {recipe}, {mutation}: {effect:?}, failed requests to one port: {failures}, lost connections: {lost}\n"
         ));
     }
     (effect, text)

@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use harness::background::BackgroundThread;
+use harness::client::Load;
 use harness::network::Node;
 
 use super::servers::DNS_QUESTION;
@@ -110,6 +111,27 @@ fn is_served_for(period: Duration, client: &Node, vip: Ipv4Addr, requests: &[Req
         sleep(2 * requests[0].pause());
     }
     false
+}
+
+/// Open connections to each port whose servers can hold them.
+pub(super) struct Connections(Vec<(Request, Load)>);
+
+impl Connections {
+    /// With round robin, each of two realservers gets a connection.
+    const COUNT: usize = 2;
+
+    pub(super) fn open(client: &Node, vip: Ipv4Addr, requests: &[Request]) -> Self {
+        let open = |request: &Request| {
+            let Request::Http(port) = request else { return None };
+            Some((*request, Load::connections(client, &format!("{vip}:{port}"), Self::COUNT)))
+        };
+        Self(requests.iter().filter_map(open).collect())
+    }
+
+    pub(super) fn lost(&self, must_continue: impl Fn(&Request) -> bool) -> usize {
+        let loads = self.0.iter().filter(|(request, _)| must_continue(request));
+        loads.map(|(_, load)| Self::COUNT - load.count_alive()).sum()
+    }
 }
 
 /// Repeats a request until it is dropped.

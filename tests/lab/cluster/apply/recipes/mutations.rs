@@ -41,6 +41,18 @@ impl Mutation {
         }
     }
 
+    /// Whether the change may cost requests: the kernel refuses clients while it changes a scheduler, and a request can be on its way to a
+    /// realserver that leaves the file.
+    pub(super) fn may_interrupt(&self) -> bool {
+        let path: Vec<_> = self.path.iter().map(String::as_str).collect();
+        self.renames_vip() || matches!(path[..], [_, _, "scheduler"] | [_, _, "realservers", _, "address"])
+    }
+
+    /// A cluster places a renamed VIP anew, which can also end connections.
+    pub(super) fn renames_vip(&self) -> bool {
+        self.path[0] == "vip" && self.path[2..] == ["name"]
+    }
+
     /// Whether the change replaces this protocol or port of a service.
     pub(super) fn withdraws(&self, protocol: &str, port: u16) -> bool {
         match self.path.get(2).map(String::as_str) {
