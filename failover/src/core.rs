@@ -394,6 +394,7 @@ impl Core {
             may_stand: self.leaving.is_none()
                 && (self.env.voters.nodes.contains(settings.me) || self.replica.has_uncommitted()),
             handed_over: self.is_handed_over(),
+            has_odd_file: self.other_majority_file().is_some(),
         }
     }
 

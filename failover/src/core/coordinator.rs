@@ -110,14 +110,14 @@ impl Nodes<'_> {
     }
 }
 
-struct ConfigDigests {
+pub(super) struct ConfigDigests {
     /// The digest of this node's configuration file.
     local: u64,
     /// The digest of the file that most voters have.
-    majority: u64,
+    pub(super) majority: u64,
 }
 
-fn config_digests(env: &Env, reports: &[NodeReport<'_>]) -> Option<ConfigDigests> {
+pub(super) fn config_digests(env: &Env, reports: &[NodeReport<'_>]) -> Option<ConfigDigests> {
     let digest = |status: &NodeStatus| file_digest(status.config_digest);
     let local_report = reports.iter().find(|report| report.node == env.settings.me)?;
     let local = digest(local_report.status?);

@@ -9,6 +9,7 @@
 //! configuration, a third of `keepalive` apart.
 //!
 //! After a DC has stepped down, the nodes that hear all directors go first, because they can place VIPs on each; see `resignation.rs`.
+//! A node whose file differs from that of most nodes then goes last.
 //!
 //! # Slow disks and links
 //!
@@ -149,6 +150,7 @@ impl State {
 
 /// The facts about this node and its peers on which the leader election depends.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct ElectionContext {
     /// The nodes that were heard recently: within the time for which followers wait for a silent leader.
     pub(super) recently_heard: NodeSet,
@@ -168,6 +170,8 @@ pub(super) struct ElectionContext {
     pub(super) may_stand: bool,
     /// This node is about to stop, and all live nodes know that it owns no managed VIP.
     pub(super) handed_over: bool,
+    /// Most voters have another configuration file than this node.
+    pub(super) has_odd_file: bool,
 }
 
 impl ElectionContext {
@@ -418,7 +422,11 @@ impl Election {
     fn restart_timeout(&mut self, env: &Env, context: &ElectionContext) {
         let me = priority(env, env.settings.me);
         let is_first = |node: &NodeId| priority(env, *node) < me && context.recently_heard.contains(*node);
-        let rank = u32::try_from(env.settings.others().filter(is_first).count()).unwrap_or(u32::MAX);
+        let mut rank = env.settings.others().filter(is_first).count();
+        if context.has_odd_file && self.is_succession(env) {
+            rank += env.settings.count();
+        }
+        let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         let step = env.settings.keepalive / 3;
         let jitter = step / 4 * u32::from(self.random()) / 256;
         self.timeout = env.now + step * rank + jitter;

@@ -3,15 +3,16 @@
 //! For example, lb1 and lb2 do not hear each other, but both hear the witness. lb1 is the DC, and is put into standby. It cannot place the
 //! VIP on lb2, so it resigns. The witness hears both directors, becomes the DC, and places the VIP on lb2.
 //!
-//! The first DC of a cluster also resigns if its file differs from that of most nodes, since it may not declare any VIP then.
+//! A DC also resigns if most nodes have changed to a file that it lacks. Only a DC with that file can declare the file's VIPs.
 
 use std::time::Duration;
 
 use super::Core;
+use super::coordinator::{ConfigDigests, config_digests};
 use super::env::Env;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
-use crate::placement::Vip;
+use crate::placement::{Vip, file_digest};
 use crate::score::Score;
 use crate::types::{Lack, NodeId, NodeSet, Role};
 
@@ -30,6 +31,8 @@ pub(super) struct Resignation {
     last: BootTime,
     /// How often this node has resigned since it last reached all directors as the DC.
     count: u32,
+    /// The digest of the file whose VIPs this DC has declared.
+    declared_file: Option<u64>,
 }
 
 impl Resignation {
@@ -51,12 +54,14 @@ impl Core {
     pub(super) fn update_resignation(&mut self) {
         if !self.election.is_dc() || !self.env.guards(Guard::Resignation) {
             self.resignation.since = None;
+            self.resignation.declared_file = None;
             return;
         }
+        let lacks_file = self.lacks_undeclared_file();
         let unreachable = self.unreachable_directors();
         let might_serve =
             |vip: &Vip| unreachable.iter().any(|node| self.may_own(vip, node)) && !self.is_served(vip);
-        if !self.constraints.vips.iter().any(might_serve) && !self.withholds_all_vips() {
+        if !self.constraints.vips.iter().any(might_serve) && !lacks_file {
             if self.env.now < self.resignation.last + self.env.settings.deadtime * RECOVERY {
                 return;
             }
@@ -82,11 +87,31 @@ impl Core {
         }
     }
 
-    /// Whether the document is still empty, although this DC has VIPs in its file and could write them.
-    fn withholds_all_vips(&self) -> bool {
-        !self.configured.is_empty()
-            && self.replica.committed().cib().declaration.nodes.is_empty()
-            && self.replica.is_writable(&self.env, self.leadership())
+    /// Whether most nodes have a file that this DC neither has nor has declared. An edit of only the DC's file thus changes no DC.
+    fn lacks_undeclared_file(&mut self) -> bool {
+        // A DC that can write has already declared the majority's file, if it has that file.
+        if !self.replica.is_writable(&self.env, self.leadership()) {
+            return false;
+        }
+        let Some(majority) = self.other_majority_file() else {
+            self.resignation.declared_file = Some(file_digest(self.status.config_digest));
+            return false;
+        };
+        self.resignation.declared_file != Some(majority)
+    }
+
+    /// The digest of the file that most voters have, if this node has another file.
+    pub(super) fn other_majority_file(&self) -> Option<u64> {
+        let local = file_digest(self.status.config_digest);
+        let mut heartbeats =
+            self.env.settings.others().filter_map(|node| self.membership.last_heartbeat(node));
+        if heartbeats.all(|last| file_digest(last.status.config_digest) == local) {
+            return None;
+        }
+        let local_status = self.node_status();
+        let reports = self.membership.reports(&self.env, &local_status, None, &[]);
+        let ConfigDigests { majority, .. } = config_digests(&self.env, &reports)?;
+        (majority != local).then_some(majority)
     }
 
     /// The directors that this node or a live peer hears.

@@ -16,13 +16,15 @@ use nix::sys::signal::Signal;
 
 const VIP6: &str = "fd00:71::205";
 
+fn file(vips: &str) -> String {
+    // The service has only the IPv4 address of its VIP.
+    config_with_realservers(&with_witness(), vips, 2).replace("vip = \"web\"", &format!("address = '{VIP}'"))
+}
+
 /// A pair with a witness, whose daemons do not run yet.
 fn prepared(vips: &str) -> ThreeDirectors {
     let mut cluster = ThreeDirectors::with_realservers(2);
-    // The service has only the IPv4 address of its VIP.
-    let file = config_with_realservers(&with_witness(), vips, 2)
-        .replace("vip = \"web\"", &format!("address = '{VIP}'"));
-    cluster.prepare(NAMES.len(), &file);
+    cluster.prepare(NAMES.len(), &file(vips));
     cluster
 }
 
@@ -247,6 +249,22 @@ fn a_vip_leaves_an_owner_whose_lease_expires_again_and_again() {
     until_served(&cluster);
     until("the status has the reason", || has_problem(&cluster, 1, "its leases expire again and again"));
     watcher.assert_one_owner();
+}
+
+#[test]
+fn a_vip_in_the_file_of_most_nodes_is_served_although_the_dc_keeps_its_file() {
+    const MAIL: &str = "192.168.71.206";
+    let cluster = started(VIPS);
+    let dc = cluster.until_dc(&[0, 1, 2]);
+    let load = cluster.probe();
+    let vips = format!("{VIPS}[[vip]]\nname = 'mail'\naddresses = ['{MAIL}/24']\ninterface = 'eth0'\n");
+    for index in (0..3).filter(|index| *index != dc) {
+        cluster.directors[index].write(&file(&vips));
+        cluster.run(index, ["reload"]);
+    }
+    until("a director has the new VIP", || (0..2).any(|index| cluster.has_address(index, MAIL)));
+    assert_ne!(cluster.until_dc(&[0, 1, 2]), dc);
+    load.stop().assert_no_failures();
 }
 
 #[test]

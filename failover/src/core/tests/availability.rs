@@ -7,7 +7,7 @@ use super::LONG;
 use super::net::{Net, Takeover, VIP, ms, name, node, three};
 use crate::cib::DeclaredMonitor;
 use crate::core::Settings;
-use crate::{Coverage, Deficit, Lack, NotReady, Role, Verdicts, VipFault};
+use crate::{Coverage, Deficit, Lack, NotReady, Role, Verdicts, VipFault, VipId};
 
 fn with_witness() -> Settings {
     let mut settings = three();
@@ -246,6 +246,42 @@ fn a_new_cluster_gets_its_vip_although_the_file_of_its_first_node_differs() {
     let mut net = Net::new(&with_witness());
     net.reload(0, with_witness(), 2);
     until_owner(&mut net, 1);
+}
+
+/// Returns the settings with a second VIP.
+fn with_further_vip(mut settings: Settings) -> Settings {
+    let mut vip = settings.declaration.vips[0].clone();
+    vip.name = "zone".to_owned();
+    vip.addresses = vec!["192.0.2.2/24".into()];
+    vip.prefer.clear();
+    settings.declaration.vips.push(vip);
+    settings
+}
+
+#[test]
+fn a_vip_that_only_most_nodes_have_gets_an_owner_although_the_dc_keeps_its_file() {
+    let mut five = three();
+    five.declaration.nodes = (0..5).map(|id| (name(id), Role::Director)).collect();
+    for (settings, outdated) in [(with_witness(), 1), (five, 2)] {
+        let mut net = Net::new(&settings);
+        net.run(LONG);
+        assert_eq!(net.view(2).leader, Some(node(0)));
+        for id in outdated..settings.count() {
+            net.reload(id, with_further_vip(settings.clone()), 2);
+        }
+        net.run(settings.deadtime * 4);
+        assert_eq!(net.view(0).leader, Some(node(outdated)));
+        assert_eq!(net.view(0).placements.owner(VipId::of("zone")), Some(node(outdated)));
+        assert_eq!(net.owners(), [0]);
+    }
+}
+
+#[test]
+fn an_edit_of_only_the_dcs_file_changes_no_dc() {
+    let mut net = settled();
+    net.reload(0, with_further_vip(with_witness()), 2);
+    net.run(LONG);
+    assert_eq!(net.view(2).leader, Some(node(0)));
 }
 
 #[test]
