@@ -63,6 +63,7 @@ impl Director {
             let Some(obstacle) = member.sharing_obstacle(level) else {
                 // The event loop calls `finish_override` when the cluster has answered.
                 member.share(accepted, &self.config);
+                self.update_overrides(true);
                 return;
             };
             obstacle
@@ -111,10 +112,14 @@ impl Director {
     /// Answers an operator's realserver override command. An override that the cluster has not stored applies only to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
         let Accepted { batch: Batch { new, effects, minimum }, token, reply } = accepted;
+        if let Some(member) = &mut self.cluster {
+            member.overrides.finish(&new);
+        }
         let scope = match &result {
             Ok(confirmation) => scope(confirmation),
             Err(why) => {
                 if let Some(refusal) = why.refusal(minimum.is_some()) {
+                    self.update_overrides(true);
                     let _ = reply.send(Err(refusal));
                     return;
                 }
@@ -241,9 +246,9 @@ fn scope(Confirmation { late, absent, other_file }: &Confirmation) -> String {
     clauses.join("; ")
 }
 
-/// The realserver overrides in the cluster's committed CIB.
+/// The realserver overrides in the cluster's committed CIB, and those that this director is adding to it.
 pub(super) fn shared_overrides(cluster: Option<&ClusterMember>) -> Overrides {
-    cluster.map(|member| member.overrides.committed.clone()).unwrap_or_default()
+    cluster.map(|member| member.overrides.in_force()).unwrap_or_default()
 }
 
 /// Saves realserver overrides in this director's state file, with one write.

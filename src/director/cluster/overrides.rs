@@ -142,7 +142,9 @@ impl Confirmation {
 }
 
 pub(in crate::director) struct SharedOverrides {
-    pub(in crate::director) committed: Overrides,
+    committed: Overrides,
+    /// The overrides that apply on this director while it waits for their commit, which can take long with slow disks.
+    pending: Vec<Override>,
     /// The digest of the CIB that the committed realserver overrides come from.
     pub(super) digest: Option<Digest>,
     pub(super) version: Version,
@@ -159,6 +161,7 @@ impl Default for SharedOverrides {
     fn default() -> Self {
         Self {
             committed: Overrides::default(),
+            pending: Vec::new(),
             digest: None,
             version: Version::default(),
             next_share: Instant::now(),
@@ -170,6 +173,17 @@ impl Default for SharedOverrides {
 }
 
 impl SharedOverrides {
+    /// The committed and the pending overrides.
+    pub(in crate::director) fn in_force(&self) -> Overrides {
+        self.committed.iter().chain(&self.pending).cloned().collect()
+    }
+
+    /// Ends the wait for the commit of these overrides.
+    pub(in crate::director) fn finish(&mut self, finished: &[Override]) {
+        let finished: BTreeSet<&Override> = finished.iter().collect();
+        self.pending.retain(|entry| !finished.contains(entry));
+    }
+
     /// The overrides that can make room for new ones.
     fn dispensable(&self, config: &Config) -> BTreeSet<Override> {
         let needed = self.committed.needed(config);
@@ -223,6 +237,10 @@ impl ClusterMember {
     /// Stores a realserver override in the CIB, in the background. [`next_event`](super::next_event) returns the result.
     pub(in crate::director) fn share(&mut self, accepted: Accepted, config: &Config) {
         let dispensable = self.overrides.dispensable(config);
+        // Such a command takes effect here even if its commit fails. Any other command may still be refused.
+        if accepted.batch.minimum.is_none() && self.overrides.has_room_for(&accepted.batch.new, config) {
+            self.overrides.pending.extend_from_slice(&accepted.batch.new);
+        }
 
         let mut proposer = self.handle.proposer();
         let mut report = self.handle.report.clone();

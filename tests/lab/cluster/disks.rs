@@ -1,5 +1,6 @@
 //! Directors with disks that are full, read-only or hang.
 
+use std::thread;
 use std::time::Duration;
 
 use harness::director::error_message;
@@ -127,7 +128,20 @@ fn overrides_apply_on_a_director_with_a_full_disk() {
     }
 
     disks[dc].fill();
-    let message = error_message(&cluster.directors[dc].lvsd(["realserver", "enable", "http", REALSERVER]));
+    let message = thread::scope(|scope| {
+        let command =
+            scope.spawn(|| cluster.directors[dc].lvsd(["realserver", "enable", "http", REALSERVER]));
+        let has_weight = || {
+            cluster.status(dc).services[0].realservers[0]
+                .overrides
+                .iter()
+                .all(|entry| entry.action != "disable")
+        };
+        until("the override applies", has_weight);
+        // An override that the cluster has failed to store is local.
+        assert!(cluster.status(dc).services[0].realservers[0].overrides.iter().all(|entry| !entry.local));
+        error_message(&command.join().unwrap())
+    });
     assert!(message.contains("ONLY on this director"), "{message}");
 }
 
@@ -172,7 +186,7 @@ fn disks_that_hang_delay_no_removal_and_stop_no_director() {
     let more = format!(
         "{file}[[service]]\nname = 'mail'\nvip = 'web'\nport = 25\nforward = 'nat'\nmonitor = 'none'\nrealservers = ['192.168.71.225']\n"
     );
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let reload = scope.spawn(|| cluster.directors[0].reload(&more));
         let drained =
             cluster.directors[0].lvsd(["realserver", "disable", "--local", "http", "192.168.71.222"]);
