@@ -149,10 +149,10 @@ impl Admission {
                 };
                 Ok((serde_json::to_value(welcome)?, Vec::new()))
             }
-            Step::Try(Applicant { name, links, tie_break, knows_stored_version }) => {
+            Step::Try(Applicant { name, links, tie_break, knows_keys_after_0_4 }) => {
                 let new = NewMember { name, role, links, key, tie_break };
                 let file = members::try_adding(&self.rollout, &new).await?;
-                if !knows_stored_version
+                if !knows_keys_after_0_4
                     && let Some(key) = keys_after_0_4(file.as_slice().into()).await.first()
                 {
                     bail!(

@@ -47,9 +47,9 @@ pub struct Applicant {
     /// The ping host of `--tie-break`. Earlier releases ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tie_break: Option<IpAddr>,
-    /// Whether the machine accepts a file with `start_with_stored_version`. Earlier releases neither send nor read this field.
-    #[serde(default)]
-    pub knows_stored_version: bool,
+    /// Whether the machine accepts the keys that version 0.4.0 refuses. Earlier releases neither send nor read this field.
+    #[serde(default, rename = "knows_stored_version")]
+    pub knows_keys_after_0_4: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

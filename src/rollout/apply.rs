@@ -170,7 +170,6 @@ impl<'a> Proposal<'a> {
         self.check_base().await?;
         self.keep_members().await?;
         self.check_new_settings().await?;
-        self.check_keys_after_0_4().await?;
         // An invalid file cannot be reduced. The trial runs nevertheless, since its error names the place.
         let witness_text = self.for_witness(&self.text).await;
         self.try_everywhere(witness_text.as_deref().unwrap_or_default()).await?;

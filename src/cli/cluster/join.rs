@@ -141,7 +141,7 @@ fn run(
         name: name.clone(),
         links: checks::links(&options.links, &welcome.links)?,
         tie_break: options.tie_break,
-        knows_stored_version: true,
+        knows_keys_after_0_4: true,
     };
     if past == Past::Retired {
         start.stop()?;

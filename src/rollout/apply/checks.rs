@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
+use failover::core::NodeView;
 use failover::rollout::{Directors, Obstacle, Origin};
 
 use super::supersede::RECOVERY_REMEDY;
@@ -15,8 +16,17 @@ use crate::rollout::text::{Text, keys_after_0_4};
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
-/// The lowest [format level](failover::wire) at which nodes accept `source_addresses` of another VIP, and the `new_keys` of a VIP.
-const NEW_SETTINGS_LEVEL: u8 = 5;
+/// The highest level of any [`NewSetting`].
+const LATEST_SETTINGS_LEVEL: u8 = 6;
+
+/// A setting in a file that not every release accepts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NewSetting {
+    /// The lowest [format level](failover::wire) at which nodes accept the setting.
+    level: u8,
+    /// Why an earlier release refuses the file, such as "does not know `tcx` of \[host\]".
+    refusal: String,
+}
 
 impl Proposal<'_> {
     /// Refuses a change that may not follow the current version now.
@@ -93,75 +103,44 @@ impl Proposal<'_> {
     pub(super) async fn check_new_settings(&self) -> anyhow::Result<()> {
         let Some(peers) = &self.context.peers else { return Ok(()) };
         let report = Arc::clone(&peers.report.borrow());
-        let has_level = report.view.format_level >= NEW_SETTINGS_LEVEL;
-        // The level covers only the nodes that were heard. A node never hears itself, so one node always counts as unheard.
-        let unheard = report.view.nodes().filter(|(_, node)| node.silence.is_none()).count();
+        // The level covers only the nodes that were heard.
+        let level = report.view.format_level;
+        let is_unheard = |node: &&NodeView| node.silence.is_none() && node.name != self.context.name;
+        let unheard = report.view.nodes.iter().find(is_unheard);
         // The cluster has had the settings of an earlier version before, and a dead node must not prevent the repair.
-        if has_level && (unheard <= 1 || self.change.origin == Origin::Rollback) {
+        let unheard = unheard.filter(|_| self.change.origin != Origin::Rollback);
+        if level >= LATEST_SETTINGS_LEVEL && unheard.is_none() {
             return Ok(());
         }
 
         let used = self.new_settings(Arc::clone(&self.text)).await?;
-        let Some(first) = used.first() else { return Ok(()) };
-        ensure!(has_level, "a node has an earlier release, which {first}; upgrade all nodes first");
+        if let Some(NewSetting { refusal, .. }) = used.iter().find(|setting| level < setting.level) {
+            bail!("a node has an earlier release, which {refusal}; upgrade all nodes first");
+        }
 
         // The release of an unheard node is unknown, so only the settings that this change adds count.
-        let former = self.new_settings(self.context.text(self.former).await?).await?;
-        match used.difference(&former).next() {
-            Some(added) => {
-                bail!(
-                    "a node that is down may have an earlier release, which {added}; start or remove that node first"
-                )
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// Version 0.4.0 does not know these keys. A node that runs refuses them in the trial, but a node that is down cannot.
-    pub(super) async fn check_keys_after_0_4(&self) -> anyhow::Result<()> {
-        let Some(absent) = self.context.others().into_iter().find(|other| !other.is_heard) else {
-            return Ok(());
-        };
-        // A dead node must not prevent the return to a version that the cluster has had.
-        let keys = keys_after_0_4(Arc::clone(&self.text)).await;
-        if self.change.origin == Origin::Rollback || keys.is_empty() {
-            return Ok(());
-        }
+        let Some(unheard) = unheard.filter(|_| !used.is_empty()) else { return Ok(()) };
         // Without a copy of the former file, `--supersede` must remain possible.
         let Some(former) = self.context.find_text(self.former).await? else { return Ok(()) };
-        if let Some(key) = keys.difference(&keys_after_0_4(former).await).next() {
+        if let Some(NewSetting { refusal, .. }) = used.difference(&self.new_settings(former).await?).next() {
+            let name = &unheard.name;
             bail!(
-                "{} is down, and may have an earlier release, which does not know `{key}`; start or remove that node first",
-                absent.name
+                "{name} is down, and may have an earlier release, which {refusal}; start or remove that node first"
             );
         }
         Ok(())
     }
 
-    /// Why a node below [`NEW_SETTINGS_LEVEL`] would refuse a file.
-    async fn new_settings(&self, text: Text) -> anyhow::Result<BTreeSet<String>> {
-        let config = self.describe(text).await?;
-        let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
-        let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
-        if config.routed_vips.iter().any(|vip| vip.redundancy_timeout.is_some()) {
-            reasons.insert("does not know `redundancy_timeout` of a vip".to_owned());
+    /// The settings of a file that an earlier release would refuse.
+    async fn new_settings(&self, text: Text) -> anyhow::Result<BTreeSet<NewSetting>> {
+        let mut settings = BTreeSet::new();
+        for key in keys_after_0_4(Arc::clone(&text)).await {
+            settings.insert(NewSetting { level: 6, refusal: format!("does not know `{key}`") });
         }
-        if config.services.iter().any(VirtualService::has_separate_source) {
-            reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
+        for refusal in refusals_below_level_5(&self.describe(text).await?) {
+            settings.insert(NewSetting { level: 5, refusal });
         }
-        if config.vips.iter().any(|vip| vip.declared_interface.is_auto()) {
-            reasons.insert("does not know interface = \"auto\"".to_owned());
-        }
-        let of_vips =
-            config.vips.iter().flat_map(|vip| &vip.monitors).map(|vip_monitor| &vip_monitor.monitor);
-        let mut monitors = config.cluster.iter().flat_map(|cluster| &cluster.monitors).chain(of_vips);
-        if monitors.any(|monitor| matches!(monitor.check, healthcheck::Check::Link(_))) {
-            reasons.insert("does not know monitors of the type \"link\"".to_owned());
-        }
-        if config.host.tcx.is_some() {
-            reasons.insert("does not know `tcx` of [host]".to_owned());
-        }
-        Ok(reasons)
+        Ok(settings)
     }
 
     /// The VIPs and services of a file. Empty if the file is invalid here.
@@ -170,4 +149,28 @@ impl Proposal<'_> {
         let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
         Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())
     }
+}
+
+/// Why a node below format level 5 would refuse a file.
+fn refusals_below_level_5(config: &Config) -> BTreeSet<String> {
+    let keys = config.vips.iter().flat_map(|vip| &vip.new_keys);
+    let mut reasons: BTreeSet<_> = keys.map(|key| format!("does not know `{key}` of a vip")).collect();
+    if config.routed_vips.iter().any(|vip| vip.redundancy_timeout.is_some()) {
+        reasons.insert("does not know `redundancy_timeout` of a vip".to_owned());
+    }
+    if config.services.iter().any(VirtualService::has_separate_source) {
+        reasons.insert("accepts only a service's own addresses in `source_addresses`".to_owned());
+    }
+    if config.vips.iter().any(|vip| vip.declared_interface.is_auto()) {
+        reasons.insert("does not know interface = \"auto\"".to_owned());
+    }
+    let of_vips = config.vips.iter().flat_map(|vip| &vip.monitors).map(|vip_monitor| &vip_monitor.monitor);
+    let mut monitors = config.cluster.iter().flat_map(|cluster| &cluster.monitors).chain(of_vips);
+    if monitors.any(|monitor| matches!(monitor.check, healthcheck::Check::Link(_))) {
+        reasons.insert("does not know monitors of the type \"link\"".to_owned());
+    }
+    if config.host.tcx.is_some() {
+        reasons.insert("does not know `tcx` of [host]".to_owned());
+    }
+    reasons
 }

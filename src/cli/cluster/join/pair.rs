@@ -37,7 +37,7 @@ pub(super) fn add_tie_break(file: &Path, joiner: &Joiner, host: IpAddr) -> anyho
         name: me.name.to_string(),
         links: me.links,
         tie_break: Some(host),
-        knows_stored_version: true,
+        knows_keys_after_0_4: true,
     };
     let draft = block_on(joiner.fetch_file(&applicant))?;
     check(&applicant, &draft)?;

@@ -50,7 +50,7 @@ fn a_typing_error_and_a_restart_of_all_nodes_do_not_stop_the_cluster() {
 #[test]
 fn the_key_of_the_stored_version_decides_about_the_start() {
     let network = ThreeDirectors::with_realservers(2);
-    let [first, mut second, mut witness] = pair_with_witness(&network);
+    let [mut first, mut second, mut witness] = pair_with_witness(&network);
     let with_key = first.lvsd.file();
     let without_key = with_key.replace(KEY, "");
     first.lvsd.apply(&without_key, "");
@@ -63,7 +63,10 @@ fn the_key_of_the_stored_version_decides_about_the_start() {
     second.lvsd.write(&without_key);
     second.start();
 
+    // A daemon knows the release of each node that it has heard.
     witness.lvsd.stop(Signal::SIGTERM);
+    first.lvsd.stop(Signal::SIGTERM);
+    first.start();
     until("only the directors are heard", || {
         first.status().cluster.is_some_and(|cluster| cluster.quorate && cluster.votes == 2)
     });
