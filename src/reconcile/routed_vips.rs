@@ -43,8 +43,8 @@ pub struct RoutedVip {
     pub since: Instant,
     /// When a pending decision about the VIP's route takes effect, if it must first last for [`DAMPEN`].
     dampened_until: Option<Instant>,
-    /// After the kernel has withdrawn the route, the time by which the checks have caught up.
-    outdated_until: Option<Instant>,
+    /// Whether the kernel has ever withdrawn the route because this director hung.
+    has_expired: bool,
     /// When this director was last cut off, until its checks have caught up.
     cut_off_at: Option<Instant>,
     /// How long the checks of the VIP's realservers take to catch up.
@@ -199,7 +199,7 @@ impl RoutedVips {
                 state,
                 since: now,
                 dampened_until: None,
-                outdated_until: None,
+                has_expired: false,
                 cut_off_at: None,
                 catch_up: catch_up_time(services),
             };
@@ -207,7 +207,7 @@ impl RoutedVips {
             if let Some(former) = former_vips.remove(&configured.name) {
                 vip.state = former.state;
                 vip.since = former.since;
-                vip.outdated_until = former.outdated_until;
+                vip.has_expired = former.has_expired;
                 vip.cut_off_at = former.cut_off_at;
             }
             self.0.insert(configured.name.clone(), vip);
@@ -226,7 +226,7 @@ impl RoutedVips {
 
             vip.state = RouteState::Starting;
             vip.since = now;
-            vip.outdated_until = Some(now + vip.catch_up);
+            vip.has_expired = true;
             changes.push(Change {
                 vip: configured.name.clone(),
                 advertised: false,
@@ -243,13 +243,11 @@ impl RoutedVips {
             let inputs = inputs(name);
             // Without another director that serves, clients wait only until the heartbeats can have shown one.
             let is_alone = inputs.elsewhere.is_none_or(|serving| serving == 0);
-            let after_hang =
-                vip.outdated_until.map(|until| if is_alone { vip.since + DAMPEN } else { until });
-            let after_start = (inputs.has_former_results && !is_alone).then(|| vip.since + vip.catch_up);
-            let current_from = after_hang.max(after_start);
+            let wait = if is_alone { DAMPEN } else { vip.catch_up };
+            let has_outdated_checks = vip.has_expired || (inputs.has_former_results && !is_alone);
+            let current_from = has_outdated_checks.then(|| vip.since + wait);
 
             // The failures of a director that was cut off are outdated. With them, `mh` would send open connections to other realservers.
-            let wait = if is_alone { DAMPEN } else { vip.catch_up };
             if inputs.cut_off {
                 vip.cut_off_at = Some(now);
             } else if !inputs.has_failures || vip.cut_off_at.is_some_and(|at| at + wait <= now) {
