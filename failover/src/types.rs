@@ -285,6 +285,14 @@ pub enum NotReady {
     Other,
 }
 
+impl NotReady {
+    /// Whether the node may lack results of checks or copies of connections.
+    #[must_use]
+    pub const fn may_be_catching_up(self) -> bool {
+        matches!(self, Self::Checks | Self::Leases)
+    }
+}
+
 /// Why a node cannot own a VIP, or ranks below the others for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum VipFault {

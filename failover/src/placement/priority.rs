@@ -162,12 +162,12 @@ impl Constraints {
         let uses_pingd = self.uses_pingd(index);
         let owner_facts = owner.and_then(|owner| input.nodes.get(owner.index()));
         // An owner that stops or goes into standby still has connections, which only some candidates may be able to continue.
-        let has_heir = |owner: &NodeId| {
+        let can_be_replaced = |owner: &NodeId| {
             let mut candidates = nodes().filter(|(node, _)| eligible.contains(*node));
             candidates.any(|(_, facts)| facts.coverage_of(vip.id).deficit(*owner) == Deficit::None)
         };
         let heard_owner =
-            owner.filter(|_| owner_facts.is_some_and(|facts| facts.state.is_heard())).filter(has_heir);
+            owner.filter(|_| owner_facts.is_some_and(|facts| facts.state.is_heard())).filter(can_be_replaced);
         let has_owner_stalled = owner_facts.is_some_and(|facts| facts.attempts().has_stalled(vip));
 
         nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {

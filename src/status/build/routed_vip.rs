@@ -109,7 +109,7 @@ fn candidates(
         } else {
             None
         };
-        let may_lack_checks = matches!(node.status.not_ready, Some(NotReady::Checks | NotReady::Leases));
+        let may_lack_checks = node.status.not_ready.is_some_and(NotReady::may_be_catching_up);
         let is_ready = if id == me { route.serving.is_some() } else { !may_lack_checks };
         candidates.push(Candidate { node: names.node(id), state: node.state, report, is_ready });
     }

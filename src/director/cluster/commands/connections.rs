@@ -29,8 +29,7 @@ struct Transfer {
 impl Transfer {
     /// Whether the next owner lacks connections or results of checks. Its heartbeats do not tell which.
     fn is_early(self, view: &View) -> bool {
-        view.node(self.to)
-            .is_some_and(|node| matches!(node.status.not_ready, Some(NotReady::Checks | NotReady::Leases)))
+        view.node(self.to).and_then(|node| node.status.not_ready).is_some_and(NotReady::may_be_catching_up)
     }
 }
 
