@@ -39,6 +39,7 @@ mod priorities;
 mod quiet_owner;
 mod readiness;
 mod returns;
+mod scarcity;
 mod secrets;
 mod slow_copies;
 pub(crate) mod sync;
