@@ -29,7 +29,7 @@ pub(super) struct Resignation {
     since: Option<BootTime>,
     /// When such a VIP last had no owner. A link that only loses most heartbeats lets this node place the VIP for moments.
     last: BootTime,
-    /// How often this node has resigned since it last reached all directors as the DC.
+    /// How often this node has resigned since it last reached all directors as the DC, and had the majority's file.
     count: u32,
     /// The digest of the file whose VIPs this DC has declared.
     declared_file: Option<u64>,
@@ -66,7 +66,7 @@ impl Core {
                 return;
             }
             self.resignation.since = None;
-            if unreachable.is_empty() {
+            if unreachable.is_empty() && self.other_majority_file().is_none() {
                 self.resignation.count = 0;
             }
             return;

@@ -214,8 +214,10 @@ fn a_dc_with_a_different_file_is_the_last_choice_as_owner() {
     net.change_status(1, |status| status.config_digest = 2);
     net.run(LONG);
     net.kill(0);
-    net.run(LONG);
+    net.run(ms(2_000));
     assert_eq!((net.owners(), net.view(1).leader), (vec![2], Some(node(1))));
+    net.run(LONG);
+    assert_eq!((net.owners(), net.view(1).leader), (vec![2], Some(node(2))));
 
     net.change_status(1, |status| status.config_digest = 1);
     net.change_status(2, |status| status.config_digest = 2);

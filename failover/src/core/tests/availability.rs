@@ -7,7 +7,7 @@ use super::LONG;
 use super::net::{Net, Takeover, VIP, ms, name, node, three};
 use crate::cib::DeclaredMonitor;
 use crate::core::Settings;
-use crate::{Coverage, Deficit, Lack, NotReady, Role, Verdicts, VipFault, VipId};
+use crate::{Coverage, Deficit, Lack, NodeId, NotReady, Role, Verdicts, VipFault, VipId};
 
 fn with_witness() -> Settings {
     let mut settings = three();
@@ -85,13 +85,16 @@ fn a_slow_write_is_reported_while_it_runs_and_for_a_minute() {
 }
 
 #[test]
-fn an_election_ends_if_a_round_trip_is_longer_than_keepalive() {
-    for delay in [110, 150, 200, 250] {
+fn an_election_ends_soon_even_if_a_round_trip_is_longer_than_keepalive() {
+    for delay in [25, 75, 110, 150, 200, 250] {
         let mut net = settled();
         net.delay = ms(delay);
         net.run(LONG);
         net.kill(0);
-        assert!(until_owner(&mut net, 1) < three().deadtime * 5, "{delay} ms");
+        let Settings { keepalive, deadtime, .. } = three();
+        let round_trip = ms(2 * delay);
+        let limit = if round_trip < keepalive { deadtime + 2 * round_trip } else { deadtime * 3 };
+        assert!(until_owner(&mut net, 1) < limit, "{delay} ms");
     }
 }
 
@@ -258,6 +261,10 @@ fn with_further_vip(mut settings: Settings) -> Settings {
     settings
 }
 
+fn owner_of_further_vip(net: &Net) -> Option<NodeId> {
+    net.view(2).vips.iter().find(|vip| vip.id == VipId::of("zone"))?.owner
+}
+
 #[test]
 fn a_vip_that_only_most_nodes_have_gets_an_owner_although_the_dc_keeps_its_file() {
     let mut five = three();
@@ -271,9 +278,22 @@ fn a_vip_that_only_most_nodes_have_gets_an_owner_although_the_dc_keeps_its_file(
         }
         net.run(settings.deadtime * 4);
         assert_eq!(net.view(0).leader, Some(node(outdated)));
-        assert_eq!(net.view(0).placements.owner(VipId::of("zone")), Some(node(outdated)));
+        assert_eq!(owner_of_further_vip(&net), Some(node(outdated)));
         assert_eq!(net.owners(), [0]);
     }
+}
+
+#[test]
+fn a_dc_with_the_odd_file_is_replaced_although_only_it_hears_all_directors() {
+    let mut net = Net::new(&three());
+    net.run(LONG);
+    for id in [1, 2] {
+        net.reload(id, with_further_vip(three()), 2);
+    }
+    net.run(three().keepalive * 2);
+    net.cut(1, 2);
+    net.run(LONG * 3);
+    assert!(owner_of_further_vip(&net).is_some());
 }
 
 #[test]
