@@ -20,7 +20,7 @@ const MAX_COMMENT: usize = 1000;
 const LATEST_SETTINGS_LEVEL: u8 = 6;
 
 /// A setting in a file that not every release accepts.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct NewSetting {
     /// The lowest [format level](failover::wire) at which nodes accept the setting.
     level: u8,
@@ -113,16 +113,24 @@ impl Proposal<'_> {
             return Ok(());
         }
 
-        let used = self.new_settings(Arc::clone(&self.text)).await?;
-        if let Some(NewSetting { refusal, .. }) = used.iter().find(|setting| level < setting.level) {
+        let mut added = self.new_settings(Arc::clone(&self.text)).await?;
+        if added.is_empty() {
+            return Ok(());
+        }
+        // A setting that the cluster already has must not prevent other changes, such as the removal of the older node.
+        let former = self.context.find_text(self.former).await?;
+        if let Some(former) = &former {
+            added = &added - &self.new_settings(Arc::clone(former)).await?;
+        }
+        if let Some(NewSetting { refusal, .. }) = added.iter().find(|setting| level < setting.level) {
             bail!("a node has an earlier release, which {refusal}; upgrade all nodes first");
         }
 
-        // The release of an unheard node is unknown, so only the settings that this change adds count.
-        let Some(unheard) = unheard.filter(|_| !used.is_empty()) else { return Ok(()) };
-        // Without a copy of the former file, `--supersede` must remain possible.
-        let Some(former) = self.context.find_text(self.former).await? else { return Ok(()) };
-        if let Some(NewSetting { refusal, .. }) = used.difference(&self.new_settings(former).await?).next() {
+        // An unheard node is assumed to have the previous release. Without a copy of the former file, `--supersede` must remain possible.
+        if let Some(unheard) = unheard.filter(|_| former.is_some())
+            && let Some(NewSetting { refusal, .. }) =
+                added.iter().find(|setting| setting.level == LATEST_SETTINGS_LEVEL)
+        {
             let name = &unheard.name;
             bail!(
                 "{name} is down, and may have an earlier release, which {refusal}; start or remove that node first"
