@@ -285,10 +285,10 @@ impl Overrides {
         Timestamp::from_millisecond(time.as_millisecond()).unwrap_or(time)
     }
 
-    /// Adds an override, and removes those that it replaces completely.
+    /// Adds an override, and removes the earlier ones that it replaces completely.
     pub fn set(&mut self, new: Override) {
         let overrides = self.0.entry(new.realserver.clone()).or_default();
-        overrides.retain(|old| !new.replaces(old));
+        overrides.retain(|old| old.at > new.at || !new.replaces(old));
         overrides.insert(new);
     }
 

@@ -91,6 +91,16 @@ fn the_latest_command_counts_and_only_what_is_needed_stays() {
 }
 
 #[test]
+fn a_command_that_times_out_removes_no_later_override() {
+    let [mut local, shared] = run(&["enable http/a", "local disable http/a"]);
+    let expected = effects(&local);
+    for timed_out in shared.iter() {
+        local.set(Override { is_local: true, ..timed_out.clone() });
+    }
+    assert_eq!(effects(&local), expected);
+}
+
+#[test]
 fn a_local_enable_stays_while_the_cluster_has_an_earlier_override() {
     let [mut local, shared] = run(&["drain a", "local enable http/a"]);
     local.tidy(&shared, &config(), Timestamp::UNIX_EPOCH);
