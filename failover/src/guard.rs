@@ -104,6 +104,8 @@ pub enum Guard {
     HungCopy,
     /// Prevents a DC from keeping a VIP from the only director that can serve it, but that the DC does not hear. In `core/resignation.rs`.
     Resignation,
+    /// Prevents a DC with an older file from keeping a new VIP without an owner. In `core/resignation.rs`.
+    MajorityFile,
 }
 
 impl Guard {

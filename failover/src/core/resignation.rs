@@ -57,7 +57,7 @@ impl Core {
             self.resignation.declared_file = None;
             return;
         }
-        let lacks_file = self.lacks_undeclared_file();
+        let lacks_file = self.lacks_undeclared_file() && self.env.guards(Guard::MajorityFile);
         let unreachable = self.unreachable_directors();
         let might_serve =
             |vip: &Vip| unreachable.iter().any(|node| self.may_own(vip, node)) && !self.is_served(vip);

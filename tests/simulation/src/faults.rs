@@ -488,6 +488,9 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
         world.node_mut(node).disk.hangs = false;
         world.node_mut(node).local_status.is_sync_hung = false;
         monitors::restore(world, node);
+        if let Some(digest) = world.withheld_file {
+            world.node_mut(node).local_status.config_digest = digest;
+        }
         end(world, &Fault::Stop(node))?;
         end(world, &Fault::Leave(node))?;
         end(world, &Fault::TornWrite(node))?;

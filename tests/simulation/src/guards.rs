@@ -54,8 +54,9 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Turns => 22,
         Guard::LongerTurns => 10066,
         Guard::InterruptedTurn => 1022,
-        Guard::HungCopy => 11,
+        Guard::HungCopy => 1083,
         Guard::Resignation => 216,
+        Guard::MajorityFile => 11,
     }
 }
 

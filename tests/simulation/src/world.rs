@@ -117,6 +117,8 @@ pub(crate) struct World {
     pub(crate) config: Settings,
     pub(crate) trace: Trace,
     pub(crate) without: Option<Guard>,
+    /// The digest of a file that one node gets only when the faults end.
+    pub(crate) withheld_file: Option<u64>,
     /// No machine joins a cluster of this size.
     pub(crate) most_members: usize,
     /// The names of the VIPs under maintenance.
@@ -153,6 +155,7 @@ impl World {
             config,
             trace: Trace::default(),
             without: None,
+            withheld_file: None,
             most_members: usize::MAX,
             maintained: BTreeSet::new(),
             faults_ended: false,

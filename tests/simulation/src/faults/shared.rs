@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use failover::cib::Resource;
 use failover::{NodeId, NodeSet, NotReady, VipFault};
 
 use super::{Fault, any, report_status, set_takeover};
@@ -105,7 +106,11 @@ fn any_fault(world: &mut World) -> (&'static str, Duration) {
             }
             "short leases of an owner"
         }
-        _ => return ("hanging copies", hang_copies(world)),
+        37 => return ("hanging copies", hang_copies(world)),
+        _ => {
+            add_vip_except_on_dc(world);
+            "DC with an older file"
+        }
     };
     (name, Duration::ZERO)
 }
@@ -120,6 +125,24 @@ fn separate_dc(world: &mut World) {
     let id = world.random.number();
     world.network.impair(id, impairment);
     leave_only(world, ends[1]);
+}
+
+/// Gives all nodes but the DC a file with a further VIP.
+fn add_vip_except_on_dc(world: &mut World) {
+    let dc = dc(world);
+    let vips = &mut world.config.declaration.vips;
+    let Some(first) = vips.first() else { return };
+    let name = format!("v{}", vips.len() + 1);
+    vips.push(Resource { name, prefer: [].into(), monitors: Vec::new(), with: None, ..first.clone() });
+
+    let digest = world.random.number();
+    world.withheld_file = Some(digest);
+    for node in world.ids().filter(|node| *node != dc) {
+        monitors::restore(world, node);
+        world.node_mut(node).local_status.config_digest = digest;
+        world.after(Duration::ZERO, Occurrence::Reload(node));
+        report_status(world, node, Duration::ZERO);
+    }
 }
 
 /// Takes the carrier from all other nodes.
