@@ -132,7 +132,7 @@ fn add_vip_except_on_dc(world: &mut World) {
     let dc = dc(world);
     let vips = &mut world.config.declaration.vips;
     let Some(first) = vips.first() else { return };
-    let name = format!("v{}", vips.len() + 1);
+    let name = format!("further{}", vips.len());
     vips.push(Resource { name, prefer: [].into(), monitors: Vec::new(), with: None, ..first.clone() });
 
     let digest = world.random.number();
