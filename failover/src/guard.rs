@@ -106,6 +106,8 @@ pub enum Guard {
     Resignation,
     /// Prevents a DC with an older file from keeping a new VIP without an owner. In `core/resignation.rs`.
     MajorityFile,
+    /// Prevents a node with bad links from winning each election, only to be deposed again. In `core/election.rs`.
+    UnstableLeader,
 }
 
 impl Guard {

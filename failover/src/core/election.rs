@@ -19,6 +19,7 @@
 //! - A node that is writing neither stands nor gives a pre-vote. A later term therefore begins only if a majority has finished writing.
 //! - A vote that arrives after the candidate's timeout resumes the candidacy. The timeout only lets faster nodes try.
 //! - The wait for pre-votes grows while there is no DC, because a round trip can be longer than `keepalive`.
+//! - A DC that is deposed again and again lets the others stand first, because their links may be better.
 //!
 //! # States
 //!
@@ -48,6 +49,10 @@ use crate::types::{NodeId, NodeSet, Role, Term};
 
 /// How long a slow write of the vote is reported after it has ended.
 const SLOW_WRITE_REPORT: Duration = Duration::from_secs(60);
+/// A DC is unstable if it is deposed twice within this multiple of `deadtime`.
+const UNSTABLE: u32 = 8;
+/// How long an unstable DC leaves the election to the others, as a multiple of `deadtime`. They can pause for twice `deadtime`.
+const HEAD_START: u32 = 3;
 
 #[derive(Debug)]
 pub(super) struct Election {
@@ -70,6 +75,10 @@ pub(super) struct Election {
     timeout: BootTime,
     /// Until when the nodes that hear all directors go first, because the DC has stepped down.
     succession_ends: BootTime,
+    /// When this node was last deposed as the DC: it lost its majority, or another node began a later term.
+    deposed: Option<BootTime>,
+    /// Until when this former DC leaves the election to the other nodes. Unlike `timeout`, this outlasts a later term.
+    head_start_ends: BootTime,
     /// Since when there is no cluster leader (DC).
     leaderless_since: Option<BootTime>,
     has_quorum: bool,
@@ -203,6 +212,8 @@ impl Election {
             leader: None,
             timeout: now,
             succession_ends: now,
+            deposed: None,
+            head_start_ends: now,
             leaderless_since: Some(now),
             has_quorum: false,
             // The xorshift generator never leaves the state 0.
@@ -365,8 +376,18 @@ impl Election {
         if let State::Leader { followers } = &self.state
             && granted_by(followers, env.voters.nodes, context.majority) <= Some(env.now)
         {
+            self.note_deposition(env);
             self.step_down(env, context);
         }
+    }
+
+    fn note_deposition(&mut self, env: &Env) {
+        let deadtime = env.settings.deadtime;
+        let is_unstable = self.deposed.is_some_and(|at| env.now < at + deadtime * UNSTABLE);
+        if is_unstable && env.guards(Guard::UnstableLeader) {
+            self.head_start_ends = env.now + deadtime * HEAD_START;
+        }
+        self.deposed = Some(env.now);
     }
 
     /// Drops the votes and the leadership of a former member.
@@ -404,7 +425,7 @@ impl Election {
     /// Steps down, and leaves the next election to the other nodes for the time `head_start`.
     pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext, head_start: Duration) {
         self.step_down(env, context);
-        self.wait_for(env, head_start);
+        self.head_start_ends = env.now + head_start;
         self.begin_succession(env);
     }
 
@@ -464,6 +485,9 @@ impl Election {
     }
 
     fn begin_term(&mut self, env: &Env, term: Term, context: &ElectionContext) {
+        if self.is_dc() {
+            self.note_deposition(env);
+        }
         self.hard_state.term = term;
         self.hard_state.vote = None;
         self.step_down(env, context);
@@ -578,6 +602,10 @@ impl Election {
         (hears_more || has_priority) && candidate.document.id == context.document
     }
 
+    fn stands_from(&self) -> BootTime {
+        self.timeout.max(self.head_start_ends)
+    }
+
     fn wait_for(&mut self, env: &Env, time: Duration) {
         self.timeout = self.timeout.max(env.now + time);
     }
@@ -622,8 +650,8 @@ impl Election {
             self.leader = None;
             self.restart_timeout(env, context);
         }
-        match &mut self.state {
-            State::Follower if self.leader.is_none() && env.now >= self.timeout => {
+        match self.state {
+            State::Follower if self.leader.is_none() && env.now >= self.stands_from() => {
                 let may_stand = context.may_vote && context.may_stand && !self.is_writing(env);
                 if may_stand
                     && context.alive >= context.majority
@@ -736,7 +764,7 @@ impl Election {
             State::Leader { followers } => granted_by(followers, env.voters.nodes, votes),
         };
         let leader = self.leader.map(|leader| leader.until);
-        [Some(self.timeout), Some(self.succession_ends), leader, state, self.quorum_timeout(env)]
+        [Some(self.stands_from()), Some(self.succession_ends), leader, state, self.quorum_timeout(env)]
             .into_iter()
             .flatten()
     }
