@@ -357,8 +357,8 @@ impl<I: Interfaces> Takeover<I> {
         if matches!(outcome, Some(RulesOutcome::Failed(_))) {
             // Only a new request makes the rules thread try again at once.
             self.rules.remove_vip(vip);
-            self.request_rules(vip);
         }
+        self.request_rules(vip);
         self.continue_takeover(vip, now, !needs_probe);
     }
 
@@ -515,7 +515,8 @@ impl<I: Interfaces> Takeover<I> {
             }
             Acquisition::Added => self.retries.cancel(vip),
             Acquisition::Unchanged => return,
-            Acquisition::Refused => return self.retries.schedule(vip, now),
+            // The core usually releases a VIP whose lease has ended, which cancels the retry. With the policy `freeze`, it extends the lease.
+            Acquisition::Refused | Acquisition::WithoutLease => return self.retries.schedule(vip, now),
         }
         self.confirm_addresses(vip, now);
     }

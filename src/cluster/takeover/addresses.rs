@@ -72,6 +72,8 @@ pub(in crate::cluster) enum Acquisition {
     Unchanged,
     /// The kernel has refused all addresses, so the VIP is not acquired.
     Refused,
+    /// The lease had ended before or during the additions.
+    WithoutLease,
 }
 
 /// Whether [`VipAddresses::update`] has read the links again because they changed.
@@ -314,7 +316,7 @@ impl<I: Interfaces> VipAddresses<I> {
         addresses: Vec<InterfaceAddress>,
         now: BootTime,
     ) -> Acquisition {
-        let Some(lease) = self.valid_lease(id) else { return Acquisition::Unchanged };
+        let Some(lease) = self.valid_lease(id) else { return Acquisition::WithoutLease };
         let Some(vip) = self.vips.get_mut(&id) else { return Acquisition::Unchanged };
 
         let was_acquired = vip.state == VipState::Acquired;
@@ -330,7 +332,7 @@ impl<I: Interfaces> VipAddresses<I> {
         for address in addresses {
             if self.valid_lease(id).is_none() {
                 self.release(id, now);
-                return Acquisition::Unchanged;
+                return Acquisition::WithoutLease;
             }
             if is_replacement {
                 self.outdated.insert(address.clone());
@@ -351,7 +353,7 @@ impl<I: Interfaces> VipAddresses<I> {
         // Then another node may own the VIP, so the addresses must not stay.
         if self.valid_lease(id).is_none() {
             self.release(id, now);
-            return Acquisition::Unchanged;
+            return Acquisition::WithoutLease;
         }
         if has_failed {
             self.report_failure(id);

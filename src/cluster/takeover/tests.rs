@@ -102,6 +102,19 @@ impl Node {
 }
 
 #[test]
+fn a_takeover_continues_if_its_lease_is_extended_after_its_end() {
+    let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["192.0.2.2/24"])]);
+    let address = on_eth0("192.0.2.2/24");
+    let lease = lease(BootTime::default());
+    node.takeover.acquire(MAIL, at(1), true, lease);
+    node.run(1, 100);
+    assert!(!node.fake.has(&address), "added without a lease");
+    lease.set_end(BootTime::MAX);
+    node.run(100, 300);
+    assert!(node.fake.has(&address));
+}
+
+#[test]
 fn an_address_from_a_reload_is_probed_and_needs_the_lease() {
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"])]);
     let new = on_eth0("192.0.2.2/24");

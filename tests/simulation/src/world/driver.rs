@@ -343,7 +343,7 @@ impl World {
         })
     }
 
-    /// Adds an address if its lease is still valid.
+    /// Adds an address if its lease is valid, and otherwise tries again until the core releases the VIP.
     pub(super) fn add_address(&mut self, id: NodeId, vip: VipId, order: u64) -> Result<(), Violation> {
         let now = self.now;
         let node = self.node_mut(id);
@@ -356,7 +356,10 @@ impl World {
         let Some(address) = node.interface.get_mut(&vip).filter(|address| address.order == order) else {
             return Ok(());
         };
-        let Some(until) = until else { return Ok(()) };
+        let Some(until) = until else {
+            self.after(RETRY, retry);
+            return Ok(());
+        };
         let has_begun = match takeover {
             Takeover::Slow(time) => now >= address.acquired + time / 4,
             takeover => takeover != Takeover::Hangs,
