@@ -130,7 +130,16 @@ fn is_demanded(world: &World) -> bool {
     let can_change = world.nodes.iter().all(|node| !node.disk.hangs && !node.earlier);
     let is_declared = |document: &Document| document.cib().declaration.vips == world.config.declaration.vips;
     let is_known = documents(world).next().is_some() && documents(world).all(is_declared);
-    !is_reserved && (can_change || is_known)
+    !is_reserved && (is_known || (can_change && has_one_declaring_dc(world)))
+}
+
+/// Whether one DC can declare new VIPs. Across broken links, a DC may not hear which file most nodes have, and with the policy `ignore`,
+/// a minority elects a rival.
+fn has_one_declaring_dc(world: &World) -> bool {
+    let needs_all_links =
+        world.withheld_file.is_some() || world.config.declaration.policy == NoQuorumPolicy::Ignore;
+    let nodes = || world.config.nodes();
+    !needs_all_links || nodes().all(|one| nodes().all(|other| is_connected(world, one, other)))
 }
 
 fn could_serve(world: &World, id: NodeId, vip: VipId) -> bool {
