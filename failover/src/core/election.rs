@@ -77,7 +77,7 @@ pub(super) struct Election {
     succession_ends: BootTime,
     /// When this node was last deposed as the DC: it lost its majority, or another node began a later term.
     deposed: Option<BootTime>,
-    /// Until when this former DC leaves the election to the other nodes. Unlike `timeout`, this outlasts a later term.
+    /// Until when this unstable DC leaves the election to the other nodes. Unlike `timeout`, this outlasts a later term.
     head_start_ends: BootTime,
     /// Since when there is no cluster leader (DC).
     leaderless_since: Option<BootTime>,
@@ -175,6 +175,8 @@ pub(super) struct ElectionContext {
     pub(super) may_vote: bool,
     /// The term and version of the CIB document on this node's disk. Candidates with an older one get no vote from this node.
     pub(super) document: DocumentId,
+    /// Another live voter has this document or a later one, and could thus get this node's vote.
+    pub(super) has_current_peer: bool,
     /// This node is not about to stop, and has a vote or an uncommitted CIB document.
     pub(super) may_stand: bool,
     /// This node is about to stop, and all live nodes know that it owns no managed VIP.
@@ -184,6 +186,11 @@ pub(super) struct ElectionContext {
 }
 
 impl ElectionContext {
+    /// Whether another node could win an election, with or without this node's vote.
+    const fn is_replaceable(&self) -> bool {
+        self.has_current_peer || self.alive > self.majority
+    }
+
     /// Whether a node that hears these nodes goes first in a succession.
     fn hears_all_directors(&self, heard: NodeSet) -> bool {
         heard.intersection(self.directors) == self.directors
@@ -425,7 +432,7 @@ impl Election {
     /// Steps down, and leaves the next election to the other nodes for the time `head_start`.
     pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext, head_start: Duration) {
         self.step_down(env, context);
-        self.head_start_ends = env.now + head_start;
+        self.wait_for(env, head_start);
         self.begin_succession(env);
     }
 
@@ -602,10 +609,6 @@ impl Election {
         (hears_more || has_priority) && candidate.document.id == context.document
     }
 
-    fn stands_from(&self) -> BootTime {
-        self.timeout.max(self.head_start_ends)
-    }
-
     fn wait_for(&mut self, env: &Env, time: Duration) {
         self.timeout = self.timeout.max(env.now + time);
     }
@@ -650,10 +653,12 @@ impl Election {
             self.leader = None;
             self.restart_timeout(env, context);
         }
-        match self.state {
-            State::Follower if self.leader.is_none() && env.now >= self.stands_from() => {
+        match &mut self.state {
+            State::Follower if self.leader.is_none() && env.now >= self.timeout => {
                 let may_stand = context.may_vote && context.may_stand && !self.is_writing(env);
+                let lets_others_stand = env.now < self.head_start_ends && context.is_replaceable();
                 if may_stand
+                    && !lets_others_stand
                     && context.alive >= context.majority
                     && context.hears_all_directors(context.heard)
                 {
@@ -764,9 +769,16 @@ impl Election {
             State::Leader { followers } => granted_by(followers, env.voters.nodes, votes),
         };
         let leader = self.leader.map(|leader| leader.until);
-        [Some(self.stands_from()), Some(self.succession_ends), leader, state, self.quorum_timeout(env)]
-            .into_iter()
-            .flatten()
+        [
+            Some(self.timeout),
+            Some(self.head_start_ends),
+            Some(self.succession_ends),
+            leader,
+            state,
+            self.quorum_timeout(env),
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 

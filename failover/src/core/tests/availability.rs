@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::LONG;
-use super::net::{Net, Takeover, VIP, ms, name, node, three};
+use super::net::{Net, Takeover, VIP, ms, name, node, three, two};
 use crate::cib::DeclaredMonitor;
 use crate::core::Settings;
 use crate::{Coverage, Deficit, Lack, NodeId, NotReady, Role, Verdicts, VipFault, VipId};
@@ -96,6 +96,23 @@ fn an_election_ends_soon_even_if_a_round_trip_is_longer_than_keepalive() {
         let limit = if round_trip < keepalive { deadtime + 2 * round_trip } else { deadtime * 3 };
         assert!(until_owner(&mut net, 1) < limit, "{delay} ms");
     }
+}
+
+#[test]
+fn the_last_node_of_a_pair_takes_over_at_once_although_it_was_just_deposed() {
+    let mut net = Net::new(&Settings { tie_break: true, pings: true, ..two() });
+    (0..2).for_each(|id| net.change_status(id, |status| status.connectivity.pings = 1));
+    net.run(LONG);
+    net.move_vip(0, Some(1));
+    net.run(LONG);
+    assert_eq!((net.owners(), net.view(0).leader), (vec![1], Some(node(0))));
+    net.cut(0, 1);
+    net.run(ms(700));
+    net.restore_links();
+    net.run(ms(2_000));
+    assert_eq!((net.owners(), net.view(0).leader), (vec![1], Some(node(0))));
+    net.kill(1);
+    assert!(until_owner(&mut net, 0) < two().deadtime * 3 / 2);
 }
 
 #[test]
