@@ -601,11 +601,11 @@ impl Driver {
         {
             match reply {
                 Reply::Outcome(Outcome::Released(vip), _) => {
-                    // Keep the lease if the VIP was acquired again while its addresses were being removed.
+                    // Keep the lease if it was acquired again or extended while the addresses were being removed.
                     if self.core.lease(vip).is_none() {
                         self.leases.remove(vip);
+                        self.on_stopped(vip);
                     }
-                    self.on_stopped(vip);
                     self.process_outputs();
                 }
                 Reply::Begun => self.handle(Event::TakeoverBegun),

@@ -357,8 +357,8 @@ impl<I: Interfaces> Takeover<I> {
         if matches!(outcome, Some(RulesOutcome::Failed(_))) {
             // Only a new request makes the rules thread try again at once.
             self.rules.remove_vip(vip);
+            self.request_rules(vip);
         }
-        self.request_rules(vip);
         self.continue_takeover(vip, now, !needs_probe);
     }
 
@@ -567,7 +567,11 @@ impl<I: Interfaces> Takeover<I> {
         self.serving = serving;
 
         for outcome in self.addresses.take_outcomes() {
-            if let Outcome::Released(vip) = outcome {
+            // A takeover that is tried again still needs its rules.
+            if let Outcome::Released(vip) = outcome
+                && !self.addresses.is_acquired(vip)
+                && !self.retries.contains(vip)
+            {
                 self.rules_revisions.remove(&vip);
                 self.rules.remove_vip(vip);
             }
