@@ -50,7 +50,9 @@ impl Routing<'_> {
             Realservers::Missing
         };
 
-        let peer_serves_more = serving_elsewhere.is_some_and(|count| count > serving);
+        // The counts are equal if this director counts a fallback in the network that it has lost.
+        let peer_serves_more =
+            serving_elsewhere.is_some_and(|count| count > serving) || realservers == Realservers::Elsewhere;
         let has_lost_network =
             routes.is_some_and(|routes| routes.isolated || (routes.has_silent_link && peer_serves_more));
         let has_failures = services

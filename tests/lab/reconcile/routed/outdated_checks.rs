@@ -30,6 +30,17 @@ fn the_route_returns_after_the_realservers_even_with_a_fallback() {
 }
 
 #[test]
+fn a_director_that_loses_the_network_of_its_fallback_counts_as_cut_off_despite_a_second_link() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
+    until("the VIP is advertised", || (0..3).all(|index| cluster.has_event(index, "vip_advertised", "")));
+    cluster.nodes[1].eth(0).loss(100);
+    until("the VIP is withdrawn", || cluster.has_event(1, "vip_withdrawn", ""));
+    // Only this reason withdraws the route without a delay.
+    assert!(cluster.has_event(1, "vip_withdrawn", "reaches no realserver"));
+}
+
+#[test]
 fn after_a_restart_the_route_returns_without_a_realserver_that_has_died_meanwhile() {
     let mut cluster = ThreeDirectors::with_realservers(2);
     cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
