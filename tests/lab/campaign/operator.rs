@@ -127,7 +127,9 @@ impl Operator {
             // Clients cannot notice this change, so the model needs no state for it.
             let without_page = file.replace(tokens::STATUS, "");
             let has_page = || tokens::connect(&cluster.nodes[change.director]).is_ok();
-            run(director, &director.apply_command(&without_page, "--confirm 5s"), &[0])?;
+            // With slow disks, the command itself can take 5 s, and the deadline must not overtake a rollback.
+            let deadline = if matches!(undo, Undo::Rollback) { "--confirm 2m" } else { "--confirm 5s" };
+            run(director, &director.apply_command(&without_page, deadline), &[0])?;
             until("the status page is closed", || runs_release() || !has_page());
             match undo {
                 Undo::Rollback => run(director, "rollback", &[0])?,
