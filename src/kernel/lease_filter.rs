@@ -34,9 +34,9 @@ use super::bpf::{self, GLOBALS, Object, Program};
 use super::error_text;
 use super::rtnetlink::Link;
 
-use address_map::{AddressMap, Key};
+use address_map::AddressMap;
 use attachments::{Attachments, detach};
-use local_node::{NO_LEASE, NOBODY};
+use local_node::{Forwarders, NO_LEASE, NOBODY};
 use tc::{Hook, Tc};
 
 pub use answering::Answering;
@@ -51,7 +51,7 @@ const _: () = assert!(
 /// The length of the BPF array of leases. Its first half has their expiry times, its second half the times until which TCP resets are
 /// dropped.
 const SLOTS: u32 = 1024;
-/// The names of the maps in `lease_filter.c`. The first two are pinned under these names.
+/// The names of the maps in `lease_filter.c`. The first three are pinned under these names.
 const ADDRESSES: &str = "addresses";
 const LEASES: &str = "leases";
 const FORWARDERS: &str = "forwarders";
@@ -165,8 +165,9 @@ impl Leases {
 pub struct LeaseFilter {
     attachments: Attachments,
     addresses: AddressMap,
-    /// The values are `struct forwarder` in `lease_filter.c`.
-    forwarders: HashMap<MapData, Key, [i64; 2]>,
+    forwarders: Forwarders,
+    /// The map of the previous process, until [`serve`](Self::serve) has continued its restrictions.
+    former_forwarders: Option<Forwarders>,
     leases: Leases,
     served: Served,
     /// The VIP addresses with leases, and the indices of their present and former interfaces. A former interface keeps its filter until
@@ -185,7 +186,10 @@ impl LeaseFilter {
     pub fn open() -> Result<Self, Error> {
         let mut object = object()?;
         let (addresses, leases) = open_pinned(&object).or_else(|_| create_pinned(&object))?;
+        let former_forwarders = open_pinned_forwarders(&object).ok();
         let OwnMaps { forwarders, parents, syns, globals } = link(&mut object, &addresses, &leases)?;
+        // This fails only where `create_pinned` has warned.
+        let _ = pin_forwarders(&forwarders);
         let addresses = AddressMap::new(addresses, &globals)
             .map_err(Error::new("read the leases of the previous process"))?;
         // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
@@ -201,6 +205,7 @@ impl LeaseFilter {
             },
             addresses,
             forwarders: bpf::typed(forwarders).map_err(Error::new("create a BPF map"))?,
+            former_forwarders,
             served,
             leased: BTreeMap::new(),
             attachments: Attachments::new(object, [leases, globals])?,
@@ -435,6 +440,19 @@ fn pin(addresses: &MapData, leases: &MapData) -> io::Result<()> {
     fs::create_dir_all(&directory)?;
     addresses.pin(directory.join(ADDRESSES)).map_err(io::Error::other)?;
     leases.pin(directory.join(LEASES)).map_err(io::Error::other)
+}
+
+/// Opens the previous process's map of forwarders. Releases up to 0.4.0 do not pin that map.
+fn open_pinned_forwarders(object: &Object) -> io::Result<Forwarders> {
+    bpf::typed(object.open_map(&directory()?, FORWARDERS)?)
+}
+
+/// Pins this process's map of forwarders in place of the previous one.
+fn pin_forwarders(forwarders: &MapData) -> io::Result<()> {
+    let path = directory()?.join(FORWARDERS);
+    // The removal fails harmlessly if there is no such pin.
+    let _ = fs::remove_file(&path);
+    forwarders.pin(path).map_err(io::Error::other)
 }
 
 fn directory() -> io::Result<PathBuf> {

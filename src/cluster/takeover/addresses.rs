@@ -243,6 +243,9 @@ impl<I: Interfaces> VipAddresses<I> {
                     self.outdated.insert(address.clone());
                 }
             }
+        }
+        // The filter continues the restrictions of the previous process, which can have owned any VIP.
+        for id in self.vips.keys() {
             self.local_node.restrict(*id);
         }
 

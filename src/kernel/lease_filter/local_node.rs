@@ -5,13 +5,15 @@
 //!
 //! After a lease has ended, neighbours still send packets to this machine, whose server would reset the connections of all other
 //! realservers. The filter therefore accepts only packets from the host that last announced the address, and the checks of all directors.
+//! A restarted daemon continues that restriction, because the VIP may still have no new owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use aya::maps::{HashMap, MapData};
 use healthcheck::ProbeMark;
 
-use super::address_map::key;
+use super::address_map::{Key, key};
 use super::{Error, LeaseFilter, SLOTS};
 use crate::kernel::bpf::io_error;
 
@@ -19,6 +21,9 @@ const _: () = assert!(ProbeMark::HOP_LIMIT == 255, "change CHECK_HOP_LIMIT in le
 
 /// The `skb` priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
 pub const FOR_LOCAL_NODE: i32 = i32::from_be_bytes(*b"lvsd");
+
+/// The values are `struct forwarder` in `lease_filter.c`.
+pub(super) type Forwarders = HashMap<MapData, Key, [i64; 2]>;
 
 /// Sentinel values for the MAC address of the host that may forward packets to the local node.
 const ANYONE: i64 = 0;
@@ -53,12 +58,15 @@ impl LeaseFilter {
 
         let new =
             served.addresses.iter().filter(|(address, index)| former.addresses.get(address) != Some(index));
+        let former_forwarders = self.former_forwarders.take();
         let mut results = Vec::new();
         for (&address, _) in new {
             if self.leased.contains_key(&address) {
                 results.push(self.set_forwarder(address, NOBODY));
             } else {
-                results.push(self.accept_from_all(address));
+                let entry = former_forwarders.as_ref().and_then(|map| map.get(&key(address), 0).ok());
+                let [forwarder, _interface] = entry.unwrap_or([ANYONE, 0]);
+                results.push(self.set_forwarder(address, forwarder));
                 // For a served address, `remove` leaves an entry without a lease in the BPF map.
                 self.remove(address);
             }
@@ -75,7 +83,7 @@ impl LeaseFilter {
         self.set_forwarder(address, ANYONE)
     }
 
-    /// Sets who may forward packets for `address`: `ANYONE` or `NOBODY`. Does nothing unless the local node serves the address.
+    /// Sets who may forward packets for `address`: a MAC address, `ANYONE` or `NOBODY`. Does nothing unless the local node serves the address.
     pub(super) fn set_forwarder(&mut self, address: IpAddr, forwarder: i64) -> Result<(), Error> {
         let Some(&interface) = self.served.addresses.get(&address) else { return Ok(()) };
         self.forwarders

@@ -307,8 +307,8 @@ fn exchange(ends: &mut [TcpStream; 2]) -> io::Result<()> {
 
 #[test]
 fn without_an_owner_no_machine_answers() {
-    let combined = Combined::start(&without_third(), 2, 2);
-    let cluster = &combined.cluster;
+    let mut combined = Combined::start(&without_third(), 2, 2);
+    let cluster = &mut combined.cluster;
     let mac = cluster.nodes[0].run(["sh", "-c", "set -- $(ip -br link show eth0); echo $3"]);
     cluster.router.run([
         "ip",
@@ -325,6 +325,12 @@ fn without_an_owner_no_machine_answers() {
     cluster.drop_heartbeats(0, BOTH_WAYS);
     until("no director has the VIP", || cluster.owners().is_empty());
     throughout(Duration::from_secs(6), "clients get no answer", || {
+        cluster.client.request(SERVICES[0]).is_err()
+    });
+
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.start_again(0);
+    throughout(Duration::from_secs(3), "clients get no answer after a restart", || {
         cluster.client.request(SERVICES[0]).is_err()
     });
 }

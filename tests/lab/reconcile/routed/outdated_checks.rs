@@ -34,6 +34,7 @@ fn a_director_that_loses_the_network_of_its_fallback_counts_as_cut_off_despite_a
     let mut cluster = ThreeDirectors::with_realservers(2);
     cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
     until("the VIP is advertised", || (0..3).all(|index| cluster.has_event(index, "vip_advertised", "")));
+    cluster.until_dc(&[0, 1, 2]);
     cluster.nodes[1].eth(0).loss(100);
     until("the VIP is withdrawn", || cluster.has_event(1, "vip_withdrawn", ""));
     // Only this reason withdraws the route without a delay.
