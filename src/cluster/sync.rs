@@ -520,6 +520,7 @@ impl Worker {
         tasks.spawn(translations::ftp::follow(Arc::clone(&context)));
         tasks.spawn(translations::ftp::audit(Arc::clone(&context)));
         tasks.spawn(translations::standby::verify(Arc::clone(&context)));
+        tasks.spawn(translations::untracked::run(Arc::clone(&context)));
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
 
         self.connections.send_replace(Some(Arc::clone(&context)));

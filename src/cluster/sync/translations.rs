@@ -5,6 +5,7 @@
 //! The mirror stores only whether the kernel has an entry: copies, repairs and inventories look the entries up again.
 //!
 //! The transfers of `ftp` have no IPVS connection. After a `takeover`, clients without an entry are prompted. Earlier releases get a `dump`.
+//! Copies that were `untracked` at their arrival are created again.
 
 pub(super) mod dump;
 pub(super) mod ftp;
@@ -14,6 +15,7 @@ mod queue;
 mod services;
 pub(super) mod standby;
 pub(super) mod takeover;
+pub(super) mod untracked;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;

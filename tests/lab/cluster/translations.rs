@@ -199,6 +199,20 @@ fn a_rebooted_standby_gets_the_translations() {
 }
 
 #[test]
+fn connections_survive_at_a_standby_that_got_source_nat_after_their_copies() {
+    let mut cluster = start(&file().replace("source_nat = true", ""));
+    assert!(cluster.directors[0].reload(&file()).status.success());
+    let connections = open_idle(&cluster, 8);
+    until("the standby has all translations", || copies(&cluster) == 8);
+    for index in [1, 2] {
+        assert!(cluster.directors[index].reload(&file()).status.success());
+    }
+    until_copied(&cluster, 8);
+    power_off_owner(&mut cluster);
+    connections.assert_alive("a power loss");
+}
+
+#[test]
 fn flushed_translations_do_not_count_until_their_repair() {
     let mut cluster = start(&file());
     let connections = open_idle(&cluster, 8);

@@ -1,0 +1,103 @@
+//! Creates the copies of translated connections again when this director begins to use source NAT.
+//!
+//! IPVS decides at the creation of an entry whether conntrack sees its packets (`IP_VS_CONN_F_NFCT`), and no record changes that. A copy
+//! that has arrived while `net.ipv4.vs.conntrack` was off would therefore lose its source NAT after a takeover. For example, the owner
+//! reloads a file with `source_nat` before this director does.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipvs::sync::{Fields, Messages, Record, records};
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use super::{BATCH, flow_key, served, standby};
+use crate::cluster::sync::Context;
+use crate::cluster::sync::mirror::Translation;
+use crate::kernel::nat::conntrack::transfer::{self, Existing, ServiceFlow};
+use crate::kernel::sysctl::{Sysctl, Sysctls};
+
+/// The shortest lifetime in a record, in seconds. With 0, the kernel would use its default.
+const LAST_SECOND: u32 = 1;
+/// After this time, an entry with that lifetime is gone. The kernel's timers can be late by an eighth.
+const EXPIRY: Duration = Duration::from_millis(1200);
+
+pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut inputs = context.inputs.clone();
+    loop {
+        inputs.wait_for(|inputs| !inputs.has_source_nat).await?;
+        let was_off = Sysctls::default().read(&Sysctl::IpvsConntrack).ok().flatten() == Some(false.into());
+        inputs.wait_for(|inputs| inputs.has_source_nat).await?;
+        if was_off {
+            recreate(&context).await?;
+        }
+    }
+}
+
+async fn recreate(context: &Context) -> io::Result<()> {
+    // No later record may renew an entry meanwhile.
+    let mut backup = context.backup.lock().await;
+    let bytes = translated_copies(context).await;
+    let copies: Vec<Fields<'_>> = records(&bytes).flatten().map(Record::fields).collect();
+    if copies.is_empty() {
+        return Ok(());
+    }
+    let flows = translations_of(context, &copies).await;
+
+    for batch in copies.chunks(BATCH) {
+        backup.deliver(messages(batch.iter().map(|copy| Fields { timeout: LAST_SECOND, ..*copy }))).await?;
+        yield_now().await;
+    }
+    backup.drain().await?;
+    sleep(EXPIRY).await;
+    for batch in copies.chunks(BATCH) {
+        backup.deliver(messages(batch.iter().copied())).await?;
+        yield_now().await;
+    }
+    drop(backup);
+
+    // The latest copies were already tracked, so IPVS has deleted their translations with them.
+    for batch in flows.chunks(BATCH) {
+        standby::install(context, batch, Existing::Keep, usize::MAX);
+        yield_now().await;
+    }
+    Ok(())
+}
+
+/// The records of other directors' connections whose translation this kernel has.
+async fn translated_copies(context: &Context) -> Vec<u8> {
+    let served = served(context);
+    let mut cursor =
+        context.feed.mirror().cursor(|group| group.is_connection && !served.contains_key(&group.address));
+    let mut bytes = Vec::new();
+    loop {
+        let step = context.feed.visit(&mut cursor, |entry| {
+            if entry.is_counted() && entry.translation() == Translation::Present {
+                entry.fields().append(&mut bytes);
+            }
+        });
+        if !step.await {
+            return bytes;
+        }
+    }
+}
+
+async fn translations_of(context: &Context, copies: &[Fields<'_>]) -> Vec<ServiceFlow> {
+    let mut flows = Vec::new();
+    for batch in copies.chunks(BATCH) {
+        let keys: Vec<_> = batch.iter().map(flow_key).collect();
+        let entries = context.translations.log_failure(transfer::look_up(&keys)).unwrap_or_default();
+        flows.extend(entries.into_iter().flatten());
+        yield_now().await;
+    }
+    flows
+}
+
+fn messages<'a>(copies: impl Iterator<Item = Fields<'a>>) -> Messages {
+    let mut messages = Messages::default();
+    for copy in copies {
+        messages.push(&copy);
+    }
+    messages
+}
