@@ -115,7 +115,7 @@ fn a_vip_returns_only_to_a_director_that_lacks_nothing() {
 fn a_frozen_director_catches_up_before_its_vip_returns() {
     let cluster = start(FAST, "");
     cluster.directors[0].signal(Signal::SIGSTOP);
-    until("the stream to the frozen director has ended", || cluster.has_event(1, "sync_failed", ""));
+    until("the stream to the frozen director has ended", || cluster.has_event(1, "sync_failed", "silent"));
     throughout(SETTLING, "the standby has taken over", || cluster.has_vip(1));
     let mut connections = open(&cluster);
     cluster.directors[0].signal(Signal::SIGCONT);
