@@ -203,10 +203,12 @@ fn connections_survive_at_a_standby_that_got_source_nat_after_their_copies() {
     let mut cluster = start(&file().replace("source_nat = true", ""));
     assert!(cluster.directors[0].reload(&file()).status.success());
     let connections = open_idle(&cluster, 8);
-    until("the standby has all translations", || copies(&cluster) == 8);
+    let ipvs_copies = || cluster.nodes[1].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count();
+    until("the standby has all copies", || ipvs_copies() == 8);
     for index in [1, 2] {
         assert!(cluster.directors[index].reload(&file()).status.success());
     }
+    until("the standby has renewed them", || cluster.directors[1].log().contains("created 8 copies"));
     until_copied(&cluster, 8);
     power_off_owner(&mut cluster);
     connections.assert_alive("a power loss");

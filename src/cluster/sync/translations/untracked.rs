@@ -4,6 +4,7 @@
 //! that has arrived while `net.ipv4.vs.conntrack` was off would therefore lose its source NAT after a takeover. For example, the owner
 //! reloads a file with `source_nat` before this director does.
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +15,12 @@ use tokio::time::sleep;
 
 use super::{BATCH, flow_key, served, standby};
 use crate::cluster::sync::Context;
-use crate::cluster::sync::mirror::Translation;
-use crate::kernel::nat::conntrack::transfer::{self, Existing, ServiceFlow};
+use crate::cluster::sync::mirror::{Entry, Translation};
+use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 
+/// The time in which the translation of a copy arrives. The owner looks it up a second after the record.
+const ARRIVAL: Duration = Duration::from_secs(2);
 /// The shortest lifetime in a record, in seconds. With 0, the kernel would use its default.
 const LAST_SECOND: u32 = 1;
 /// After this time, an entry with that lifetime is gone. The kernel's timers can be late by an eighth.
@@ -30,15 +33,38 @@ pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Resu
         let was_off = Sysctls::default().read(&Sysctl::IpvsConntrack).ok().flatten() == Some(false.into());
         inputs.wait_for(|inputs| inputs.has_source_nat).await?;
         if was_off {
-            recreate(&context).await?;
+            let untracked = copies_with_source_nat(&context).await;
+            if !untracked.is_empty() {
+                sleep(ARRIVAL).await;
+                recreate(&context, &untracked).await?;
+            }
         }
     }
 }
 
-async fn recreate(context: &Context) -> io::Result<()> {
+async fn copies_with_source_nat(context: &Context) -> HashSet<FlowKey> {
+    let mut keys = HashSet::new();
+    let collect = |entry: Entry<'_>| {
+        let fields = entry.fields();
+        if context.translations.source_kind(&context.inputs.borrow(), &fields).is_some() {
+            keys.insert(flow_key(&fields));
+        }
+    };
+    visit_copies(context, collect).await;
+    keys
+}
+
+/// Leaves out the copies without a translation, whose connections are older than the source NAT.
+async fn recreate(context: &Context, untracked: &HashSet<FlowKey>) -> io::Result<()> {
     // No later record may renew an entry meanwhile.
     let mut backup = context.backup.lock().await;
-    let bytes = translated_copies(context).await;
+    let mut bytes = Vec::new();
+    let collect = |entry: Entry<'_>| {
+        if entry.translation() == Translation::Present && untracked.contains(&flow_key(&entry.fields())) {
+            entry.fields().append(&mut bytes);
+        }
+    };
+    visit_copies(context, collect).await;
     let copies: Vec<Fields<'_>> = records(&bytes).flatten().map(Record::fields).collect();
     if copies.is_empty() {
         return Ok(());
@@ -62,25 +88,24 @@ async fn recreate(context: &Context) -> io::Result<()> {
         standby::install(context, batch, Existing::Keep, usize::MAX);
         yield_now().await;
     }
+    tracing::info!(
+        "created {} copies of connections again, so that they keep their source NAT",
+        copies.len()
+    );
     Ok(())
 }
 
-/// The records of other directors' connections whose translation this kernel has.
-async fn translated_copies(context: &Context) -> Vec<u8> {
+/// Visits the open connections of other directors.
+async fn visit_copies(context: &Context, mut visit: impl FnMut(Entry<'_>)) {
     let served = served(context);
     let mut cursor =
         context.feed.mirror().cursor(|group| group.is_connection && !served.contains_key(&group.address));
-    let mut bytes = Vec::new();
-    loop {
-        let step = context.feed.visit(&mut cursor, |entry| {
-            if entry.is_counted() && entry.translation() == Translation::Present {
-                entry.fields().append(&mut bytes);
-            }
-        });
-        if !step.await {
-            return bytes;
+    let mut visit_open = |entry: Entry<'_>| {
+        if entry.is_counted() {
+            visit(entry);
         }
-    }
+    };
+    while context.feed.visit(&mut cursor, &mut visit_open).await {}
 }
 
 async fn translations_of(context: &Context, copies: &[Fields<'_>]) -> Vec<ServiceFlow> {
