@@ -174,6 +174,9 @@ impl Run {
             self.disks_were_slow = Some(Instant::now());
         }
         self.testbed.print_logs();
+        if violations.iter().any(|it| matches!(it.rule, Rule::Placement)) {
+            self.testbed.print_explanations(history.now().model.scenario.vips.len());
+        }
         println!("the step took {:.1?}", history.phases[0].began.elapsed());
 
         let distinct: BTreeMap<_, _> = violations.into_iter().map(|it| (it.what.clone(), it)).collect();

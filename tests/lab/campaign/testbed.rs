@@ -175,9 +175,7 @@ impl Testbed {
                 // The lab's addresses skip duplicate address detection, but the kernel's link-local address does not. For 2 s, the machine
                 // would pass checks, yet lack a source from which to solicit its router for the answers of a VIP on `lo`.
                 self.cluster.nodes[node].add_address("eth0", &format!("fe80::{}/64", host_number(node)));
-                // A join gives a witness a reduced file. The model's text would count as an edit by hand there.
-                let is_witness = node >= model.scenario.directors;
-                let file = if is_witness { self.cluster.directors[node].file() } else { config::file(model) };
+                let file = self.file_after_boot(model, node);
                 self.cluster.directors[node] = self.install(model, node, &file);
                 self.cluster.directors[node].use_new_boot_id();
                 if !runs_release() {
@@ -192,6 +190,15 @@ impl Testbed {
             }
             Outage::Partitioned => accept_all(&self.cluster.nodes[node]),
         }
+    }
+
+    /// A node keeps its file unless it has missed a change. After a join, the model's text would count as an edit by hand.
+    fn file_after_boot(&self, model: &Model, node: usize) -> String {
+        let own = self.cluster.directors[node].file();
+        let is_witness = node >= model.scenario.directors;
+        let directors = &self.cluster.directors[..model.scenario.directors];
+        let is_current = directors.iter().all(|director| director.file() == own);
+        if is_witness || is_current { own } else { config::file(model) }
     }
 
     fn empty_runtime_directory(&self, node: usize) {
@@ -322,6 +329,17 @@ impl Testbed {
             let table = node.enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs_conn_sync")).unwrap();
             let entries: Vec<_> = table.lines().filter(|line| line.contains(&key)).collect();
             println!("entries of {client} on {}: {entries:?}", node.name());
+        }
+    }
+
+    /// Prints the status of each node, and its reasons for the owner of each VIP.
+    pub(super) fn print_explanations(&self, vips: usize) {
+        let explanations = (0..vips).map(|vip| format!("explain vip vip{vip}"));
+        for command in explanations.chain(["status".to_owned()]) {
+            for (director, node) in self.cluster.directors.iter().zip(&self.cluster.nodes) {
+                let output = director.lvsd(command.split(' '));
+                println!("{command} on {}:\n{}", node.name(), String::from_utf8_lossy(&output.stdout));
+            }
         }
     }
 
