@@ -127,8 +127,12 @@ impl Operator {
             // Clients cannot notice this change, so the model needs no state for it.
             let without_page = file.replace(tokens::STATUS, "");
             let has_page = || tokens::connect(&cluster.nodes[change.director]).is_ok();
-            // With slow disks, the command itself can take 5 s, and the deadline must not overtake a rollback.
-            let deadline = if matches!(undo, Undo::Rollback) { "--confirm 2m" } else { "--confirm 5s" };
+            // The deadline must overtake neither a rollback nor the command itself, which can take 15 s with slow disks.
+            let deadline = match (&undo, model.slowness) {
+                (Undo::Rollback, _) => "--confirm 2m",
+                (Undo::Timeout, Some(_)) => "--confirm 20s",
+                (Undo::Timeout, None) => "--confirm 5s",
+            };
             run(director, &director.apply_command(&without_page, deadline), &[0])?;
             until("the status page is closed", || runs_release() || !has_page());
             match undo {

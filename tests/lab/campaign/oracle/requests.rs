@@ -17,11 +17,13 @@ pub(crate) fn after_step(history: &History, request: &Request) -> Option<Violati
             .iter()
             .any(|it| now.model.answering(*it, service).contains(realserver))
     };
-    // A director that has booted during the drain of a deleted service lacks that service, so its own server answers at the VIP.
+    // A director lacks a deleted service that has no drain, or if it has booted during the drain. Its own server then answers at the VIP.
+    let settings = &now.model.scenario.services[service];
+    let is_gone = !settings.is_in_file && !settings.drains;
     let is_own_server = |realserver: usize| {
         let host = now.model.scenario.realservers[realserver].host;
         now.forwarders_of(service).last.contains(&host)
-            && now.model.forgotten_drains.contains(&(host, realserver))
+            && (is_gone || now.model.forgotten_drains.contains(&(host, realserver)))
     };
     let what = match &request.answer {
         Err(error) if now.has_answer(service) => {
