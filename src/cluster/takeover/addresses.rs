@@ -244,11 +244,8 @@ impl<I: Interfaces> VipAddresses<I> {
                 }
             }
         }
-        // The filter continues the restrictions of the previous process, which can have owned any VIP.
-        for id in self.vips.keys() {
-            self.local_node.restrict(*id);
-        }
 
+        self.begin_restrictions(now());
         self.announce(None, now());
         self.repair_enforcement();
         self.doubt_lifetimes();

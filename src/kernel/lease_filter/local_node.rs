@@ -39,6 +39,8 @@ pub struct Served {
     pub addresses: BTreeMap<IpAddr, u32>,
     /// The indices of the interfaces on which packets for the local node arrive.
     pub interfaces: BTreeSet<u32>,
+    /// The addresses that neighbours may still send here because of an earlier boot. If they are new, they begin with a restriction.
+    pub after_boot: BTreeSet<IpAddr>,
 }
 
 impl LeaseFilter {
@@ -64,8 +66,9 @@ impl LeaseFilter {
             if self.leased.contains_key(&address) {
                 results.push(self.set_forwarder(address, NOBODY));
             } else {
+                let first = if served.after_boot.contains(&address) { NOBODY } else { ANYONE };
                 let entry = former_forwarders.as_ref().and_then(|map| map.get(&key(address), 0).ok());
-                let [forwarder, _interface] = entry.unwrap_or([ANYONE, 0]);
+                let [forwarder, _interface] = entry.unwrap_or([first, 0]);
                 results.push(self.set_forwarder(address, forwarder));
                 // For a served address, `remove` leaves an entry without a lease in the BPF map.
                 self.remove(address);

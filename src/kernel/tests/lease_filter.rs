@@ -132,8 +132,11 @@ fn a_former_owner_that_is_a_realserver_answers_checks_but_no_clients() {
     let mut machine = Machine::new();
     let index = machine.link.index;
     let addresses = LEASED.map(|address| address.parse().unwrap());
-    let served =
-        Served { addresses: addresses.map(|address| (address, index)).into(), interfaces: [index].into() };
+    let served = Served {
+        addresses: addresses.map(|address| (address, index)).into(),
+        interfaces: [index].into(),
+        ..Served::default()
+    };
     machine.filter.serve(served).unwrap();
     assert!(LEASED.iter().all(|address| machine.is_found(address)));
     machine.lease.set_end(BootTime::default());

@@ -21,6 +21,7 @@ use harness::wait::{TIMEOUT, throughout, until};
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
+use super::next_owner::boot;
 use crate::realservers::dead_realservers::connection_to;
 
 const VIP6: &str = "fd00:71::205";
@@ -333,6 +334,36 @@ fn without_an_owner_no_machine_answers() {
     throughout(Duration::from_secs(3), "clients get no answer after a restart", || {
         cluster.client.request(SERVICES[0]).is_err()
     });
+}
+
+#[test]
+fn an_owner_that_reboots_faster_than_the_failover_resets_no_connection_of_another_server() {
+    // The router goes on sending to this address until the next owner announces the VIP.
+    const MAC: [u8; 6] = [6, 0, 0, 0, 0, 21];
+    let mut combined = Combined::new(2);
+    combined.cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
+    let file = file(&CLUSTER.replace("\"1s\"", "'4s'"), &[0, 1]);
+    combined.cluster.start_with(&file);
+    combined.until_healthy();
+    let mut connections = combined.connections();
+    connections.retain(|connection| connection.realserver == NAMES[1]);
+
+    let cluster = &mut combined.cluster;
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.cut_off(0);
+    cluster.replace_node(0);
+    cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
+    let _server = Responder::start(&cluster.nodes[0], ["[::]:80", "[::]:81"]);
+    boot(cluster, 0, &file);
+    assert!(cluster.owners().is_empty(), "the failover was faster than the reboot");
+    // The client repeats its request until the next owner has the VIP.
+    if let Err(error) = connections[0].request() {
+        assert_ne!(error.kind(), io::ErrorKind::ConnectionReset);
+    }
+    cluster.until_owner(0);
+    assert_continue(&mut connections[1..]);
+    combined.until_healthy();
+    combined.assert_shared(&[0, 1], 20);
 }
 
 #[test]

@@ -14,10 +14,12 @@ use crate::cluster::report::ClusterEvent;
 use crate::cluster::takeover::interfaces::Interfaces;
 use crate::config::Interface;
 use crate::kernel::lease_filter::{self, Served};
-use crate::kernel::{KernelState, error_text};
+use crate::kernel::{InterfaceAddress, KernelState, error_text};
 
 /// How long after a move neighbours may still send packets to the former owner. The new owner announces the VIP again after 3 s.
 const RESTRICTION: Duration = Duration::from_secs(4);
+/// How long after a boot a VIP's owner can be unknown, as a multiple of `deadtime`. A longer silence has another cause.
+const BOOT_RESTRICTION: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct LocalNode {
@@ -31,6 +33,9 @@ pub(super) struct LocalNode {
     /// The VIPs that this node has owned, each with the time until which this node, as a realserver, accepts the VIP's packets only from
     /// its owner.
     restricted: BTreeMap<VipId, Option<BootTime>>,
+    /// The VIPs that this machine may have owned before its boot, each with the latest end of its restriction. Peers refuse a new boot
+    /// until they can move its VIPs, so the restriction ends as soon as another owner is known.
+    after_boot: BTreeMap<VipId, BootTime>,
     error: Option<String>,
 }
 
@@ -48,14 +53,28 @@ impl LocalNode {
     /// with each lease.
     pub(super) fn restrict(&mut self, vip: VipId) {
         self.restricted.insert(vip, None);
+        self.after_boot.remove(&vip);
     }
 
     pub(super) fn poll_timeout(&self) -> Option<BootTime> {
-        self.restricted.values().flatten().min().copied()
+        self.restricted.values().flatten().chain(self.after_boot.values()).min().copied()
     }
 }
 
 impl<I: Interfaces> VipAddresses<I> {
+    /// Assumes at the start that this node has just owned each VIP. The filter continues the restrictions of the previous process, but
+    /// those of an earlier boot are lost, together with the addresses on `lo`.
+    pub(super) fn begin_restrictions(&mut self, now: BootTime) {
+        for (id, vip) in &self.vips {
+            self.local_node.restrict(*id);
+            let is_on_loopback =
+                |address: &InterfaceAddress| self.local_node.on_loopback.contains(&address.net.addr());
+            if vip.state == VipState::Released && !vip.addresses.iter().any(is_on_loopback) {
+                self.local_node.after_boot.insert(*id, now + self.deadtime * BOOT_RESTRICTION);
+            }
+        }
+    }
+
     pub(in crate::cluster) fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
         self.local_node.elsewhere = vips;
     }
@@ -75,17 +94,26 @@ impl<I: Interfaces> VipAddresses<I> {
             interfaces.extend(self.local_node.interfaces.iter().filter_map(ethernet_index));
         }
 
-        let result = self.interfaces.serve(Served { addresses, interfaces });
+        let booted_vips = self.local_node.after_boot.keys().filter_map(|id| self.vips.get(id));
+        let after_boot =
+            booted_vips.flat_map(|vip| &vip.addresses).map(|address| address.net.addr()).collect();
+        let result = self.interfaces.serve(Served { addresses, interfaces, after_boot });
         self.report_serving(result);
     }
 
     /// Accepts a VIP's packets from all hosts again, not only from its owner, once it has been on another node for long enough. Nobody
     /// forwards packets of a VIP without an owner.
     pub(super) fn lift_restrictions(&mut self, now: BootTime) {
-        let LocalNode { restricted, elsewhere, .. } = &mut self.local_node;
+        let LocalNode { restricted, after_boot, elsewhere, .. } = &mut self.local_node;
+        after_boot.retain(|id, _| self.vips.contains_key(id));
         restricted.retain(|id, _| self.vips.contains_key(id));
         let mut addresses = Vec::new();
         for (id, vip) in &self.vips {
+            if after_boot.get(id).is_some_and(|end| *end <= now || elsewhere.contains(id)) {
+                after_boot.remove(id);
+                addresses.extend(vip.addresses.iter().map(|address| address.net.addr()));
+            }
+
             let Some(end) = restricted.get_mut(id) else { continue };
             let has_moved = vip.state == VipState::Released && elsewhere.contains(id);
             if !has_moved {
