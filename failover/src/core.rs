@@ -379,11 +379,6 @@ impl Core {
     fn election_context(&self) -> ElectionContext {
         let settings = &self.env.settings;
         let leader_lease = leader_lease(settings.deadtime, settings.keepalive);
-        let document = self.replica.accepted();
-        let is_current = |node: NodeId| {
-            let heartbeat = self.membership.heartbeat(&self.env, node).filter(|last| !last.status.leaving);
-            self.env.voters.nodes.contains(node) && heartbeat.is_some_and(|last| last.document.id >= document)
-        };
         ElectionContext {
             recently_heard: self.membership.heard_within(&self.env, leader_lease),
             directors: if self.election.is_succession(&self.env) {
@@ -395,8 +390,7 @@ impl Core {
             alive: self.env.voters.among(self.membership.alive(&self.env)),
             majority: self.quorum().acquire,
             may_vote: self.abstention.is_none() && self.grantor.may_grant(self.env.now),
-            document,
-            has_current_peer: settings.others().any(is_current),
+            document: self.replica.accepted(),
             may_stand: self.leaving.is_none()
                 && (self.env.voters.nodes.contains(settings.me) || self.replica.has_uncommitted()),
             handed_over: self.is_handed_over(),

@@ -175,8 +175,6 @@ pub(super) struct ElectionContext {
     pub(super) may_vote: bool,
     /// The term and version of the CIB document on this node's disk. Candidates with an older one get no vote from this node.
     pub(super) document: DocumentId,
-    /// Another live voter has this document or a later one, and could thus get this node's vote.
-    pub(super) has_current_peer: bool,
     /// This node is not about to stop, and has a vote or an uncommitted CIB document.
     pub(super) may_stand: bool,
     /// This node is about to stop, and all live nodes know that it owns no managed VIP.
@@ -186,9 +184,9 @@ pub(super) struct ElectionContext {
 }
 
 impl ElectionContext {
-    /// Whether another node could win an election, with or without this node's vote.
+    /// Whether the other nodes can elect a DC without this node. In a pair, they never can.
     const fn is_replaceable(&self) -> bool {
-        self.has_current_peer || self.alive > self.majority
+        self.alive > self.majority
     }
 
     /// Whether a node that hears these nodes goes first in a succession.
