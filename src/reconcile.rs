@@ -127,6 +127,7 @@ pub struct Reconciler {
     expiry: Box<Expiry>,
     vip_routes: Box<VipRoutes>,
     is_forwarding_postponed: bool,
+    tracking_since: Option<Instant>,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
@@ -220,6 +221,7 @@ impl Reconciler {
             next_drain_check: None,
             next_renewal: None,
             next_retry: None,
+            tracking_since: None,
             error: None,
         })
     }
@@ -645,6 +647,7 @@ impl Reconciler {
         observed: &mut Arc<KernelState>,
     ) -> Result<Vec<Failure>, KernelError> {
         self.expiry.note_deletions(changes, observed);
+        self.note_tracking(changes, observed);
         let failures = self.apply_each(changes, observed)?;
         // The kernel does not report the `mh` weights of quiesced realservers. Record them, or the next round would set them again.
         let mut hash_weights = plan::hash_weights(&self.desired, observed);

@@ -147,6 +147,8 @@ pub struct Inputs {
     pub format_level: u8,
     /// Whether any of the `sources` is translated. Each record needs this answer, and a search would grow with the services.
     pub has_source_nat: bool,
+    /// When the director has last turned `net.ipv4.vs.conntrack` on while IPVS could have connections.
+    pub tracking_since: Option<Instant>,
     /// The source of each service, if any service needs NAT rules.
     pub sources: Arc<Vec<ServiceSource>>,
     /// The services whose connections conntrack tracks, and whose source address no other program translates.

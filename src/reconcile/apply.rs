@@ -139,6 +139,7 @@ impl Reconciler {
         };
 
         self.expiry.note_deletions(&changes, &before);
+        self.note_tracking(&changes, &before);
         self.observed = before;
         if !cut {
             self.report_started_drains(&state, cause);

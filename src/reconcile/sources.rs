@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 use failover::BootTime;
 use ipvs::{Op, Protocol, ServiceId};
@@ -130,6 +131,19 @@ impl Plan {
 }
 
 impl Reconciler {
+    /// When this process has last turned `net.ipv4.vs.conntrack` on while IPVS could have connections. These connections stay untracked.
+    #[must_use]
+    pub const fn tracking_since(&self) -> Option<Instant> {
+        self.tracking_since
+    }
+
+    pub(super) fn note_tracking(&mut self, changes: &[KernelChange], before: &KernelState) {
+        let is_after_boot = !self.is_configured() && before.table.is_empty();
+        if !is_after_boot && changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into())) {
+            self.tracking_since = Some(Instant::now());
+        }
+    }
+
     /// Clients that have sent before their service was complete have conntrack entries without a translation.
     pub(super) fn check_flows_after(&self, changes: &[KernelChange]) {
         let adds_service = |op: &Op| matches!(op, Op::AddService(id, _) if !is_path_check(*id));

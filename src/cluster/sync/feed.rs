@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
 use failover::BootTime;
 use healthcheck::ProbeMark;
@@ -37,6 +38,8 @@ pub(super) struct Feed {
     confirmed: watch::Sender<BTreeSet<IpAddr>>,
     pub(super) ended: Ended,
     pub(super) uncounted: Uncounted,
+    /// The last [`Inputs::tracking_since`](super::Inputs::tracking_since) after which the untracked copies were created again.
+    pub(super) recreated_for: Mutex<Option<Instant>>,
 }
 
 impl Feed {
@@ -51,6 +54,7 @@ impl Feed {
             confirmed: watch::Sender::default(),
             ended: Ended::default(),
             uncounted: Uncounted::default(),
+            recreated_for: Mutex::default(),
         })
     }
 

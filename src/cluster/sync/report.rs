@@ -47,6 +47,11 @@ impl SyncReport {
         self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
     }
 
+    /// Whether the connections of a peer are still on their way to this director.
+    pub(super) fn awaits_copy(&self) -> bool {
+        self.peers.values().any(|peer| matches!(peer.receiving.state, State::Connecting | State::Copying))
+    }
+
     /// When a handover last made progress.
     #[must_use]
     pub fn last_inventory(&self) -> Option<Instant> {

@@ -119,6 +119,7 @@ impl ClusterMember {
             check_sources: reconciler.check_sources(),
             marks: Arc::clone(&reconciler.state().marks),
             has_source_nat: reconciler.state().has_source_nat(),
+            tracking_since: reconciler.tracking_since(),
             sources: Arc::clone(&reconciler.state().sources),
             tracked_services: tracked_services(config, reconciler),
         });

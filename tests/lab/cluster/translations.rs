@@ -198,20 +198,37 @@ fn a_rebooted_standby_gets_the_translations() {
     connections.assert_alive("a power loss");
 }
 
-#[test]
-fn connections_survive_at_a_standby_that_got_source_nat_after_their_copies() {
+/// `update` gives a node the file with source NAT.
+fn assert_survival_with_late_source_nat(update: impl Fn(&mut ThreeDirectors, usize)) {
     let mut cluster = start(&file().replace("source_nat = true", ""));
     assert!(cluster.directors[0].reload(&file()).status.success());
     let connections = open_idle(&cluster, 8);
     let ipvs_copies = || cluster.nodes[1].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count();
     until("the standby has all copies", || ipvs_copies() == 8);
     for index in [1, 2] {
-        assert!(cluster.directors[index].reload(&file()).status.success());
+        update(&mut cluster, index);
     }
     until("the standby has renewed them", || cluster.directors[1].log().contains("created 8 copies"));
     until_copied(&cluster, 8);
     power_off_owner(&mut cluster);
     connections.assert_alive("a power loss");
+}
+
+#[test]
+fn connections_survive_at_a_standby_that_reloads_with_source_nat_after_their_copies() {
+    assert_survival_with_late_source_nat(|cluster, index| {
+        assert!(cluster.directors[index].reload(&file()).status.success());
+    });
+}
+
+#[test]
+fn connections_survive_at_a_standby_that_restarts_with_source_nat_after_their_copies() {
+    assert_survival_with_late_source_nat(|cluster, index| {
+        cluster.stop(index, Signal::SIGTERM);
+        cluster.directors[index].write(&file());
+        cluster.start_again(index);
+        cluster.until_settled();
+    });
 }
 
 #[test]

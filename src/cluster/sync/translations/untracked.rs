@@ -2,7 +2,7 @@
 //!
 //! IPVS decides at the creation of an entry whether conntrack sees its packets (`IP_VS_CONN_F_NFCT`), and no record changes that. A copy
 //! that has arrived while `net.ipv4.vs.conntrack` was off would therefore lose its source NAT after a takeover. For example, the owner
-//! reloads a file with `source_nat` before this director does.
+//! gets a file with `source_nat` before this director does.
 
 use std::collections::HashSet;
 use std::io;
@@ -17,7 +17,7 @@ use super::{BATCH, flow_key, served, standby};
 use crate::cluster::sync::Context;
 use crate::cluster::sync::mirror::{Entry, Translation};
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
-use crate::kernel::sysctl::{Sysctl, Sysctls};
+use crate::support::threads;
 
 /// The time in which the translation of a copy arrives. The owner looks it up a second after the record.
 const ARRIVAL: Duration = Duration::from_secs(2);
@@ -28,17 +28,18 @@ const EXPIRY: Duration = Duration::from_millis(1200);
 
 pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     let mut inputs = context.inputs.clone();
+    let mut report = context.reporter.subscribe();
     loop {
-        inputs.wait_for(|inputs| !inputs.has_source_nat).await?;
-        let was_off = Sysctls::default().read(&Sysctl::IpvsConntrack).ok().flatten() == Some(false.into());
-        inputs.wait_for(|inputs| inputs.has_source_nat).await?;
-        if was_off {
-            let untracked = copies_with_source_nat(&context).await;
-            if !untracked.is_empty() {
-                sleep(ARRIVAL).await;
-                recreate(&context, &untracked).await?;
-            }
+        let recreated_for = *threads::lock(&context.feed.recreated_for);
+        let since = inputs.wait_for(|inputs| inputs.tracking_since != recreated_for).await?.tracking_since;
+        // After a start, the mirror learns only from the peers which copies the kernel has.
+        report.wait_for(|report| !report.awaits_copy()).await?;
+        let untracked = copies_with_source_nat(&context).await;
+        if !untracked.is_empty() {
+            sleep(ARRIVAL).await;
+            recreate(&context, &untracked).await?;
         }
+        *threads::lock(&context.feed.recreated_for) = since;
     }
 }
 
@@ -54,23 +55,33 @@ async fn copies_with_source_nat(context: &Context) -> HashSet<FlowKey> {
     keys
 }
 
-/// Leaves out the copies without a translation, whose connections are older than the source NAT.
 async fn recreate(context: &Context, untracked: &HashSet<FlowKey>) -> io::Result<()> {
-    // No later record may renew an entry meanwhile.
+    // The copies without a translation stay as they are, since their connections are older than the source NAT.
+    let is_due = |entry: &Entry<'_>| {
+        entry.translation() == Translation::Present && untracked.contains(&flow_key(&entry.fields()))
+    };
+    let mut keys = Vec::new();
+    let collect_key = |entry: Entry<'_>| {
+        if is_due(&entry) {
+            keys.push(flow_key(&entry.fields()));
+        }
+    };
+    visit_copies(context, collect_key).await;
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let flows = translations_of(context, &keys).await;
+
+    // No later record may renew an entry meanwhile. All streams and handovers wait for this lock.
     let mut backup = context.backup.lock().await;
     let mut bytes = Vec::new();
-    let collect = |entry: Entry<'_>| {
-        if entry.translation() == Translation::Present && untracked.contains(&flow_key(&entry.fields())) {
+    let collect_record = |entry: Entry<'_>| {
+        if is_due(&entry) {
             entry.fields().append(&mut bytes);
         }
     };
-    visit_copies(context, collect).await;
+    visit_copies(context, collect_record).await;
     let copies: Vec<Fields<'_>> = records(&bytes).flatten().map(Record::fields).collect();
-    if copies.is_empty() {
-        return Ok(());
-    }
-    let flows = translations_of(context, &copies).await;
-
     for batch in copies.chunks(BATCH) {
         backup.deliver(messages(batch.iter().map(|copy| Fields { timeout: LAST_SECOND, ..*copy }))).await?;
         yield_now().await;
@@ -108,11 +119,10 @@ async fn visit_copies(context: &Context, mut visit: impl FnMut(Entry<'_>)) {
     while context.feed.visit(&mut cursor, &mut visit_open).await {}
 }
 
-async fn translations_of(context: &Context, copies: &[Fields<'_>]) -> Vec<ServiceFlow> {
+async fn translations_of(context: &Context, keys: &[FlowKey]) -> Vec<ServiceFlow> {
     let mut flows = Vec::new();
-    for batch in copies.chunks(BATCH) {
-        let keys: Vec<_> = batch.iter().map(flow_key).collect();
-        let entries = context.translations.log_failure(transfer::look_up(&keys)).unwrap_or_default();
+    for batch in keys.chunks(BATCH) {
+        let entries = context.translations.log_failure(transfer::look_up(batch)).unwrap_or_default();
         flows.extend(entries.into_iter().flatten());
         yield_now().await;
     }
