@@ -53,6 +53,10 @@ elif lvsd --version | grep -q '^lvsd 0\.[123]\.'; then
     # Earlier releases cannot replace a filter that is attached by tcx. Without the pins, the filter ends, or its daemon changes to tc.
     rm -f /sys/fs/bpf/lvsd/*/tcx-*
 fi
+if [ "$1" != 0 ] && lvsd --version | grep -Eq '^lvsd 0\.([123]\.|4\.0)'; then
+    # Earlier releases do not update this map, so the next upgrade would continue outdated restrictions.
+    rm -f /sys/fs/bpf/lvsd/*/forwarders
+fi
 
 %postun
 if [ "$1" = 0 ]; then
