@@ -34,7 +34,7 @@ pub(super) struct LocalNode {
     /// its owner.
     restricted: BTreeMap<VipId, Option<BootTime>>,
     /// The VIPs that this machine may have owned before its boot, each with the latest end of its restriction. Peers refuse a new boot
-    /// until they can move its VIPs, so the restriction ends as soon as another owner is known.
+    /// until they can move its VIPs, so the restriction ends as soon as the DC has placed the VIP elsewhere.
     after_boot: BTreeMap<VipId, BootTime>,
     error: Option<String>,
 }
