@@ -5,7 +5,8 @@
 //!
 //! The trait's methods block until the kernel has answered. The director's thread calls them through a `Handle`, which shares the `Kernel`
 //! behind a mutex with the `kernel` thread. That thread looks for changes by other programs (drift) and for address conflicts, and notifies
-//! the director. It releases the mutex while it lists the IPVS table.
+//! the director. It releases the mutex while it lists the IPVS table. Kprobes or polls reveal changes of that table, and rtnetlink reports
+//! addresses, links and routes. Sysctls and the routes of VIPs are polled.
 //!
 //! Some modules are also used without the trait:
 //!

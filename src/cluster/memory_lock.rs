@@ -1,4 +1,6 @@
 //! Keeps the daemon in memory, so that heartbeats and takeovers need no page from a disk.
+//!
+//! The daemon locks its program and its libraries in memory, and reads them once.
 
 use std::ffi::c_void;
 use std::ops::Range;

@@ -3,6 +3,8 @@
 //! While the conntrack table is full, timeouts of checks are ignored. Checks cannot bypass conntrack instead, since stateful firewalls drop
 //! untracked answers.
 //!
+//! The counters `drop` and `chainlength` of conntrack, and `table_fulls` of the neighbour tables, show that packets were dropped.
+//!
 //! Conntrack has a second limit. Since Linux 5.15, it refuses a new flow whose bucket has more than 50 to 79 nodes, and each flow has two
 //! nodes. A higher `nf_conntrack_max` adds no buckets, so a table can be full far below that limit.
 

@@ -2,6 +2,9 @@
 //!
 //! The kernel can only expire the connections of all deleted destinations at once. During an expiry, the IPVS table therefore holds exactly
 //! the destinations whose connections must survive. This module tracks which must end, `steps` ends them, and `guard` protects the others.
+//!
+//! The search for the clients and their resets run in the background, so that many connections do not block the director's thread. Other
+//! destinations get weight 0 meanwhile instead of being deleted.
 
 mod guard;
 mod steps;

@@ -1,4 +1,7 @@
 //! Heartbeats that this node sent, and acknowledgements that it owes.
+//!
+//! A peer whose acknowledgements keep arriving too late for a lease does not count for this node's majority. An owner with slow links
+//! therefore reports a minority, and its VIPs move.
 
 use std::collections::VecDeque;
 use std::time::Duration;

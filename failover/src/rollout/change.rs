@@ -1,4 +1,7 @@
 //! The rules of `lvsd apply` and `lvsd rollback`: when an operator may make a version, and which conditions that version gets.
+//!
+//! An older file never replaces a version unasked. A repair can exist on one director only, so a director that cannot get the current
+//! version keeps its file and makes no new version, except with `--supersede`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

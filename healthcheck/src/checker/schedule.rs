@@ -1,4 +1,4 @@
-//! When checks start: evenly spread over their interval, without drift.
+//! When checks start: evenly spread over their interval, without drift. Starts are rounded to ticks, so that checks share wakeups.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

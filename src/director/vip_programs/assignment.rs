@@ -1,4 +1,6 @@
 //! Decides when to request a provider's assignment of a VIP, and when to verify it. This module does no I/O.
+//!
+//! The director's thread keeps this state, and heartbeats tell the DC whether the assignment holds.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Tests the paths that a change has given a service, for the first checks. The regular checks through the VIP need 12 s to fail, and
 //! cannot tell a broken path from one that only this director cannot use.
+//!
+//! The doctor's probes test each path, and two samples of the connection table show whether new clients complete their handshakes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -2,7 +2,7 @@
 //!
 //! An IPv4 address belongs to the host. A second card in the same switch therefore answers for a VIP, also after the lease of a frozen
 //! daemon has ended. Such a card reveals itself by receiving the VIP's announcements and probes.
-//! Other interfaces need no filter.
+//! The lease filter is then attached to that card too. Other interfaces need no filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
