@@ -1,7 +1,7 @@
 //! What was released keeps working: compares today's program with the files of each release in `tests/compatibility`.
 //!
 //! Those in `*.txt` are lists of facts, one in each line, on which programs of users can rely. Today's program must still have
-//! each of them. `CONTRIBUTING.md` describes how a release is frozen. `tests/lab/compatibility` has the comparisons that need daemons.
+//! each of them. `packaging/README.md` describes how a release is frozen. `tests/lab/compatibility` has the comparisons that need daemons.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -18,10 +18,12 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 /// The text of each document, by its canonical path.
 fn documents() -> HashMap<PathBuf, String> {
     let mut pending = entries(root());
-    pending.retain(|path| path.is_file() || path.ends_with("docs") || path.ends_with("deploy"));
+    let folders = ["benches", "deploy", "docs", "packaging", "tests"];
+    pending.retain(|path| path.is_file() || folders.iter().any(|folder| path.ends_with(folder)));
     let mut texts = HashMap::new();
     while let Some(path) = pending.pop() {
-        if path.is_dir() {
+        // Fuzzing has a build directory of its own.
+        if path.is_dir() && !path.ends_with("target") {
             pending.extend(entries(&path));
         } else if path.extension().is_some_and(|extension| extension == "md") {
             let text = fs::read_to_string(&path).expect("a readable document");

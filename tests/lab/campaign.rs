@@ -1,4 +1,4 @@
-//! A campaign of random faults, judged by clients. CONTRIBUTING.md says how to run and to extend it.
+//! A campaign of random faults, judged by clients. `campaign/README.md` says how to run and to extend it.
 //!
 //! A seed chooses a [`scenario`] and a [`schedule`] of steps. For each step, [`run`] applies its [`action`]s to the real daemons of the
 //! [`testbed`] and to the [`model`]. The [`oracle`] then compares what the [`clients`] have seen with what the manual promises.
