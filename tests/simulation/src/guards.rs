@@ -24,7 +24,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::KernelLease => 2,
         Guard::ResumedEnd => 119,
         Guard::OneVote => 240,
-        Guard::DurableVote => 698,
+        Guard::DurableVote => 67,
         Guard::PreVote => 5,
         Guard::LeaderStickiness => 7,
         Guard::Dampening => 13,
