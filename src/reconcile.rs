@@ -51,7 +51,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failover::BootTime;
+use failover::{BootTime, FormatLevel};
 use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 
@@ -366,8 +366,8 @@ impl Reconciler {
         self.save(State { overrides, override_bindings, ..self.state.clone() });
     }
 
-    /// Saves the version of the cluster's wire format in the state file, see [`State::cluster_format_level`].
-    pub fn set_cluster_format_level(&mut self, level: u8) {
+    /// Saves the cluster's format level in the state file, see [`State::cluster_format_level`].
+    pub fn set_cluster_format_level(&mut self, level: FormatLevel) {
         if level != self.state.cluster_format_level {
             self.save(State { cluster_format_level: level, ..self.state.clone() });
         }

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::types::{NoQuorumPolicy, Role};
+use crate::wire::{Feature, FormatLevel};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -32,11 +33,6 @@ pub use duration::Time;
 pub use text::{MAX_BYTES, Problems};
 pub use version::{DocumentId, InvalidVersion, Version};
 pub use voters::Voters;
-
-/// The lowest [format level](crate::wire) at which nodes know `with` and the monitors of VIPs.
-pub const MONITORS_LEVEL: u8 = 4;
-/// The lowest format level at which nodes count only the [`Voters`].
-pub const VOTERS_LEVEL: u8 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cib {
@@ -173,10 +169,10 @@ impl Declaration {
             .chain([vip])
     }
 
-    /// The declaration as far as nodes of this [format level](crate::wire) can read it.
+    /// The declaration as far as nodes of this format level can read it.
     #[must_use]
-    pub fn at_level(&self, level: u8) -> Cow<'_, Self> {
-        if level >= MONITORS_LEVEL
+    pub fn at_level(&self, level: FormatLevel) -> Cow<'_, Self> {
+        if level.has(Feature::VipMonitors)
             || self.vips.iter().all(|vip| vip.with.is_none() && vip.monitors.is_empty())
         {
             return Cow::Borrowed(self);

@@ -63,6 +63,7 @@ use crate::placement::Constraints;
 use crate::types::{
     Lack, NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId,
 };
+use crate::wire::Feature;
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
 pub use recovery::Missing;
@@ -504,7 +505,7 @@ impl Core {
     fn on_acquire_failed(&mut self, vip: VipId) {
         let has_lease = matches!(self.leases.state(vip), Some(lease::State::Held { .. }));
         // For these failures, a DC of an earlier release would bar all directors from a VIP that is served.
-        let is_mixed = self.membership.format_level(&self.env) < membership::LAST_CANDIDATE_LEVEL;
+        let is_mixed = !self.membership.format_level(&self.env).has(Feature::LastCandidate);
         if !has_lease || (is_mixed && self.confirmations.is_serving(vip)) {
             return;
         }

@@ -53,3 +53,4 @@ pub use reachability::{Assignment, Network, Reachabilities, Reachability};
 pub use score::Score;
 pub use types::*;
 pub use verdicts::{MAX_MONITORS, Verdicts};
+pub use wire::{Feature, FormatLevel};

@@ -24,6 +24,3 @@ pub use change::{Absence, Change, Directors, Obstacle};
 pub use follower::{Confirmation, Follower, GUARD_TIMEOUT, Progress, Stage};
 pub use revision::{Author, Checksum, Origin, Revision, Target};
 pub use step::{Files, Next, Preparation, Step, StepEnd};
-
-/// The lowest [format level](crate::wire) at which nodes follow revisions.
-pub const LEVEL: u8 = 4;

@@ -35,28 +35,14 @@
 //!
 //! Writers have exactly one encoding of a value. Readers accept what later releases add: they ignore bytes after the known end of a
 //! body, and drop datagrams of an unknown kind. The first releases refuse such datagrams, so their sender counts as silent. Therefore
-//! a node announces by its format level what it can read, and gets additions only if that is high enough:
-//!
-//! | format level | additions to datagrams and synchronisation messages | `extensions` in documents |
-//! |--------------|-----------------------------------------------------|---------------------------|
-//! | 0            | refused                                             | refused                   |
-//! | 1            | ignored                                             | kept                      |
-//! | 2            | ignored                                             | `realservers` is applied  |
-//! | 3            | ignored; outages are also reported for others       | `realservers` is applied  |
-//! | 4            | the same; directors compare their checks            | `realservers` is applied  |
-//!
-//! From level 4 on, documents can also have `with` and `monitors` in a VIP, and a session begins with a [`BootId`](crate::BootId).
-//! From level 5 on, the answer to the trial of a file names the VIPs whose interface the node lacks, and directors can recall the
-//! copies of their connections. Heartbeats have the fault `NoInterface`, the `reachability` of VIPs and `lacks_committed_address`.
-//! A node of that level also asks again if a peer answers that its copy after a rotation of the key is still running, and the owner of a
-//! VIP reports its drains. From level 6 on, heartbeats have `is_sync_hung` and `lacks`, and a node with the fault `FailedTooOften` still
-//! takes a VIP that the DC places on it.
+//! a node announces by its [`FormatLevel`] what it can read, and gets a [`Feature`] only if that level is high enough.
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
 //! have to be upgraded through each release that changes the version, one director after the other.
 
 mod body;
+mod features;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -67,6 +53,7 @@ use crate::types::{ClusterId, LinkId, NodeId};
 use reader::Reader;
 
 pub use body::Hello;
+pub use features::{Feature, FormatLevel};
 pub use reader::WireError;
 
 /// The maximum size of a datagram in bytes, chosen to avoid fragmentation even on tunnels.
@@ -84,16 +71,8 @@ const HELLO: u8 = 0;
 const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
-/// The level of optional protocol features (format level) that this release can read, and announces to its peers.
-pub(crate) const FORMAT_LEVEL: u8 = 6;
-/// The initial sequence counter, with the protocol feature level in its top byte. The first message of a session has this value plus 1.
-pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
-
-/// The protocol feature level (format level) of a message's sender, which is the top byte of the sequence number.
-pub(crate) const fn format_level(sequence: u64) -> u8 {
-    let [level, ..] = sequence.to_be_bytes();
-    level
-}
+/// The initial sequence counter, with the format level in its top byte. The first message of a session has this value plus 1.
+pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FormatLevel::LATEST.0, 0, 0, 0, 0, 0, 0, 0]);
 
 /// The header of a datagram; the module documentation describes the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover::{BootTime, NodeId, VipId};
+use failover::{BootTime, FormatLevel, NodeId, VipId};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::os::Waker;
@@ -72,7 +72,7 @@ impl Handovers {
         &mut self,
         vip: VipId,
         to: NodeId,
-        format_level: u8,
+        format_level: FormatLevel,
         now: BootTime,
         deadtime: Duration,
     ) {
@@ -130,9 +130,9 @@ mod tests {
         let mail = VipId::of("mail");
         let to = NodeId::new(1).unwrap();
         let start = BootTime::from_origin(Duration::from_secs(1));
-        handovers.begin(web, to, 0, start, DEADTIME);
-        handovers.begin(web, to, 0, start + DEADTIME, DEADTIME);
-        handovers.begin(mail, to, 0, start, DEADTIME);
+        handovers.begin(web, to, FormatLevel(0), start, DEADTIME);
+        handovers.begin(web, to, FormatLevel(0), start + DEADTIME, DEADTIME);
+        handovers.begin(mail, to, FormatLevel(0), start, DEADTIME);
         relay.flush();
         let [first, late] = [(); 2].map(|()| requests.try_recv().unwrap());
         assert!(requests.try_recv().is_err(), "it begins only once");
@@ -143,7 +143,7 @@ mod tests {
         let end = handovers.poll_timeout().unwrap();
         assert_eq!(end, start + DEADTIME / 2);
         assert_eq!(handovers.finish(end), [FinishedHandover { vip: mail, is_transferred: false }]);
-        handovers.begin(mail, to, 0, end, DEADTIME);
+        handovers.begin(mail, to, FormatLevel(0), end, DEADTIME);
         drop(late);
         assert_eq!(handovers.finish(end), [], "this was the previous move");
     }

@@ -63,7 +63,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use failover::{BootTime, NodeId, VipId};
+use failover::{BootTime, FormatLevel, NodeId, VipId};
 use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -83,7 +83,6 @@ use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
 pub use daemons::{Error as DaemonError, PORT as DAEMON_PORT, foreign_daemons, is_dummy, remove};
 pub use inventory::MAX_DELAY as MAX_INVENTORY_DELAY;
 pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
-pub use sender::COMPARE_LEVEL;
 
 use connections::OwnConnections;
 use counters::CounterReader;
@@ -109,8 +108,8 @@ const QUEUE_CHECK: Duration = Duration::from_millis(10);
 pub struct Handover {
     vip: VipId,
     to: NodeId,
-    /// The [format level](failover::wire) of the cluster.
-    format_level: u8,
+    /// The format level of the cluster.
+    format_level: FormatLevel,
     syn_log: Option<&'static SynLog>,
     /// The open FTP sessions at the start of the handover.
     ftp_sessions: u64,
@@ -143,8 +142,8 @@ pub struct Inputs {
     pub removed: Arc<Destinations>,
     /// The IPVS destinations that this director has deleted because their checks fail.
     pub failed: Arc<Destinations>,
-    /// The [format level](failover::wire) of the cluster.
-    pub format_level: u8,
+    /// The format level of the cluster.
+    pub format_level: FormatLevel,
     /// Whether any of the `sources` is translated. Each record needs this answer, and a search would grow with the services.
     pub has_source_nat: bool,
     /// When the director has last turned `net.ipv4.vs.conntrack` on while IPVS could have connections.
@@ -185,7 +184,13 @@ impl Vips {
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
     /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
-    pub fn hand_over(&self, vip: VipId, to: NodeId, format_level: u8, done: impl FnOnce() + Send + 'static) {
+    pub fn hand_over(
+        &self,
+        vip: VipId,
+        to: NodeId,
+        format_level: FormatLevel,
+        done: impl FnOnce() + Send + 'static,
+    ) {
         let handover =
             Handover { vip, to, format_level, syn_log: None, ftp_sessions: 0, done: Some(Box::new(done)) };
         // If the sync thread has ended, the handover is dropped here, which calls `done`.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, Shutdown};
-use failover::{NodeId, NotReady, Role, VipFault, VipId};
+use failover::{Feature, NodeId, NotReady, Role, VipFault, VipId};
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -44,8 +44,6 @@ const HANDOVER: Duration = Duration::from_secs(2);
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
 /// How long a director that starts waits for the latest CIB, in addition to the deadtime.
 const DOCUMENT_TRANSFER: Duration = Duration::from_secs(1);
-/// The lowest protocol version ([format level](failover::wire)) at which nodes report outages in place of a director that is cut off.
-const CUT_OFF_LEVEL: u8 = 3;
 
 pub(super) struct ClusterMember {
     pub(super) handle: Handle,
@@ -461,7 +459,7 @@ const CLUSTER: &str = "cluster";
 /// How well a director is connected to the networks of the VIPs and the realservers.
 fn reach(node: &NodeView, config: &Config, report: &ClusterReport) -> Reach {
     // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
-    if report.view.format_level < CUT_OFF_LEVEL {
+    if !report.view.format_level.has(Feature::ReportsForOthers) {
         return Reach::default();
     }
     let status = &node.status;

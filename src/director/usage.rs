@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use failover::NodeState;
+use failover::{Feature, NodeState};
 use healthcheck::{Check, LastCheck, Status, TableEntry};
 use ipvs::ServiceId;
 use schemars::JsonSchema;
@@ -22,8 +22,6 @@ use crate::realservers::health::{Key, has_udp};
 use crate::realservers::overrides::selects;
 use crate::status::usage::{DestinationUsage, ForwardingRole, Usage};
 
-/// The lowest protocol version ([format level](failover::wire)) at which directors answer calls with [`Topic::Usage`].
-const FORMAT_LEVEL: u8 = 4;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -190,7 +188,8 @@ impl Inquiry {
         let report = member.handle.report.borrow().clone();
         let calls = &member.handle.sync.calls;
         let view = &report.view;
-        let mut inquiry = Self { has_earlier_release: view.format_level < FORMAT_LEVEL, ..Self::default() };
+        let mut inquiry =
+            Self { has_earlier_release: !view.format_level.has(Feature::Usage), ..Self::default() };
         for peer in calls.peers() {
             let Some(node) = view.node(peer.id) else { continue };
             // Without its daemon, a director keeps its unmanaged VIPs, and its routed VIPs until their addresses expire.

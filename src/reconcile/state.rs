@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::BootTime;
+use failover::{BootTime, FormatLevel};
 use ipvs::{Endpoint, Forward, ServiceId};
 use serde::{Deserialize, Serialize};
 use serde_with::{DisplayFromStr, MapSkipError, VecSkipError, serde_as};
@@ -100,10 +100,9 @@ pub struct State {
     /// survives a restart of the machine.
     #[serde(default)]
     pub standby: bool,
-    /// The [format level](failover::wire) of the cluster (its wire format version) when heartbeats last arrived from all nodes. Also
-    /// survives a restart of the machine.
+    /// The format level of the cluster when heartbeats last arrived from all nodes. Also survives a restart of the machine.
     #[serde(default)]
-    pub cluster_format_level: u8,
+    pub cluster_format_level: FormatLevel,
     /// Unknown fields that later releases have added, kept for the next upgrade.
     #[serde(flatten)]
     pub extensions: serde_json::Map<String, serde_json::Value>,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use failover::Feature;
 use failover::rollout::Checksum;
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -10,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::admit::Input;
 use super::context::{LACKS_FILE, RolloutContext};
-use super::message::{FORECAST_LEVEL, Message, NodePlan, NodeState, decode, encode};
+use super::message::{Message, NodePlan, NodeState, decode, encode};
 use super::storage::Storage;
 use super::text::{Text, checksum_of, reduced};
 use crate::cluster::peers::Call;
@@ -112,7 +113,7 @@ pub(super) async fn try_file(
         differences: preview.differences,
         ..NodePlan::default()
     };
-    if context.peers.as_ref().is_none_or(|peers| peers.format_level() >= FORECAST_LEVEL) {
+    if context.peers.as_ref().is_none_or(|peers| peers.format_level().has(Feature::Forecasts)) {
         plan.without_interface = preview.without_interface;
         plan.obstacles = preview.forecast.obstacles;
         plan.warnings = preview.forecast.warnings;

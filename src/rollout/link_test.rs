@@ -21,8 +21,6 @@ use crate::config::Node;
 use crate::kernel::address::Addresses;
 use crate::kernel::error_text;
 
-/// The lowest [format level](failover::wire) at which nodes answer this test, and change their links while they run.
-pub(crate) const LEVEL: u8 = 5;
 /// How much longer than `deadtime` a node waits for heartbeats. It needs two reports of the cluster thread, each up to 1 s late.
 const MARGIN: Duration = Duration::from_secs(3);
 /// The reports are polled, since a change of their counters wakes nobody.

@@ -14,9 +14,6 @@ use super::text::Text;
 use crate::config::Difference;
 use crate::realservers::checks::trial::Tried;
 
-/// The lowest [format level](failover::wire) at which nodes send `without_interface`, `obstacles` and `warnings` of a [`NodePlan`].
-pub(super) const FORECAST_LEVEL: u8 = 5;
-
 /// The answer to each request is a `Result` with a message as its error.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,9 +45,6 @@ pub(super) struct LinkTest {
     /// The indices of the links on which heartbeats and streams are tested. The node must use their `addresses` already.
     pub(super) active: Vec<usize>,
 }
-
-/// The lowest [format level](failover::wire) at which nodes answer with [`Unfinished`].
-pub(super) const UNFINISHED_LEVEL: u8 = 5;
 
 /// The work takes longer than one call may, so the caller has to ask again.
 #[derive(Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use anyhow::{anyhow, bail};
 use failover::cib::Version;
 use failover::core::View;
 use failover::placement::file_digest;
-use failover::{NotReady, Role};
+use failover::{Feature, FormatLevel, NotReady, Role};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
@@ -58,10 +58,10 @@ impl Peers {
     }
 
     pub(crate) fn has_earlier_release(&self) -> bool {
-        self.format_level() < failover::rollout::LEVEL
+        !self.format_level().has(Feature::Revisions)
     }
 
-    pub(super) fn format_level(&self) -> u8 {
+    pub(super) fn format_level(&self) -> FormatLevel {
         self.report.borrow().view.format_level
     }
 

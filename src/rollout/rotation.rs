@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use failover::Feature;
 use failover::keys::{Key, KeyRing, Rotation, RotationStep};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -11,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::admit::Input;
 use super::config_file::FormerFile;
 use super::context::RolloutContext;
-use super::message::{Message, UNFINISHED_LEVEL, Unfinished};
+use super::message::{Message, Unfinished};
 use crate::cluster::{now, sync};
 use crate::director::LoadKind;
 use crate::kernel::random;
@@ -85,7 +86,7 @@ pub(super) async fn await_copies(context: &RolloutContext) -> anyhow::Result<Opt
     let copied = report.wait_for(|sync| sync.error.is_some() || sync.uncopied_with(&keys).is_empty());
     let is_late = timeout(COPY_TIMEOUT, copied).await.is_err();
     let is_copying = report.borrow().peers.values().any(|peer| may_finish(&peer.receiving));
-    if is_late && is_copying && peers.format_level() >= UNFINISHED_LEVEL {
+    if is_late && is_copying && peers.format_level().has(Feature::UnfinishedRotation) {
         return Ok(Some(Unfinished::Copying));
     }
     let uncopied = report.borrow().uncopied_with(&keys).join(", ");

@@ -6,6 +6,7 @@ use std::ops::Add;
 use std::sync::Arc;
 use std::time::Duration;
 
+use failover::{Feature, FormatLevel};
 use jiff::Timestamp;
 use rustc_hash::FxHashSet;
 use schemars::JsonSchema;
@@ -18,10 +19,6 @@ use super::{Finding, Service, Status, Vip};
 use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
-/// The lowest format level at which a summary has `owned_vips` and `rates`.
-const OWNERS_AND_RATES_LEVEL: u8 = 5;
-/// The lowest format level at which a summary has `missing_addresses`.
-const MISSING_ADDRESSES_LEVEL: u8 = 6;
 const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
@@ -162,11 +159,11 @@ impl Summary {
     }
 
     /// Leaves out what nodes at this format level do not know.
-    pub(crate) fn at_level(mut self, format_level: u8) -> Self {
-        if format_level < MISSING_ADDRESSES_LEVEL {
+    pub(crate) fn at_level(mut self, format_level: FormatLevel) -> Self {
+        if !format_level.has(Feature::MissingAddresses) {
             self.missing_addresses.clear();
         }
-        if format_level < OWNERS_AND_RATES_LEVEL {
+        if !format_level.has(Feature::OwnersAndRates) {
             self.owned_vips = None;
             for service in self.services.values_mut() {
                 service.rates = None;
@@ -371,8 +368,8 @@ mod tests {
     fn the_rate_of_a_realserver_is_a_sum_or_unknown() {
         let mut status = rich();
         status.services[0].realservers[0].figures.rate = 7;
-        let current = Summary::of(&status).at_level(5);
-        let earlier_release = Summary::of(&status).at_level(4);
+        let current = Summary::of(&status).at_level(FormatLevel(5));
+        let earlier_release = Summary::of(&status).at_level(FormatLevel(4));
         assert_eq!(earlier_release.owned_vips, None);
         for (summary, expected) in
             [(current, Some(14)), (earlier_release, None), (Summary::default(), Some(7))]

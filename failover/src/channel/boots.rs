@@ -17,10 +17,8 @@ use crate::boot_time::BootTime;
 use crate::lease_duration::grantor_lease;
 use crate::message::{Heartbeat, Origin, Sightings};
 use crate::types::{NodeId, NodeSet};
-use crate::wire::format_level;
+use crate::wire::{Feature, FormatLevel};
 
-/// The first format level with boot ids in sessions.
-const LEVEL: u8 = 4;
 /// A session that is refused for this many leases belongs to a second machine: after a reboot, rule 1 ends within two leases. The report
 /// ends as many leases after the last evidence.
 const DUPLICATE_LEASES: u32 = 3;
@@ -85,7 +83,9 @@ impl Node {
 
 /// The boot of a message's sender. `None` if the sender runs a release without boot ids.
 fn boot(origin: Origin) -> Option<BootId> {
-    (format_level(origin.sequence) >= LEVEL).then(|| BootId::of_session(origin.session))
+    FormatLevel::of_sequence(origin.sequence)
+        .has(Feature::BootIds)
+        .then(|| BootId::of_session(origin.session))
 }
 
 impl Boots {

@@ -11,9 +11,7 @@ use super::Core;
 use crate::cib::Declaration;
 use crate::placement::file_digest;
 use crate::types::VipId;
-
-/// The lowest [format level](crate::wire) at which heartbeats have `lacks_committed_address`.
-const ADDRESSES_LEVEL: u8 = 5;
+use crate::wire::Feature;
 
 /// How the addresses in this node's file differ from those in the committed document.
 #[derive(Debug, Default)]
@@ -88,7 +86,7 @@ impl Core {
     }
 
     fn compares_addresses(&self) -> bool {
-        self.membership.format_level(&self.env) >= ADDRESSES_LEVEL
+        self.membership.format_level(&self.env).has(Feature::CommittedAddresses)
     }
 
     /// See [`NodeStatus::lacks_committed_address`](crate::message::NodeStatus::lacks_committed_address).

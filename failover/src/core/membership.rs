@@ -12,10 +12,7 @@ use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
 use crate::types::{
     Lack, LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
 };
-use crate::wire::{FORMAT_LEVEL, format_level};
-
-/// The lowest [format level](crate::wire) at which a node takes a VIP that has failed there too often.
-pub(super) const LAST_CANDIDATE_LEVEL: u8 = 6;
+use crate::wire::{Feature, FormatLevel};
 
 #[derive(Debug)]
 pub(super) struct Membership {
@@ -382,15 +379,18 @@ impl Membership {
         self.peer(node).filter(|peer| peer.is_heard(env.now, env.settings.deadtime))?.heartbeat.as_ref()
     }
 
-    /// The lowest protocol feature level ([format level](crate::wire)) among this node and the peers that were ever heard.
-    pub(super) fn format_level(&self, env: &Env) -> u8 {
-        env.settings.others().filter_map(|node| self.format_level_of(node)).fold(FORMAT_LEVEL, u8::min)
+    /// The lowest format level among this node and the peers that were ever heard.
+    pub(super) fn format_level(&self, env: &Env) -> FormatLevel {
+        env.settings
+            .others()
+            .filter_map(|node| self.format_level_of(node))
+            .fold(FormatLevel::LATEST, Ord::min)
     }
 
     /// `None` unless the node is a peer that was ever heard.
-    pub(super) fn format_level_of(&self, node: NodeId) -> Option<u8> {
+    pub(super) fn format_level_of(&self, node: NodeId) -> Option<FormatLevel> {
         let peer = self.peer(node).filter(|peer| peer.heard.is_some())?;
-        Some(format_level(peer.sequence))
+        Some(FormatLevel::of_sequence(peer.sequence))
     }
 
     /// The state of each node for the placement of VIPs, in the order of node ids. The `own` arguments supply the report for this node.
@@ -511,7 +511,7 @@ impl PeerLiveness {
 
 /// Adds the lacks that a node of an earlier release cannot report. Such a node refuses a VIP that has failed there too often.
 pub(super) fn add_earlier_lacks(origin: Origin, status: &mut NodeStatus) {
-    if format_level(origin.sequence) < LAST_CANDIDATE_LEVEL {
+    if !FormatLevel::of_sequence(origin.sequence).has(Feature::LastCandidate) {
         let refused = status.faults.iter().filter(|(_, fault)| *fault == VipFault::FailedTooOften);
         status.lacks = refused.map(|(vip, _)| (*vip, Lack::Total)).collect();
     }

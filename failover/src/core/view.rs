@@ -7,7 +7,7 @@ use super::election::Leadership;
 use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
-use crate::cib::{Cib, Document, DocumentId, MONITORS_LEVEL};
+use crate::cib::{Cib, Document, DocumentId};
 use crate::guard::Guard;
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
@@ -16,16 +16,7 @@ use crate::types::{
     Lack, MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault,
     VipId,
 };
-use crate::wire::FORMAT_LEVEL;
-
-/// The lowest [format level](crate::wire) at which nodes ignore the parts of a heartbeat that they do not know.
-const ADDITIONS_LEVEL: u8 = 1;
-/// The lowest format level with [`VipFault::NoInterface`].
-const NO_INTERFACE_LEVEL: u8 = 5;
-/// The lowest format level at which a node without its stored state abstains.
-const ABSTENTION_LEVEL: u8 = 5;
-/// The format level from which a DC knows [`NotReady::Leases`].
-const EXPIRIES_LEVEL: u8 = 6;
+use crate::wire::{Feature, FormatLevel};
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +45,8 @@ pub struct View {
     pub returned: Option<BootTime>,
     /// What this node still has to catch up on since it rejoined the cluster.
     pub missing: Missing,
-    /// The protocol feature level ([format level](crate::wire)) that all nodes can read, except those that were never heard.
-    pub format_level: u8,
+    /// The format level that all nodes can read, except those that were never heard.
+    pub format_level: FormatLevel,
     /// All members, in the order of their slots. Slots can be empty, so use [`Self::node`] to find a node.
     pub nodes: Vec<NodeView>,
     /// The VIPs, in the order of the configuration.
@@ -129,8 +120,8 @@ pub struct NodeView {
     pub lease: Option<Duration>,
     /// The CIB document that the node has on disk. Empty while the node abstains.
     pub document: Option<ReplicaStatus>,
-    /// The [format level](crate::wire) of the node's release; that of the local node until the peer is heard.
-    pub format_level: u8,
+    /// The format level of the node's release; that of the local node until the peer is heard.
+    pub format_level: FormatLevel,
     /// The state of each link to the peer. Empty for the local node.
     pub links: Vec<LinkView>,
 }
@@ -145,7 +136,7 @@ impl NodeView {
     /// Whether the node lacks a document, and has a release that does not vote without one.
     #[must_use]
     pub fn awaits_document(&self) -> bool {
-        self.lacks_document() && self.format_level >= ABSTENTION_LEVEL
+        self.lacks_document() && self.format_level.has(Feature::Abstention)
     }
 
     /// The hash of the node's configuration, if the node was ever heard.
@@ -250,7 +241,7 @@ impl Core {
             lease,
             document,
             status: status.unwrap_or_default(),
-            format_level: self.membership.format_level_of(node).unwrap_or(FORMAT_LEVEL),
+            format_level: self.membership.format_level_of(node).unwrap_or(FormatLevel::LATEST),
             links: links.collect(),
         }
     }
@@ -325,8 +316,8 @@ impl Core {
             |vip| faults.iter().any(|fault| fault.0 == vip && fault.1 != VipFault::FailedTooOften);
         let coverage = self.status.coverage.iter().filter(|entry| !is_barred(entry.vip));
         let format_level = self.membership.format_level(&self.env);
-        let has_additions = format_level >= ADDITIONS_LEVEL;
-        let loses_leases = self.expiries.are_repeated() && format_level >= EXPIRIES_LEVEL;
+        let has_additions = format_level.has(Feature::Additions);
+        let loses_leases = self.expiries.are_repeated() && format_level.has(Feature::RepeatedExpiries);
         NodeStatus {
             leaving: self.leaving.is_some(),
             not_ready: match self.status.not_ready {
@@ -386,11 +377,11 @@ impl Core {
         let unconfigured = declared_vips.chain(placed_vips).filter(|vip| !self.configured.contains(vip));
         faults.extend(unconfigured.map(|vip| (vip, VipFault::NotConfigured)));
 
-        if self.membership.format_level(&self.env) < MONITORS_LEVEL {
+        if !self.membership.format_level(&self.env).has(Feature::VipMonitors) {
             // A DC with an earlier release reads no verdicts.
             faults.extend(self.barred_by_monitors().map(|vip| (vip, VipFault::Monitor)));
         }
-        if self.membership.format_level(&self.env) < NO_INTERFACE_LEVEL {
+        if !self.membership.format_level(&self.env).has(Feature::NoInterface) {
             for (_, fault) in faults.iter_mut().filter(|(_, fault)| *fault == VipFault::NoInterface) {
                 *fault = VipFault::LinkDown;
             }

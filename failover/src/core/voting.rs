@@ -41,11 +41,12 @@ use super::Core;
 use super::quorum::Electorate;
 use super::settings::Settings;
 use crate::boot_time::BootTime;
-use crate::cib::{Cib, VOTERS_LEVEL, Voters};
+use crate::cib::{Cib, Voters};
 use crate::guard::Guard;
 use crate::lease_duration::longest_grant;
 use crate::message::Heartbeat;
 use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
+use crate::wire::Feature;
 
 use policy::{Change, Facts};
 
@@ -149,7 +150,7 @@ impl Core {
             && self.leaving.is_none()
             && self.replica.latest().id() == self.replica.accepted()
             && (is_committed || !self.env.guards(Guard::CommittedVoters))
-            && self.membership.format_level(&self.env) >= VOTERS_LEVEL
+            && self.membership.format_level(&self.env).has(Feature::Voters)
     }
 
     /// How long a grant of any node can last.

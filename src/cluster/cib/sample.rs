@@ -7,7 +7,7 @@ use std::time::Duration;
 use failover::cib::Document;
 use failover::core::{LeaseState, Missing, NodeView, View, VipView};
 use failover::message::NodeStatus;
-use failover::{BootTime, Connectivity, MemberId, NodeId, NodeState, Role, Term, VipId};
+use failover::{BootTime, Connectivity, FormatLevel, MemberId, NodeId, NodeState, Role, Term, VipId};
 
 use super::ClusterState;
 use super::connectivity_checks::ConnectivityChecks;
@@ -31,7 +31,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         silence: Some(Duration::ZERO),
         connected_since: None,
         distrusted_until: None,
-        format_level: 5,
+        format_level: FormatLevel(5),
         late: 0,
         status: NodeStatus {
             config_digest: 7,
@@ -66,7 +66,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         slow_write: None,
         returned: None,
         missing: Missing::default(),
-        format_level: 2,
+        format_level: FormatLevel(2),
         nodes: vec![node(0, "a", Role::Director), node(1, "b", Role::Director), node(2, "c", Role::Witness)],
         vips: vec![vip("web", 0), vip("mail", 1)],
     };

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failover::{BootTime, NodeId, VipId};
+use failover::{BootTime, Feature, NodeId, VipId};
 use ipvs::sync::Fields;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
@@ -14,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use super::inventory::{Arrivals, Inventory};
 use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
-use super::sender::{COMPARE_LEVEL, MIRROR_LEVEL};
 use super::translations::{dump, local, standby};
 use super::{Context, Update, delivery, ended};
 use crate::cluster::peers::live::LiveSettings;
@@ -168,12 +167,12 @@ impl Receiver<'_> {
     /// Sends the requests that the cluster's format level allows by now.
     async fn send_requests(&mut self) -> Result<(), PeerError> {
         let level = self.context.inputs.borrow().format_level;
-        if !self.has_offered && level >= COMPARE_LEVEL {
+        if !self.has_offered && level.has(Feature::ComparedMoves) {
             self.writer.send(&Message::OfferPoly1305).await?;
             self.has_offered = true;
         }
         let wanted = self.context.recalled.borrow().clone();
-        if !wanted.is_subset(&self.recalled) && level >= MIRROR_LEVEL {
+        if !wanted.is_subset(&self.recalled) && level.has(Feature::Mirror) {
             self.writer.send(&Message::Recall(wanted.iter().copied().collect())).await?;
             self.recalled = wanted;
         }
@@ -268,7 +267,7 @@ impl Receiver<'_> {
 
     /// Earlier releases compare the result with their kernel's counters, which can include closed connections.
     fn count(&self, vips: &BTreeSet<VipId>) -> Tally {
-        if self.context.inputs.borrow().format_level < MIRROR_LEVEL {
+        if !self.context.inputs.borrow().format_level.has(Feature::Mirror) {
             return self.context.own_connections(vips).tally(&self.context.counters.latest().listing);
         }
         self.context.count(vips).saturating_sub(self.context.untranslated(vips))
@@ -284,10 +283,10 @@ impl Receiver<'_> {
             direction.set_counts(synced.saturating_sub(local.all), total, Instant::now())
         });
 
-        if active != synced && self.context.inputs.borrow().format_level >= COMPARE_LEVEL {
+        if active != synced && self.context.inputs.borrow().format_level.has(Feature::ComparedMoves) {
             self.writer.send(&Message::Active(active)).await?;
         }
-        if local.all > 0 && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+        if local.all > 0 && self.context.inputs.borrow().format_level.has(Feature::Mirror) {
             self.writer.send(&Message::Local(local.all)).await?;
         }
         self.writer.send(&Message::Synced(synced)).await

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use failover::{BootTime, NodeId, VipId};
+use failover::{BootTime, Feature, NodeId, VipId};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::yield_now;
@@ -35,11 +35,6 @@ use translations::Transfer;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum pause between two copies for a peer that cannot keep up with the updates.
 const COPY_PAUSE: Duration = Duration::from_secs(10);
-/// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`, and
-/// peers send `Active` and `OfferPoly1305`.
-pub const COMPARE_LEVEL: u8 = 4;
-/// The lowest format level with the messages `CopyIncomplete`, `Recall` and `Translations`.
-pub(super) const MIRROR_LEVEL: u8 = 5;
 
 /// Sends the connections of this director to another one, until the stream ends.
 pub(super) async fn serve(context: &Arc<Context>, peer: NodeId, reader: Reader, writer: Writer) {
@@ -247,7 +242,7 @@ impl Sender<'_> {
         self.active_shortfall.on_copied(self.last_copy);
         self.announce_state().await?;
         // A rotation of the key waits for the end of this copy, even if the mirror is incomplete.
-        if !self.is_complete && self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+        if !self.is_complete && self.context.inputs.borrow().format_level.has(Feature::Mirror) {
             self.writer.send(&Message::CopyIncomplete).await?;
         }
         Ok(())
@@ -268,7 +263,7 @@ impl Sender<'_> {
         self.context.reporter.sending(self.peer, |direction| direction.set_state(state));
         if is_complete {
             self.writer.send(&Message::CopyComplete).await?;
-        } else if self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+        } else if self.context.inputs.borrow().format_level.has(Feature::Mirror) {
             self.writer.send(&Message::CopyIncomplete).await?;
         }
         Ok(())
@@ -343,7 +338,7 @@ impl Sender<'_> {
             Ok(Update::Translations(flows)) => self.send_translations(&flows).await,
             Ok(Update::Moved(Moved { vip, to, synced, total, is_verified, .. })) => {
                 let is_lower_bound =
-                    !is_verified && self.context.inputs.borrow().format_level >= MIRROR_LEVEL;
+                    !is_verified && self.context.inputs.borrow().format_level.has(Feature::Mirror);
                 self.writer.send(&Message::Moved { vip, to, synced, total, is_lower_bound }).await
             }
             // What the kernel has dropped is not in the mirror either, so a copy would not help. A listing finds it.

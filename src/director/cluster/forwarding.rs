@@ -3,6 +3,7 @@
 //! Peers refuse the heartbeats of a new boot while a lease of the former boot can last, and move the VIPs meanwhile. So the first heard peer
 //! ends the wait. After a slow boot, that takes one round trip.
 
+use failover::FormatLevel;
 use ipvs::Forward;
 use tokio::time::Instant;
 
@@ -18,7 +19,7 @@ impl ClusterMember {
     pub(in crate::director) fn postpone_forwarding(&mut self, config: &Config, reconciler: &mut Reconciler) {
         let Some(cluster) = &config.cluster else { return };
         // The level is stored once this node has heard its peers, and survives a boot.
-        let has_been_member = reconciler.state().cluster_format_level > 0;
+        let has_been_member = reconciler.state().cluster_format_level != FormatLevel::default();
         if has_been_member && cluster.nodes.len() > 1 && is_gateway_only_as_owner(config) {
             let longest_wait = cluster.deadtime * MAX_LEASES;
             self.forwarding_postponed_until = Some(Instant::now() + longest_wait);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use failover::cib::{Cib, Digest, Version};
 use failover::core::{NodeView, View};
 use failover::placement::file_digest;
-use failover::{NodeId, Role};
+use failover::{Feature, FormatLevel, NodeId, Role};
 use jiff::{SignedDuration, Timestamp};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -23,8 +23,6 @@ use crate::realservers::overrides::{Action, Override, Overrides, document};
 use crate::reconcile::state::State;
 use crate::support::threads::lock;
 
-/// The lowest protocol version ([format level](failover::wire)) at which nodes apply realserver overrides from the CIB.
-const FORMAT_LEVEL: u8 = 2;
 /// How long a realserver override command waits for the other directors to have the new CIB.
 const CONFIRMATION: Duration = Duration::from_secs(2);
 /// How often obsolete realserver overrides are removed from the CIB.
@@ -212,21 +210,21 @@ impl ClusterMember {
         before != self.overrides.committed
     }
 
-    /// The protocol version (format level) that all nodes can read, if heartbeats from all have arrived since this daemon started.
-    pub(in crate::director) fn format_level(&self) -> Option<u8> {
+    /// The format level that all nodes can read, if heartbeats from all have arrived since this daemon started.
+    pub(in crate::director) fn format_level(&self) -> Option<FormatLevel> {
         let view = &self.handle.report.borrow().view;
         unheard(view, self.me).is_none().then_some(view.format_level)
     }
 
     /// Why a realserver override cannot be stored in the CIB now, if anything prevents it. `known_level` is the last result of
     /// [`Self::format_level`], also of an earlier daemon.
-    pub(in crate::director) fn sharing_obstacle(&self, known_level: u8) -> Option<Unshared> {
+    pub(in crate::director) fn sharing_obstacle(&self, known_level: FormatLevel) -> Option<Unshared> {
         let view = &self.handle.report.borrow().view;
         if !view.quorate {
             Some(Unshared::NoQuorum)
-        } else if view.format_level < FORMAT_LEVEL {
+        } else if !view.format_level.has(Feature::SharedOverrides) {
             Some(Unshared::EarlierRelease)
-        } else if known_level < FORMAT_LEVEL && self.overrides.committed.is_empty() {
+        } else if !known_level.has(Feature::SharedOverrides) && self.overrides.committed.is_empty() {
             // A node from which no heartbeat has arrived could run an lvsd release that refuses a CIB with realserver overrides.
             unheard(view, self.me).map(|node| Unshared::Unheard(node.name.clone()))
         } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::core::{NodeView, View};
-use failover::{NodeId, NotReady, Role, Score, VipId};
+use failover::{Feature, NodeId, NotReady, Role, Score, VipId};
 use ipnet::IpNet;
 use ipvs::Family;
 use tokio::time::Instant;
@@ -21,10 +21,6 @@ use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Heartbeats, MissingDrain, PeerDirector, PeerHealth};
 use crate::reconcile::{Reconciler, SharedDrain};
 
-/// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
-const FORMAT_LEVEL: u8 = 4;
-/// The lowest format level at which the owner of a VIP reports its drains.
-const DRAINS_LEVEL: u8 = 5;
 /// How long a former owner goes on reporting the drains of a VIP. The next owner can get their copies as late as with the inventory.
 const HANDOVER_TIME: Duration = MAX_INVENTORY_DELAY;
 /// A drain takes up to 220 bytes, and a peer closes the stream if a report exceeds 8 MiB.
@@ -36,7 +32,7 @@ impl ClusterMember {
         let report = Arc::clone(&self.handle.report.borrow());
         let peer_reports = self.peer_reports.borrow();
         let view = &report.view;
-        if view.format_level < FORMAT_LEVEL {
+        if !view.format_level.has(Feature::ComparedChecks) {
             return None;
         }
         let me = self.me?;
@@ -99,7 +95,7 @@ impl ClusterMember {
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
         let sync = &self.handle.sync;
         let format_level = self.handle.report.borrow().view.format_level;
-        let shares_drains = format_level >= DRAINS_LEVEL && config.syncs_connections();
+        let shares_drains = format_level.has(Feature::SharedDrains) && config.syncs_connections();
         let drains = if shares_drains { self.drains_of_owned_vips(config, reconciler) } else { Vec::new() };
 
         sync.summaries.publish_report(PeerReport {

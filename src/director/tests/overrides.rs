@@ -1,5 +1,6 @@
 //! The commands of operators for realservers.
 
+use failover::FormatLevel;
 use tokio::time::timeout;
 
 use super::*;
@@ -102,7 +103,7 @@ async fn a_lookup_that_omits_a_realserver_ends_no_override() {
 async fn a_command_says_why_it_applies_only_to_this_director() {
     let table: [(fn(&mut failover::core::View), _); 3] = [
         (|view| view.quorate = false, "hears no majority"),
-        (|view| view.format_level = 1, "has an earlier release"),
+        (|view| view.format_level = FormatLevel(1), "has an earlier release"),
         (|view| view.nodes[2].silence = None, "has never heard c"),
     ];
     for (change, why) in table {

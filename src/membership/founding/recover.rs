@@ -1,6 +1,7 @@
 //! Drafts the file of `lvsd cluster recover`.
 
 use anyhow::{Context as _, ensure};
+use failover::Feature;
 use failover::cib::DocumentId;
 use failover::core::{NodeView, View};
 
@@ -25,7 +26,7 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
         view.nodes.iter().filter(|other| other.member != me.id).partition(|other| other.state.is_heard());
     check_need(node, &view, &heard, founder.has_lost_key(config))?;
     ensure!(
-        view.format_level >= failover::cib::VOTERS_LEVEL,
+        view.format_level.has(Feature::Voters),
         "a node has an earlier release, and would never learn of the recovery; edit the files instead, as the runbook no-quorum.md describes"
     );
 

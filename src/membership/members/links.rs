@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
+use failover::Feature;
 
 use super::Members;
 use crate::config::text::operand;
@@ -117,7 +118,7 @@ impl Members<'_> {
         }
         let level = self.peers.report.borrow().view.format_level;
         ensure!(
-            level >= link_test::LEVEL,
+            level.has(Feature::LinkChanges),
             "a node has an earlier release, which reads its links only at its start; upgrade all nodes first"
         );
         let listed = nodes_of(&self.text).await.unwrap_or_default();

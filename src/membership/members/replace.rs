@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use failover::{MemberId, Role};
+use failover::{Feature, MemberId, Role};
 use serde::{Deserialize, Serialize};
 
 use super::Members;
@@ -14,9 +14,6 @@ use crate::cluster::peers::Calls;
 use crate::config::Node;
 use crate::config::text::operand;
 use crate::rollout::{Options, Rollout};
-
-/// The lowest [format level](failover::wire) at which `lvsd cluster join` knows of a [`Vacancy`].
-const VACANCY_LEVEL: u8 = 5;
 
 /// A member that has retired, and whose name and addresses a successor can take.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,7 +26,7 @@ pub struct Vacancy {
 #[must_use]
 pub fn vacancy(rollout: &Rollout) -> Option<Vacancy> {
     let report = Arc::clone(&rollout.context().peers.as_ref()?.report.borrow());
-    if report.view.format_level < VACANCY_LEVEL {
+    if !report.view.format_level.has(Feature::Vacancies) {
         return None;
     }
     let voters = report.view.document.cib().voters.as_ref()?;
@@ -53,7 +50,7 @@ pub async fn retire_for_successor(
 
     let level = members.peers.report.borrow().view.format_level;
     ensure!(
-        level >= VACANCY_LEVEL,
+        level.has(Feature::Vacancies),
         "a node has an earlier release, which knows no successors; upgrade all nodes first, or use `lvsd cluster remove` and a new join"
     );
 

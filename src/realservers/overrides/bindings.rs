@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use failover::{Feature, FormatLevel};
 use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -14,9 +15,6 @@ use serde_with::{DisplayFromStr, serde_as};
 
 use super::{Action, FormerName, Override, Overrides};
 use crate::config::{Config, VirtualService};
-
-/// The lowest [format level](failover::wire) of releases that update the bindings.
-const FORMAT_LEVEL: u8 = 4;
 
 /// An override, and a realserver to which it applies.
 #[serde_as]
@@ -105,10 +103,10 @@ pub fn discard_outdated(
     bindings: &mut Vec<Binding>,
     all: &Overrides,
     config: &Config,
-    cluster_format_level: u8,
+    cluster_format_level: FormatLevel,
 ) {
     // An override of the cluster is also missing if this director has lost its document, or no longer reads it.
-    let trusts_shared = config.cluster.is_none() || cluster_format_level >= FORMAT_LEVEL;
+    let trusts_shared = config.cluster.is_none() || cluster_format_level.has(Feature::OverrideBindings);
     bindings
         .retain(|binding| all.covers(&binding.command, None) || (!binding.command.is_local && trusts_shared));
 }

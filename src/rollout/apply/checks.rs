@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
+use failover::Feature;
 use failover::core::NodeView;
 use failover::rollout::{Directors, Obstacle, Origin};
 
@@ -16,14 +17,14 @@ use crate::rollout::text::{Text, keys_after_0_4};
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
-/// The highest level of any [`NewSetting`].
-const LATEST_SETTINGS_LEVEL: u8 = 6;
+/// The feature of the latest release that has added a [`NewSetting`].
+const LATEST_SETTINGS: Feature = Feature::SettingsAfter0_4;
 
 /// A setting in a file that not every release accepts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct NewSetting {
-    /// The lowest [format level](failover::wire) at which nodes accept the setting.
-    level: u8,
+    /// The feature of the nodes that accept the setting.
+    feature: Feature,
     /// Why an earlier release refuses the file, such as "does not know `tcx` of \[host\]".
     refusal: String,
 }
@@ -109,7 +110,7 @@ impl Proposal<'_> {
         let unheard = report.view.nodes.iter().find(is_unheard);
         // The cluster has had the settings of an earlier version before, and a dead node must not prevent the repair.
         let unheard = unheard.filter(|_| self.change.origin != Origin::Rollback);
-        if level >= LATEST_SETTINGS_LEVEL && unheard.is_none() {
+        if level.has(LATEST_SETTINGS) && unheard.is_none() {
             return Ok(());
         }
 
@@ -122,14 +123,14 @@ impl Proposal<'_> {
         if let Some(former) = &former {
             added = &added - &self.new_settings(Arc::clone(former)).await?;
         }
-        if let Some(NewSetting { refusal, .. }) = added.iter().find(|setting| level < setting.level) {
+        if let Some(NewSetting { refusal, .. }) = added.iter().find(|setting| !level.has(setting.feature)) {
             bail!("a node has an earlier release, which {refusal}; upgrade all nodes first");
         }
 
         // An unheard node is assumed to have the previous release. Without a copy of the former file, `--supersede` must remain possible.
         if let Some(unheard) = unheard.filter(|_| former.is_some())
             && let Some(NewSetting { refusal, .. }) =
-                added.iter().find(|setting| setting.level == LATEST_SETTINGS_LEVEL)
+                added.iter().find(|setting| setting.feature == LATEST_SETTINGS)
         {
             let name = &unheard.name;
             bail!(
@@ -143,10 +144,13 @@ impl Proposal<'_> {
     async fn new_settings(&self, text: Text) -> anyhow::Result<BTreeSet<NewSetting>> {
         let mut settings = BTreeSet::new();
         for key in keys_after_0_4(Arc::clone(&text)).await {
-            settings.insert(NewSetting { level: 6, refusal: format!("does not know `{key}`") });
+            settings.insert(NewSetting {
+                feature: Feature::SettingsAfter0_4,
+                refusal: format!("does not know `{key}`"),
+            });
         }
         for refusal in refusals_below_level_5(&self.describe(text).await?) {
-            settings.insert(NewSetting { level: 5, refusal });
+            settings.insert(NewSetting { feature: Feature::SettingsOf0_4, refusal });
         }
         Ok(settings)
     }

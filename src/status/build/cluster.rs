@@ -9,8 +9,8 @@ use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
 use failover::{
-    Assignment, BootTime, Lack, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts, VipFault,
-    VipId,
+    Assignment, BootTime, Feature, Lack, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts,
+    VipFault, VipId,
 };
 use jiff::{SignedDuration, Timestamp};
 
@@ -248,7 +248,7 @@ impl ClusterSnapshot<'_> {
     }
 
     fn last_move(&self, vip: VipId) -> Option<PlannedMove> {
-        if self.report.view.format_level < sync::COMPARE_LEVEL {
+        if !self.report.view.format_level.has(Feature::ComparedMoves) {
             return None;
         }
         let moved = self.sync.moved.get(&vip)?;

@@ -2,7 +2,7 @@
 
 use super::LONG;
 use super::net::{Net, node, three};
-use crate::wire::FORMAT_LEVEL;
+use crate::wire::FormatLevel;
 
 /// Runs for 50 keepalive intervals. Each of `expected` is a sender, a receiver and the heartbeats per interval.
 #[track_caller]
@@ -53,11 +53,11 @@ fn nodes_can_be_upgraded_and_downgraded() {
         assert_eq!(net.owners().len(), 1);
         let views = [0, 1, 2].map(|id| net.view(id));
         assert!(views.iter().flat_map(|it| &it.nodes).flat_map(|it| &it.links).all(|link| link.lost == 0));
-        views.map(|view| view.format_level)
+        views.map(|view| view.format_level.0)
     };
     // In the core of the first releases, the view has no format level.
     assert_eq!(restart(0, &[0])[1..], [0, 0]);
     assert_eq!(restart(1, &[0, 1])[2], 0);
     assert_eq!(restart(0, &[1])[2], 0);
-    assert_eq!(restart(1, &[]), [FORMAT_LEVEL; 3]);
+    assert_eq!(restart(1, &[]), [FormatLevel::LATEST.0; 3]);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{env, fs, io};
 
 use anyhow::{Context as _, anyhow, bail};
+use failover::FormatLevel;
 use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::Owner;
@@ -167,7 +168,7 @@ fn forget_decisions(store: &Store) -> anyhow::Result<()> {
         overrides: Overrides::default(),
         override_bindings: Vec::new(),
         standby: false,
-        cluster_format_level: 0,
+        cluster_format_level: FormatLevel::default(),
         ..former.clone()
     };
     if state != former {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use failover::VipId;
+use failover::{Feature, VipId};
 use ipvs::sync::records;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::Sender;
 use super::translations::Transfer;
-use super::{COMPARE_LEVEL, MIRROR_LEVEL, Sender};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_ENDED, Message};
 use crate::cluster::sync::Handover;
@@ -50,7 +50,7 @@ impl Sender<'_> {
         first: Handover,
         requests: &mut mpsc::Receiver<Handover>,
     ) -> Result<(), PeerError> {
-        self.moves.can_compare = first.format_level >= COMPARE_LEVEL;
+        self.moves.can_compare = first.format_level.has(Feature::ComparedMoves);
         let syn_log = first.syn_log;
         let mut handovers = Vec::new();
         let mut closed = Vec::new();
@@ -134,7 +134,7 @@ impl Sender<'_> {
     }
 
     pub(super) async fn send_ended(&mut self, connections: &[Established]) -> Result<(), PeerError> {
-        if self.context.inputs.borrow().format_level >= MIRROR_LEVEL {
+        if self.context.inputs.borrow().format_level.has(Feature::Mirror) {
             for part in connections.chunks(MAX_ENDED) {
                 self.writer.send(&Message::Ended(part.to_vec())).await?;
             }

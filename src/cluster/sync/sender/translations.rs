@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use failover::VipId;
+use failover::{Feature, VipId};
 use ipvs::sync::Fields;
 
-use super::{CopyKind, MIRROR_LEVEL, Sender};
+use super::{CopyKind, Sender};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::sync::translations::{BATCH, owner};
@@ -26,7 +26,7 @@ impl Sender<'_> {
         let level = self.context.inputs.borrow().format_level;
         let has_translations =
             self.context.inputs.borrow().has_source_nat && !self.context.owned().is_empty();
-        if level < MIRROR_LEVEL {
+        if !level.has(Feature::Mirror) {
             self.transfer = Transfer::Dump;
             return;
         }

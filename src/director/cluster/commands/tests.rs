@@ -4,7 +4,7 @@ use std::path::Path;
 use failover::cib::Document;
 use failover::core::{Missing, NodeView, VipView};
 use failover::message::NodeStatus;
-use failover::{BootTime, NotReady, PlacementReason, Role, RoutedVip, Term};
+use failover::{BootTime, FormatLevel, NotReady, PlacementReason, Role, RoutedVip, Term};
 
 use super::*;
 use crate::cluster::cib::ConnectivityChecks;
@@ -42,7 +42,7 @@ fn node(name: &str) -> NodeView {
         silence: Some(Duration::ZERO),
         connected_since: None,
         distrusted_until: None,
-        format_level: 5,
+        format_level: FormatLevel(5),
         late: 0,
         status: NodeStatus { peers_heard: (0..3).map(id).collect(), ..NodeStatus::default() },
         lease: None,
@@ -76,7 +76,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
         slow_write: None,
         returned: None,
         missing: Missing::default(),
-        format_level: 1,
+        format_level: FormatLevel(1),
         nodes: ["a", "b", "c"].map(node).into(),
         vips: vec![vip],
     }

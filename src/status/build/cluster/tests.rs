@@ -7,7 +7,7 @@ use std::sync::Arc;
 use failover::cib::Document;
 use failover::core::{LinkView, Notice, View};
 use failover::message::{NodeStatus, ReplicaStatus};
-use failover::{Connectivity, NodeSet, NotReady, PlacementReason, Role, Term, VipFault};
+use failover::{Connectivity, FormatLevel, NodeSet, NotReady, PlacementReason, Role, Term, VipFault};
 
 use super::*;
 use crate::cluster::ClusterEvent;
@@ -79,7 +79,7 @@ fn node(name: &str, state: NodeState, silence: Option<u64>) -> NodeView {
         silence: silence.map(Duration::from_millis),
         connected_since: None,
         distrusted_until: None,
-        format_level: 5,
+        format_level: FormatLevel(5),
         late: 2,
         status: NodeStatus {
             config_digest: 7,
@@ -129,7 +129,7 @@ fn report() -> ClusterReport {
             slow_write: None,
             returned: None,
             missing: Missing::default(),
-            format_level: 1,
+            format_level: FormatLevel(1),
             nodes: vec![me, node("b", NodeState::Online, Some(100)), witness],
             vips: vec![
                 vip_view("web", Some(id(0)), held),

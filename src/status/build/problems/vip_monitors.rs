@@ -1,6 +1,6 @@
 //! Finds the problems that the monitors of VIPs show, and what keeps monitors and `with` from working.
 
-use failover::cib::MONITORS_LEVEL;
+use failover::Feature;
 use healthcheck::{Check, DatabaseRole};
 
 use super::{Kind, ProblemList};
@@ -22,7 +22,7 @@ impl ProblemList<'_> {
             self.several_primaries(vip, configured);
         }
         let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
-        if needs_level && cluster.report.view.format_level < MONITORS_LEVEL {
+        if needs_level && !cluster.report.view.format_level.has(Feature::VipMonitors) {
             let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
             self.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
         }
