@@ -43,6 +43,7 @@ use crate::support::events::{Events, Kind};
 use crate::support::heap;
 use crate::support::threads;
 use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
+use end::RemovalWatch;
 use page::PageServer;
 use signals::Signals;
 
@@ -101,6 +102,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
     let directory = store.directory().to_owned();
     let history = directory.join("history");
     let runtime = new_runtime()?;
+    let mut removal = RemovalWatch::new(cluster.as_ref().map(cluster::Handle::inquiry), directory.clone());
     let (director, ending) = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
         let own_names = vec![node.clone(), node_name(None)?];
@@ -117,7 +119,6 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
         let report = cluster.as_ref().map(|handle| handle.report.clone());
         let founder = Founder::new(&node, store.directory(), rollout.clone(), report);
         let socket = socket.with_founder(Arc::clone(&founder));
-        let removal = end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), directory.clone());
         if let Some(cluster) = &cluster {
             spawn_cluster_tasks(cluster);
         }
@@ -163,20 +164,19 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
             shutdown = signals.until_stop(&requests, &rollout) => End::Stop(shutdown),
             () = founder.until_restart() => End::Restart,
             () = choice.until_rejoin(&rollout) => End::Rejoin,
-            Some(removal) = removal => End::Removed(removal),
+            Some(notice) = removal.until_removed() => End::Removed(notice),
         };
         stop_director(&ending, &requests, || watchdog.hung() == Some(Component::Director)).await;
         // This tells the API and the recorder to finish.
         drop(end);
         drop(requests);
-        let _ = tokio::join!(
-            timeout(api_timeout(&ending), tasks.join_all()),
-            timeout(SHUTDOWN_TIMEOUT, recorder)
-        );
+        let api_end = timeout(api_timeout(&ending), tasks.join_all());
+        let _ = tokio::join!(api_end, timeout(SHUTDOWN_TIMEOUT, recorder));
         Ok::<_, anyhow::Error>((director, ending))
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
+    removal.finish();
     join(director)?;
     if matches!(ending, End::Rejoin) {
         choice.prepare_rejoin(&directory);

@@ -7,6 +7,7 @@ use harness::client::Load;
 use harness::director::Director;
 use harness::members::{ALONE, Machine};
 use harness::responder::Responder;
+use harness::slow_disk::SlowDisk;
 use harness::three_directors::{NAMES, ThreeDirectors, VIP, with_witness};
 use harness::wait::{throughout, until};
 use lvsd::status::Status;
@@ -127,4 +128,28 @@ fn a_dead_director_of_a_handwritten_cluster_is_replaced_and_returns_in_vain() {
     throughout(Duration::from_secs(1), "the former member owns nothing", || !cluster.has_vip(0));
     connections.assert_alive("a change of the members");
     watcher.assert_one_owner();
+}
+
+#[test]
+fn a_node_with_a_slow_disk_remembers_its_removal() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, mut witness] = [1, 2].map(|number| Machine::new(&network, number));
+    let disk = SlowDisk::new(&witness.node);
+    disk.give_to(&mut witness.lvsd);
+    first.lvsd.write(ALONE);
+    first.start();
+    first.lvsd.expect_exit(0, "cluster init --yes --link 192.168.68.211");
+    witness.join(&first.lvsd, " --witness");
+    witness.lvsd.stop(Signal::SIGTERM);
+    first.lvsd.expect_exit(0, "cluster remove lb2 --force");
+
+    disk.set_sync_time(Duration::from_secs(4));
+    witness.lvsd.launch(&["--node", "lb2"]);
+    assert_eq!(witness.lvsd.wait().code(), Some(78));
+
+    // No director can tell the witness again.
+    first.lvsd.stop(Signal::SIGTERM);
+    disk.set_sync_time(Duration::ZERO);
+    witness.lvsd.launch(&["--node", "lb2"]);
+    assert_eq!(witness.lvsd.wait().code(), Some(78));
 }
