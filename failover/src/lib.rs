@@ -35,6 +35,7 @@ pub mod neighbour_discovery;
 #[cfg(feature = "io")]
 pub mod packet;
 pub mod placement;
+mod quorum_rule;
 mod reachability;
 pub mod rollout;
 mod score;
@@ -49,6 +50,7 @@ pub use boot_time::BootTime;
 pub use core::Core;
 pub use coverage::{Coverage, Deficit};
 pub use guard::Guard;
+pub use quorum_rule::QuorumRule;
 pub use reachability::{Assignment, Network, Reachabilities, Reachability};
 pub use score::Score;
 pub use types::*;

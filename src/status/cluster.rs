@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use failover::{NoQuorumPolicy, QuorumRule};
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,17 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// What the cluster does without a majority.
+    #[must_use]
+    pub fn quorum_rule(&self) -> QuorumRule {
+        QuorumRule {
+            voters: self.voters.unwrap_or(self.nodes.len()),
+            // The unknown policy of a later release may let a director keep its VIPs.
+            policy: self.policy.parse().unwrap_or(NoQuorumPolicy::Freeze),
+            tie_break: self.tie_break.is_some(),
+        }
+    }
+
     /// The votes that count towards a majority.
     #[must_use]
     pub fn usable_votes(&self) -> usize {

@@ -338,7 +338,7 @@ fn others_may_serve(cluster: &Cluster, local_node: &str) -> bool {
         .filter(|node| node.voter && node.name != local_node && node.state != NodeState::Left);
     let may_have_majority = voters.count() + cluster.missing_voters.len() >= cluster.votes_needed;
     let awaits_document = cluster.voters == Some(0);
-    may_have_majority || awaits_document || cluster.policy != "stop" || cluster.tie_break.is_some()
+    may_have_majority || awaits_document || cluster.quorum_rule().keeps_without_majority()
 }
 
 fn advertiser<'a>(status: &'a Status, vip: &RoutedVip) -> Location<'a> {

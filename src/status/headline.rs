@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use failover::NoQuorumPolicy;
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{Cluster, Node, NodeState};
@@ -181,7 +182,7 @@ pub(super) fn quorum_effect(
     cluster: &Cluster,
     deliveries: &Deliveries<'_>,
 ) -> Option<String> {
-    if cluster.policy != "stop" {
+    if cluster.quorum_rule().policy != NoQuorumPolicy::Stop {
         let owns_vips = status.vips.iter().any(|vip| vip.mine);
         return owns_vips.then(|| "Another director may answer for the same VIPs.".to_owned());
     }
@@ -270,16 +271,15 @@ fn redundancy_warning(status: &Status, cluster: &Cluster) -> Option<&'static str
         return None;
     }
     let has_spare = cluster.nodes.iter().any(|node| !node.voter && node.state.is_heard());
-    let all_vips_need_quorum = cluster.policy == "stop"
-        && cluster.tie_break.is_none()
+    let rule = cluster.quorum_rule();
+    let all_vips_need_quorum = !rule.keeps_without_majority()
         && status.routed_vips.is_empty()
         && status.vips.iter().all(|vip| vip.unmanaged_at.is_none());
     let active = cluster.directors().filter(|node| redundancy::is_active(node));
     let is_last_director = active.count() == 1 && cluster.directors().count() > 1;
-    let can_own_without_majority = cluster.tie_break.is_some() || cluster.policy == "ignore";
     let needs_every_vote = redundancy::needs_every_vote(cluster);
 
-    if cluster.votes < cluster.votes_needed && can_own_without_majority {
+    if cluster.votes < cluster.votes_needed && rule.acquires_without_majority() {
         Some("Without a majority, another director may answer for the same VIPs")
     } else if needs_every_vote && all_vips_need_quorum && !has_spare {
         Some("One more failure stops all VIPs")

@@ -31,7 +31,8 @@ use super::quorum::Electorate;
 use crate::cib::{Document, DocumentId};
 use crate::guard::Guard;
 use crate::message::{Heartbeat, ReplicaStatus};
-use crate::types::{NoQuorumPolicy, NodeId, NodeSet};
+use crate::quorum_rule::QuorumRule;
+use crate::types::{NodeId, NodeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Abstention {
@@ -44,9 +45,7 @@ pub(super) enum Abstention {
 /// Whether a node without its stored state has to abstain.
 pub(super) fn is_required(env: &Env) -> bool {
     let settings = &env.settings;
-    let may_decide_alone = env.voters.is_sole(settings.me)
-        || settings.declaration.policy == NoQuorumPolicy::Ignore
-        || (settings.tie_break && env.voters.count == 2);
+    let may_decide_alone = env.voters.is_sole(settings.me) || env.quorum_rule().acquires_without_majority();
     settings.ids.len() > 1 && !may_decide_alone && env.guards(Guard::Abstention)
 }
 
@@ -131,7 +130,7 @@ impl Core {
             self.informants().any(|(node, last)| Some(node) == dc && last.document.id == document.id());
         let is_spare = is_from_dc && !voters.nodes.contains(settings.me);
 
-        let has_tie_break = settings.tie_break && voters.count == 2;
-        hears_majority || (hears_all && hears_half) || is_spare || has_tie_break
+        let rule = QuorumRule { voters: voters.count, ..self.env.quorum_rule() };
+        hears_majority || (hears_all && hears_half) || is_spare || rule.breaks_tie()
     }
 }

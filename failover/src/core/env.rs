@@ -4,6 +4,7 @@ use super::quorum::Electorate;
 use super::settings::Settings;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
+use crate::quorum_rule::QuorumRule;
 
 /// The current time and the cluster's settings, which all parts of the failover state machine read.
 #[derive(Debug)]
@@ -21,5 +22,14 @@ pub(super) struct Env {
 impl Env {
     pub(super) fn guards(&self, guard: Guard) -> bool {
         self.disabled != Some(guard)
+    }
+
+    pub(super) const fn quorum_rule(&self) -> QuorumRule {
+        let settings = &self.settings;
+        QuorumRule {
+            voters: self.voters.count,
+            policy: settings.declaration.policy,
+            tie_break: settings.tie_break,
+        }
     }
 }

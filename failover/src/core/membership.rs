@@ -438,7 +438,7 @@ impl Membership {
     /// The quorum sizes that apply now. With a tie-break, `reaches_ping_host` decides between two nodes that do not hear each other.
     pub(super) fn quorum(&self, env: &Env, reaches_ping_host: bool) -> Quorum {
         let voters = env.voters;
-        let has_tie_break = env.settings.tie_break && voters.count == 2 && reaches_ping_host;
+        let has_tie_break = env.quorum_rule().breaks_tie() && reaches_ping_host;
         let acquire = match env.settings.declaration.policy {
             NoQuorumPolicy::Ignore => voters.among(self.alive(env)) / 2 + 1,
             _ if has_tie_break && self.has_sole_survivor(env) => 1,

@@ -85,9 +85,7 @@ fn has_successor(cluster: &Cluster, candidacy: &Candidacy<'_>, owner: &str) -> b
 /// Whether the other nodes would lose their quorum if this node stopped.
 fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
     // These clusters serve on without a majority. The status still reports them, because they then risk two owners.
-    let voters = cluster.voters.unwrap_or(cluster.nodes.len());
-    let breaks_tie = cluster.tie_break.is_some() && voters == 2;
-    if breaks_tie || cluster.policy == "ignore" {
+    if cluster.quorum_rule().acquires_without_majority() {
         return false;
     }
     let has_peers = cluster.nodes.len() > 1;

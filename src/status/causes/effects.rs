@@ -65,11 +65,7 @@ impl<'a> Effects<'a> {
     pub(super) fn of_quorum(&self, cluster: &Cluster) -> String {
         let clients = self.clients_without_quorum(cluster);
         let lacks_votes = (1..cluster.votes_needed).contains(&cluster.votes);
-        if !lacks_votes
-            || cluster.policy != "stop"
-            || cluster.tie_break.is_some()
-            || self.status.vips.is_empty()
-        {
+        if !lacks_votes || cluster.quorum_rule().keeps_without_majority() || self.status.vips.is_empty() {
             return clients;
         }
         format!(

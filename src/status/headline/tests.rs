@@ -36,6 +36,12 @@ fn the_title_tells_each_scenario() {
 }
 
 #[test]
+fn a_tie_break_that_is_left_beside_three_voters_softens_no_warning() {
+    let leave_tie_break = |status: &mut Status| cluster(status).tie_break = Some("ping".into());
+    says(DirectorDead, leave_tie_break, "One more failure stops all VIPs.");
+}
+
+#[test]
 fn the_text_shows_no_service_as_served_without_its_vip() {
     let status = NoQuorum.status();
     let text = text::render(&status, now(), text::Style::default());
@@ -129,7 +135,13 @@ fn a_planned_move_is_no_failover() {
 #[test]
 fn the_warning_follows_the_votes() {
     says(DirectorDead, |it| cluster(it).policy = "freeze".into(), "of a voter ends the majority.");
-    let tie = |it: &mut Status| (cluster(it).tie_break, cluster(it).votes) = (Some("ping".into()), 1);
+    let tie = |status: &mut Status| {
+        let pair = cluster(status);
+        pair.nodes.truncate(2);
+        pair.voters = Some(2);
+        pair.votes = 1;
+        pair.tie_break = Some("ping".into());
+    };
     says(DirectorDead, tie, "Without a majority, another director may answer");
     assert!(!title(&DirectorDead.with(|it| cluster(it).nodes[0].voter = false)).contains("One more"));
 }

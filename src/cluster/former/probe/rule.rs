@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use failover::{MemberId, NoQuorumPolicy};
+use failover::{MemberId, NoQuorumPolicy, QuorumRule};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
@@ -69,14 +69,13 @@ impl Rule {
     }
 
     fn serves_without_majority(&self, standing: Standing) -> bool {
-        if self.has_tie_break && self.voters.len() == 2 {
-            return true;
-        }
-        match self.policy {
-            NoQuorumPolicy::Stop => false,
-            // A running director can have kept VIPs, but a returning director acquires none.
-            NoQuorumPolicy::Freeze => !standing.has_served_alone,
-            NoQuorumPolicy::Ignore => true,
+        let rule =
+            QuorumRule { voters: self.voters.len(), policy: self.policy, tie_break: self.has_tie_break };
+        // A running director can have kept VIPs, but a returning director would have to acquire them.
+        if standing.has_served_alone {
+            rule.acquires_without_majority()
+        } else {
+            rule.keeps_without_majority()
         }
     }
 }

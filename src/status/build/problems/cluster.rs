@@ -1,5 +1,7 @@
 //! Finds the problems of a cluster that an operator has to resolve.
 
+use failover::NoQuorumPolicy;
+
 use super::{Kind, ProblemList, SHOW_LOG};
 use crate::config::text::{operand, shell_word};
 use crate::status::build::cluster::ClusterSnapshot;
@@ -75,7 +77,7 @@ impl ProblemList<'_> {
             "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
         } else if !has_vips {
             ""
-        } else if matches!(cluster.policy.as_str(), "freeze" | "ignore") {
+        } else if cluster.quorum_rule().policy != NoQuorumPolicy::Stop {
             "; this director keeps its vips and acquires no others"
         } else {
             "; this director releases its vips"
