@@ -20,6 +20,8 @@ const CAUSE: &str = "sync";
 const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
 /// After this time without counts, what an interrupted copy had reached says nothing about the next copy.
 const OUTDATED: Duration = Duration::from_secs(60);
+/// A failed stream is expected back for this long, which allows for three further attempts.
+const RECONNECTION: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub struct SyncReport {
@@ -47,9 +49,14 @@ impl SyncReport {
         self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
     }
 
-    /// Whether the connections of a peer are still on their way to this director.
+    /// Whether the first copy of a peer's connections is still on its way to this director.
     pub(super) fn awaits_copy(&self) -> bool {
-        self.peers.values().any(|peer| matches!(peer.receiving.state, State::Connecting | State::Copying))
+        self.peers.values().any(|peer| match peer.receiving.state {
+            State::Connecting => true,
+            State::Copying => peer.receiving.is_in_first_copy,
+            State::Complete => false,
+            State::Failed(_) => peer.receiving.since.elapsed() < RECONNECTION,
+        })
     }
 
     /// When a handover last made progress.

@@ -19,6 +19,8 @@ use crate::cluster::sync::mirror::{Entry, Translation};
 use crate::kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
 use crate::support::threads;
 
+/// How often the end of the peers' copies is checked.
+const COPY_CHECK: Duration = Duration::from_millis(100);
 /// The time in which the translation of a copy arrives. The owner looks it up a second after the record.
 const ARRIVAL: Duration = Duration::from_secs(2);
 /// The shortest lifetime in a record, in seconds. With 0, the kernel would use its default.
@@ -28,12 +30,14 @@ const EXPIRY: Duration = Duration::from_millis(1200);
 
 pub(in crate::cluster::sync) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
     let mut inputs = context.inputs.clone();
-    let mut report = context.reporter.subscribe();
+    let report = context.reporter.subscribe();
     loop {
         let recreated_for = *threads::lock(&context.feed.recreated_for);
         let since = inputs.wait_for(|inputs| inputs.tracking_since != recreated_for).await?.tracking_since;
         // After a start, the mirror learns only from the peers which copies the kernel has.
-        report.wait_for(|report| !report.awaits_copy()).await?;
+        while report.borrow().awaits_copy() {
+            sleep(COPY_CHECK).await;
+        }
         let untracked = copies_with_source_nat(&context).await;
         if !untracked.is_empty() {
             sleep(ARRIVAL).await;
@@ -57,13 +61,11 @@ async fn copies_with_source_nat(context: &Context) -> HashSet<FlowKey> {
 
 async fn recreate(context: &Context, untracked: &HashSet<FlowKey>) -> io::Result<()> {
     // The copies without a translation stay as they are, since their connections are older than the source NAT.
-    let is_due = |entry: &Entry<'_>| {
-        entry.translation() == Translation::Present && untracked.contains(&flow_key(&entry.fields()))
-    };
     let mut keys = Vec::new();
     let collect_key = |entry: Entry<'_>| {
-        if is_due(&entry) {
-            keys.push(flow_key(&entry.fields()));
+        let key = flow_key(&entry.fields());
+        if entry.translation() == Translation::Present && untracked.contains(&key) {
+            keys.push(key);
         }
     };
     visit_copies(context, collect_key).await;
@@ -71,12 +73,13 @@ async fn recreate(context: &Context, untracked: &HashSet<FlowKey>) -> io::Result
         return Ok(());
     }
     let flows = translations_of(context, &keys).await;
+    let keys: HashSet<_> = keys.into_iter().collect();
 
     // No later record may renew an entry meanwhile. All streams and handovers wait for this lock.
     let mut backup = context.backup.lock().await;
     let mut bytes = Vec::new();
     let collect_record = |entry: Entry<'_>| {
-        if is_due(&entry) {
+        if keys.contains(&flow_key(&entry.fields())) {
             entry.fields().append(&mut bytes);
         }
     };
