@@ -45,6 +45,7 @@ use crate::cib::{Cib, Voters};
 use crate::guard::Guard;
 use crate::lease_duration::longest_grant;
 use crate::message::Heartbeat;
+use crate::quorum_rule::QuorumRule;
 use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
 use crate::wire::Feature;
 
@@ -260,7 +261,8 @@ impl Core {
                 let Some(id) = settings.member(node) else { return };
                 voters.nodes.insert(id, settings.name(node).to_owned());
                 voters.retiring.retain(|former| former.slot() != node);
-                let is_pair = voters.nodes.len() == 2 && settings.tie_break;
+                let is_pair =
+                    QuorumRule { voters: voters.nodes.len(), ..self.env.quorum_rule() }.breaks_tie();
                 if voters.nodes.len().is_multiple_of(2) && !is_pair {
                     voters.provisional = Some(id);
                 }

@@ -34,6 +34,7 @@ impl FormatLevel {
 }
 
 /// An addition to the datagrams, streams, calls or files of a cluster, which nodes of earlier releases refuse or would misread.
+/// The variants are sorted by their level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
     /// Nodes ignore the unknown parts of datagrams and of synchronisation messages, and keep the `extensions` of documents.
