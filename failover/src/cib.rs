@@ -21,8 +21,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::format_level::{Feature, FormatLevel};
 use crate::types::{NoQuorumPolicy, Role};
-use crate::wire::{Feature, FormatLevel};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 

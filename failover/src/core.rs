@@ -56,6 +56,7 @@ mod voting;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::boot_time::BootTime;
+use crate::format_level::Feature;
 use crate::guard::Guard;
 use crate::lease_duration::{leader_lease, longest_grant};
 use crate::message::{Ack, Heartbeat, Message, Origin};
@@ -63,7 +64,6 @@ use crate::placement::Constraints;
 use crate::types::{
     Lack, NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId,
 };
-use crate::wire::Feature;
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
 pub use recovery::Missing;

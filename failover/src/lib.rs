@@ -7,6 +7,7 @@
 //! - `core`: the protocol of one node, as the state machine `Core`. Start reading there.
 //! - `cib` and `placement`: the document, and the choice of an owner for each VIP.
 //! - `message`, `wire`, `channel` and `keys`: the messages between nodes, their encoding and their authentication.
+//! - `format_level`: what the nodes of each release can read.
 //! - `rollout`: the agreement on one configuration file, on top of the document.
 //! - `stream`: authenticated framing for TCP connections between nodes.
 //! - `arp`, `neighbour_discovery`, `announcement_frames` and `packet`: frames and sockets that probe and announce addresses.
@@ -26,6 +27,7 @@ pub mod channel;
 pub mod cib;
 pub mod core;
 mod coverage;
+mod format_level;
 mod guard;
 pub mod keys;
 mod lease_duration;
@@ -49,10 +51,10 @@ pub use boot_id::BootId;
 pub use boot_time::BootTime;
 pub use core::Core;
 pub use coverage::{Coverage, Deficit};
+pub use format_level::{Feature, FormatLevel};
 pub use guard::Guard;
 pub use quorum_rule::QuorumRule;
 pub use reachability::{Assignment, Network, Reachabilities, Reachability};
 pub use score::Score;
 pub use types::*;
 pub use verdicts::{MAX_MONITORS, Verdicts};
-pub use wire::{Feature, FormatLevel};

@@ -35,25 +35,24 @@
 //!
 //! Writers have exactly one encoding of a value. Readers accept what later releases add: they ignore bytes after the known end of a
 //! body, and drop datagrams of an unknown kind. The first releases refuse such datagrams, so their sender counts as silent. Therefore
-//! a node announces by its [`FormatLevel`] what it can read, and gets a [`Feature`] only if that level is high enough.
+//! a node announces by its [`FormatLevel`] what it can read, and gets a [`Feature`](crate::Feature) only if that level is high enough.
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
 //! have to be upgraded through each release that changes the version, one director after the other.
 
 mod body;
-mod features;
 mod reader;
 #[cfg(test)]
 mod tests;
 
+use crate::format_level::FormatLevel;
 use crate::keys::Mac;
 use crate::message::Message;
 use crate::types::{ClusterId, LinkId, NodeId};
 use reader::Reader;
 
 pub use body::Hello;
-pub use features::{Feature, FormatLevel};
 pub use reader::WireError;
 
 /// The maximum size of a datagram in bytes, chosen to avoid fragmentation even on tunnels.

@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use crate::boot_id::BootId;
 use crate::boot_time::BootTime;
+use crate::format_level::{Feature, FormatLevel};
 use crate::lease_duration::grantor_lease;
 use crate::message::{Heartbeat, Origin, Sightings};
 use crate::types::{NodeId, NodeSet};
-use crate::wire::{Feature, FormatLevel};
 
 /// A session that is refused for this many leases belongs to a second machine: after a reboot, rule 1 ends within two leases. The report
 /// ends as many leases after the last evidence.

@@ -9,9 +9,9 @@ use std::net::IpAddr;
 
 use super::Core;
 use crate::cib::Declaration;
+use crate::format_level::Feature;
 use crate::placement::file_digest;
 use crate::types::VipId;
-use crate::wire::Feature;
 
 /// How the addresses in this node's file differ from those in the committed document.
 #[derive(Debug, Default)]

@@ -6,13 +6,13 @@ use super::env::Env;
 use super::event::{Notice, Outbox};
 use super::quorum::Quorum;
 use crate::boot_time::BootTime;
+use crate::format_level::{Feature, FormatLevel};
 use crate::guard::Guard;
 use crate::lease_duration::{longest_grant, release_deadline};
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
 use crate::types::{
     Lack, LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
 };
-use crate::wire::{Feature, FormatLevel};
 
 #[derive(Debug)]
 pub(super) struct Membership {

@@ -8,6 +8,7 @@ use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, DocumentId};
+use crate::format_level::{Feature, FormatLevel};
 use crate::guard::Guard;
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
@@ -16,7 +17,6 @@ use crate::types::{
     Lack, MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault,
     VipId,
 };
-use crate::wire::{Feature, FormatLevel};
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -42,12 +42,12 @@ use super::quorum::Electorate;
 use super::settings::Settings;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Voters};
+use crate::format_level::Feature;
 use crate::guard::Guard;
 use crate::lease_duration::longest_grant;
 use crate::message::Heartbeat;
 use crate::quorum_rule::QuorumRule;
 use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
-use crate::wire::Feature;
 
 use policy::{Change, Facts};
 

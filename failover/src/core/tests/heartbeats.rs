@@ -2,7 +2,7 @@
 
 use super::LONG;
 use super::net::{Net, node, three};
-use crate::wire::FormatLevel;
+use crate::format_level::FormatLevel;
 
 /// Runs for 50 keepalive intervals. Each of `expected` is a sender, a receiver and the heartbeats per interval.
 #[track_caller]
