@@ -136,13 +136,6 @@ impl Vip {
             && self.monitors == other.monitors
     }
 
-    /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
-    #[must_use]
-    pub fn program_timeout(&self) -> Duration {
-        let on_acquire = if self.retry { None } else { self.on_acquire.as_ref() };
-        on_acquire.into_iter().chain(&self.on_release).map(|program| program.timeout).sum()
-    }
-
     /// Warns if `prefer` rules out all directors.
     pub(crate) fn warning(&self, nodes: &[Node]) -> Option<Diagnostic> {
         let mut directors = nodes.iter().filter(|node| node.role == Role::Director);
