@@ -11,7 +11,7 @@ use harness::three_directors::NAMES;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::action::{Action, Command, Fault, Step};
+use super::action::{Action, Command, Fault, Slowness, Step};
 use super::clients::{self, Clients, Kind, Slot};
 use super::config::{PAGERDUTY_PORT, WEBHOOK_PORT};
 use super::filler;
@@ -37,7 +37,7 @@ const BURST: usize = 6;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Younger connections can break when their director fails (docs/concepts/failover.md, "Connections after a move").
 const SYNC_DELAY: Duration = Duration::from_secs(2);
-/// The time that an observation leaves sessions for their answers.
+/// The time that an observation leaves sessions for their answers, unless the links are slow.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
 pub(super) struct Run {
@@ -262,7 +262,7 @@ impl Run {
         found.extend(placement::expired_routes(history));
         found.extend(placement::assignments(history, |vip| provider::assignee(&self.testbed.cluster, vip)));
         let requests = clients::burst(&self.clients, BURST);
-        sleep(ROUND_TRIP);
+        sleep(self.answer_time());
         found.extend(requests.iter().filter_map(|it| requests::after_step(history, it)));
 
         history.phases.last_mut().unwrap().forwarders = self.forwarders.current();
@@ -308,6 +308,15 @@ impl Run {
             println!("after {age:.1?}, waiting because {}", first.what);
         }
         pending.is_empty() && (!is_changing || age > history.grace() + 2 * PAUSE)
+    }
+
+    /// The time that a session gets for its answer. A persistent client needs two round trips, and each crosses the links of two nodes if
+    /// its realserver runs on another director.
+    fn answer_time(&self) -> Duration {
+        match self.model.slowness {
+            Some(Slowness::Links(delay)) => ROUND_TRIP + 4 * delay,
+            Some(Slowness::Disks(_)) | None => ROUND_TRIP,
+        }
     }
 
     /// Whether a director is still returning. The times of the next step would not apply to it.
