@@ -18,9 +18,8 @@ RELEASES=(928e853793791bc7c9e4f8ccb01a357de25e9cae 777ffa79f28a8a5457917714f0d65
 export CARGO_TARGET_DIR=$PWD/target
 export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/rustc-wrapper
 
-# Cargo unites the features of the selected packages, so the demo and all tests select the same packages to share their libraries. The
-# simulation needs a feature that disables guards.
-PACKAGES=(--workspace --exclude lvsd-simulation --exclude lvsd-benches)
+# The crates that take longest to optimise. The program of the demo and those of other commits do without.
+UNOPTIMISED=(--config=profile.dev.package.lvsd{,-alert,-balancer,-cluster,-config,-doctor,-kernel,-model,-status,-support}.{opt-level=0,incremental=false})
 
 # The options with which nextest runs the results of `build`, without cargo.
 # shellcheck disable=SC2034 # for the scripts that source this file
@@ -66,6 +65,17 @@ build() {
         cargo metadata --quiet --format-version 1 --filter-platform "$(rustc --print host-tuple)" >target/lab/metadata.json
 }
 
+# unit_tests CRATE [ARGUMENT...]: compiles and runs the tests of one crate, with the libraries of `build`. See tests/lab/Cargo.toml.
+unit_tests() {
+    case $1 in
+    lvsd) cargo test --quiet --profile dev -p lvsd -p lvsd-lab --lib --bins --test host "${@:2}" ;;
+    *)
+        [[ -d crates/$1 || $1 =~ ^(failover|healthcheck|ipvs)$ ]] || die "there is no crate $1; ARCHITECTURE.md lists the crates"
+        cargo test --quiet --profile dev -p "lvsd-$1" -p lvsd-lab --lib "${@:2}"
+        ;;
+    esac
+}
+
 # check_oldest_rust: compiles all code with the version that Cargo.toml names. Without rustup, LVSD_OLDEST_RUST names its directory `bin`.
 check_oldest_rust() (
     version=$(oldest_rust)
@@ -82,8 +92,8 @@ check_oldest_rust() (
 
 # The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,
 # and with `--examples` the features that tests add, although there are no examples.
-OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.package.lvsd{,-config,-failover,-formats,-healthcheck,-ipvs}.opt-level=0
-    --config profile.dev.debug-assertions=false)
+OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples "${UNOPTIMISED[@]}"
+    --config=profile.dev.package.lvsd-{failover,formats,healthcheck,ipvs}.opt-level=0 --config profile.dev.debug-assertions=false)
 
 # build_releases COMMIT...: provides their programs in target/lab/releases. All working trees share them.
 build_releases() {

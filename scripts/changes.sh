@@ -22,7 +22,12 @@ coverage_of() {
         echo "${module//\//::}::"
         grep -qF 'pub(' "$1" || return 0
     fi
-    FILE=$1 awk '/^[^#]/ && ENVIRON["FILE"] ~ "^(" $1 ")" { for (i = 2; i <= NF; i++) print $i; exit }' tests/coverage.txt
+    FILE=$(module_path "$1") awk '/^[^#]/ && ENVIRON["FILE"] ~ "^(" $1 ")" { for (i = 2; i <= NF; i++) print $i; exit }' tests/coverage.txt
+}
+
+# module_path FILE: prints the path by which the table knows a file. That is its module in the library for the crates that it re-exports.
+module_path() {
+    sed -E 's,^crates/balancer/src/,src/,; s,^crates/(alert|cluster|doctor|kernel|model|status|support)/src/,src/\1/,' <<<"$1"
 }
 
 # is_covered_by STAGE: whether the table names this stage for a changed file.
@@ -43,7 +48,7 @@ covering_tests() {
 # filter_for WORD: prints the filter for a word of the table.
 filter_for() {
     case $1 in
-    kernel::) echo 'test(/(^kernel::tests|::tests::kernel)::/) + binary(kernel)' ;;
+    kernel::) echo 'test(/(^|::)tests::kernel::/) + binary_id(lvsd-ipvs::kernel)' ;;
     *) echo "test(/^$1/)" ;;
     esac
 }

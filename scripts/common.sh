@@ -7,6 +7,11 @@ export PATH=$PATH:/usr/sbin:/sbin
 
 CACHES=${LVSD_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/lvsd-lab}
 
+# Cargo unites the features of the selected packages, so the demo and all tests select the same packages to share their libraries. The
+# simulation needs a feature that disables guards.
+# shellcheck disable=SC2034 # for the scripts that source this file
+PACKAGES=(--workspace --exclude lvsd-simulation --exclude lvsd-benches)
+
 say() { printf '== %s\n' "$*" >&2; }
 
 die() {

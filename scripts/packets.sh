@@ -5,7 +5,7 @@
 # The tests that look for races between processors: in leases, in the transfer of connections and in the kernel. The test of
 # foreign filters looks for no race, but costs less in real time.
 CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two_directors_never)/)
-    + test(/^cluster::sync::(connections|every_connection|new_connections|udp)_/) + test(/(^kernel::tests|::tests::kernel)::/) + binary(kernel)'
+    + test(/^cluster::sync::(connections|every_connection|new_connections|udp)_/) + test(/(^|::)tests::kernel::/) + binary_id(lvsd-ipvs::kernel)'
 
 # The seeds of the campaign of random faults have stages of their own.
 # shellcheck disable=SC2034 # for scripts/test

@@ -55,6 +55,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
+use failover::cib::Xml;
 use healthcheck::Credentials;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -62,7 +63,6 @@ use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::cib::Xml;
 use crate::director::{Request, RequestError};
 use crate::membership::founding::Founder;
 use crate::rollout::{Rollout, ShuttingDown};

@@ -17,6 +17,8 @@ mod cib;
 mod client;
 mod cluster;
 mod compare;
+#[cfg(test)]
+mod compatibility;
 mod connections;
 mod countdown;
 mod doctor;
@@ -52,18 +54,17 @@ use anyhow::Context;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use clap_mangen::Man;
+use formats::xml::XML;
+use lvsd::api;
+use lvsd::config::{Config, Purpose, Report};
+use lvsd::daemon::{Options, node_name};
+use lvsd::kernel::interface_names;
+use lvsd::realservers::discovery;
+use lvsd::reconcile::state::{self, Store};
+use lvsd::support::log;
 
-use crate::api;
-use crate::config::{Config, Purpose, Report};
-use crate::daemon::{Options, node_name};
-use crate::kernel::interface_names;
-use crate::realservers::discovery;
-use crate::reconcile::state::{self, Store};
-use crate::support::log;
 use node_option::Invocation;
 use output::Format;
-
-pub use cib::XML;
 
 const DEFAULT_CONFIG: &str = "/etc/lvsd/lvsd.toml";
 
@@ -265,13 +266,13 @@ struct File {
 }
 
 #[cfg(test)]
-pub(crate) fn command() -> clap::Command {
+fn command() -> clap::Command {
     let mut command = Arguments::command();
     command.build();
     command
 }
 
-pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     // clap would treat `--`, `-h` and `--socket` in another way than ipvsadm.
     if let Some((program, arguments)) = ipvs::invocation(&arguments) {

@@ -10,6 +10,7 @@
 mod end;
 mod page;
 mod signals;
+pub mod stale_vips;
 mod start;
 
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use failover::cib::Xml;
 use failover::core::Shutdown;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -25,7 +27,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::api::{Socket, StatusApi};
-use crate::cluster::cib::Xml;
 use crate::cluster::former::Removal;
 use crate::cluster::{self, ClusterSettings, Names, sync};
 use crate::config::Config;
@@ -40,9 +41,8 @@ use crate::reconcile::state::{self, Found, Store};
 use crate::rollout::{Peers, Rollout};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
-use crate::support::heap;
-use crate::support::threads;
 use crate::support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
+use crate::support::{heap, threads};
 use end::RemovalWatch;
 use page::PageServer;
 use signals::Signals;
@@ -87,7 +87,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let (kernel, nat) = open_kernel(settings.as_ref(), &store, &watchdog)?;
-    cluster::release_removed_vips(&store, settings.as_ref())?;
+    stale_vips::release_removed_vips(&store, settings.as_ref())?;
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
         settings.adopt = *adopt && choice.allows_adoption();
@@ -242,7 +242,7 @@ fn prepare_cluster(
         watchdog.clone(),
     )?;
     if was_standalone {
-        cluster::pass_addresses(store, config)?;
+        stale_vips::pass_addresses(store, config)?;
     }
     if intent.is_some() {
         Intent::remove(directory)?;

@@ -159,7 +159,7 @@ impl Director {
             examination: None,
             reconciler,
             routed_vips: RoutedVips::default(),
-            alerts: Alerts::new(&node, events.clone()).with_calls(calls).with_store(Arc::clone(&store)),
+            alerts: alerts::new(&node, events.clone(), calls, Arc::clone(&store)),
             cluster: cluster.map(|handle| ClusterMember::new(handle, &node, events.clone())),
             vip_programs: VipPrograms::new(events.clone()),
             nat,

@@ -1,4 +1,6 @@
-//! lvsd: a director for Linux Virtual Server.
+//! The program lvsd: the command line, which also starts the daemon of the library.
+
+mod cli;
 
 use std::process::ExitCode;
 
@@ -10,7 +12,7 @@ use lvsd::support::heap::Allocator;
 static ALLOCATOR: Allocator = Allocator::new();
 
 fn main() -> ExitCode {
-    let status = lvsd::cli::main(std::env::args_os());
-    lvsd::support::log::flush();
+    let status = cli::main(std::env::args_os());
+    support::log::flush();
     status
 }

@@ -11,10 +11,10 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
         std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(field).unwrap().parse().unwrap()
     };
     let (mapped, resident) = (|| pages(0), || pages(1));
-    lvsd::support::heap::use_small_pages();
+    support::heap::use_small_pages();
     let mut blocks: Vec<_> = (0..20_000).map(|number| (number, vec![7_u8; 5000])).collect();
     blocks.retain(|(number, _)| number % 1000 >= 750);
-    let (mut trimmer, before) = (lvsd::support::heap::Trimmer::default(), resident());
+    let (mut trimmer, before) = (support::heap::Trimmer::default(), resident());
     trimmer.trim();
     assert!(resident() < before / 2, "{} of {before} pages", resident());
 
@@ -29,12 +29,12 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
     assert!(blocks.iter().all(|(_, block)| *block == [7; 5000]));
 
     let before = mapped();
-    (0..50).for_each(|_| lvsd::support::heap::Trimmer::default().trim());
+    (0..50).for_each(|_| support::heap::Trimmer::default().trim());
     assert!(mapped() <= before, "the search itself must not need more and more memory");
 
     // In the same test, since another thread would map code meanwhile.
     let before = exact_resident_kilobytes();
-    lvsd::support::heap::release_code();
+    support::heap::release_code();
     assert!(exact_resident_kilobytes() < before, "the code that has started the test is still resident");
 }
 
@@ -51,7 +51,7 @@ fn ordinary_and_realtime_threads_get_separate_blocks() {
         for thread in 0..4_u8 {
             scope.spawn(move || {
                 if thread % 2 == 0 {
-                    lvsd::support::heap::allocate_first();
+                    support::heap::allocate_first();
                 }
                 for round in 0..200 {
                     let blocks: Vec<_> = (1..50).map(|size| vec![thread; size + round]).collect();

@@ -122,6 +122,14 @@ impl Cib {
 /// The size of the largest file from which a CIB document is imported.
 pub const MAX_FILE_BYTES: usize = 10 << 20;
 
+/// The functions that read and write `cib.xml`. The command line passes them to the daemon, which thus needs no XML crate.
+#[derive(Clone, Copy, Debug)]
+pub struct Xml {
+    pub read: fn(&[u8]) -> Result<Imported, String>,
+    pub write_heartbeat: fn(&Cib) -> String,
+    pub write_pacemaker: fn(&Cib) -> String,
+}
+
 /// A CIB document from an operator's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Imported {

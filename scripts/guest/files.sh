@@ -45,7 +45,7 @@ test_files() {
     { package_files && postgresql_files; } | scripts/guest/public-files
     project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
     find "$PWD"/target/lab "$PWD"/target/samples/{firewalld,keepalived,ldirectord,mon,ufw}
-    jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json
+    jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "cluster")) | ."binary-path"' target/lab/binaries.json
     echo "$PWD/target/debug/lvsd"
     command -v cargo-nextest
 }

@@ -168,8 +168,10 @@ impl StatusApi {
         };
         let versions = if *view == View::Versions { self.config_history() } else { Vec::new() };
         let history = self.history.read();
-        let context = Context::new(status, &history, &events, (self.clock)());
-        page::content(&Context { versions: &versions, has_actions: self.has_actions(), ..context }, view)
+        let mut context = Context::new(status, &history, &events, (self.clock)());
+        context.versions = &versions;
+        context.has_actions = self.has_actions();
+        page::content(&context, view)
     }
 }
 

@@ -14,7 +14,7 @@ use super::openapi::ApiRouter;
 use super::{Control, Failure};
 use crate::config;
 use crate::director::{OverrideCommand, RealserverQuery, Request};
-use crate::realservers::overrides::Action;
+use crate::model::Action;
 use crate::status::usage::Usage;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);

@@ -9,13 +9,13 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use lvsd::api::{AllowApplyQuery, AllowApplyReply};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
 use super::client::converse;
 use super::migrate::{property, systemctl};
 use super::output::{exit_status, print_json};
-use crate::api::{AllowApplyQuery, AllowApplyReply};
 
 /// The unit of a witness gets no write access, since a witness keeps the received file in its state directory.
 const UNIT: &str = "lvsd.service";

@@ -7,13 +7,13 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
+use lvsd::api::{ApplyQuery, Reply};
+use lvsd::config::{MAX_BYTES, read_limited};
+use lvsd::rollout::{ApplyReport, History, NodePlan, Version};
+use lvsd::support::format::{instant, printable};
 
 use super::client::{converse, is_interrupted};
 use super::output::{Format, exit_status, print_json};
-use crate::api::{ApplyQuery, Reply};
-use crate::config::{MAX_BYTES, read_limited};
-use crate::rollout::{ApplyReport, History, NodePlan, Version};
-use crate::support::format::{instant, printable};
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]

@@ -10,20 +10,20 @@ use std::process::ExitCode;
 
 use failover::BootTime;
 use failover::keys::ReadError;
+use lvsd::cluster::not_enforced_text;
+use lvsd::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, Severity, read_keys};
+use lvsd::daemon;
+use lvsd::kernel::address::Addresses;
+use lvsd::kernel::ftp_modules::FtpModules;
+use lvsd::kernel::nat::{RuleSet, nft};
+use lvsd::kernel::{lease_filter, missing_interface};
+use lvsd::realservers::discovery::Lookup;
+use lvsd::reconcile::path_checks::{assign_slots, limit_warnings};
+use lvsd::reconcile::paths::Paths;
+use lvsd::reconcile::state::PathSlots;
+use lvsd::support::format::{count, error_text};
 
 use super::output::{JsonDiagnostic, exit_status, print_validation};
-use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, Severity, read_keys};
-use crate::daemon;
-use crate::kernel::address::Addresses;
-use crate::kernel::ftp_modules::FtpModules;
-use crate::kernel::nat::{RuleSet, nft};
-use crate::kernel::{error_text, lease_filter, missing_interface};
-use crate::realservers::discovery::Lookup;
-use crate::reconcile::path_checks::{assign_slots, limit_warnings};
-use crate::reconcile::paths::Paths;
-use crate::reconcile::state::PathSlots;
-use crate::support::format::count;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]

@@ -8,26 +8,19 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use failover::cib::{Cib, Imported, MAX_FILE_BYTES, Version};
-use formats::xml::{self, Dialect};
+use formats::xml::XML;
+use lvsd::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
+use lvsd::cluster::cib::diff::diff;
+use lvsd::cluster::cib::lint::lint;
+use lvsd::cluster::cib::{Source, match_declaration, read};
+use lvsd::config::{Diagnostic, Severity, text};
+use lvsd::support::format::{count, printable};
 use serde_json::json;
 
 use super::client::converse;
 use super::output::{Format, JsonDiagnostic, exit_status, print_json, print_validation};
-use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
-use crate::cluster::cib::diff::diff;
-use crate::cluster::cib::lint::lint;
-use crate::cluster::cib::{Source, Xml, match_declaration, read};
-use crate::config::{Diagnostic, Severity, text};
-use crate::support::format::count;
-use crate::support::format::printable;
 
 const PART: &str = "a part of a document, so references are not checked";
-
-pub const XML: Xml = Xml {
-    read: |bytes| xml::read(bytes).map_err(|error| error.to_string()),
-    write_heartbeat: |cib| xml::write(cib, Dialect::Heartbeat),
-    write_pacemaker: |cib| xml::write(cib, Dialect::Pacemaker),
-};
 
 #[derive(Subcommand)]
 pub(super) enum CibCommand {

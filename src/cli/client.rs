@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
+use lvsd::api::Reply;
+use lvsd::cluster::former::Removal;
+use lvsd::reconcile::state::Store;
+use lvsd::status::Status;
+use lvsd::support::threads;
 use nix::unistd::{Uid, User};
 use reqwest::header::FROM;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use rustls::RootCertStore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::api::Reply;
-use crate::cluster::former::Removal;
-use crate::reconcile::state::Store;
-use crate::status::Status;
-use crate::support::threads;
 
 /// How long the daemon may take to answer with its status.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use lvsd::api::{AddressesQuery, RemoveLinkQuery, RemoveQuery, ReplaceNodeQuery};
 use serde::Serialize;
 
 use super::apply::print_reply;
 use super::client::{converse, is_interrupted};
 use super::list;
 use super::output::Format;
-use crate::api::{AddressesQuery, RemoveLinkQuery, RemoveQuery, ReplaceNodeQuery};
 
 #[derive(Subcommand)]
 pub(super) enum Command {

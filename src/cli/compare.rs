@@ -12,18 +12,18 @@ use std::time::Duration;
 use anyhow::Context;
 use healthcheck::{Health, TargetHealth};
 use ipvs::{Connection, Destination, Forward, Service, ServiceId, Table, Weight};
+use lvsd::config::{Config, Purpose, Realserver, VirtualService};
+use lvsd::kernel::{KernelState, is_path_check};
+use lvsd::realservers::checks::Checks;
+use lvsd::realservers::health::{HealthTracker, Key, monitors};
+use lvsd::reconcile::path_checks::{Hops, path_monitors};
+use lvsd::reconcile::state::{PathSlots, Store};
+use lvsd::support::format::count;
+use lvsd::support::watchdog::Watchdog;
 use tokio::time::{Instant, sleep};
 
 use super::client;
 use super::output::print_json;
-use crate::config::{Config, Purpose, Realserver, VirtualService};
-use crate::kernel::{KernelState, is_path_check};
-use crate::realservers::checks::Checks;
-use crate::realservers::health::{HealthTracker, Key, monitors};
-use crate::reconcile::path_checks::{Hops, path_monitors};
-use crate::reconcile::state::{PathSlots, Store};
-use crate::support::format::count;
-use crate::support::watchdog::Watchdog;
 
 /// The health of a realserver, and the outcome of its last check.
 struct CheckResult {

@@ -14,17 +14,17 @@ use healthcheck::NAT_SOURCES;
 use ipnet::IpNet;
 use ipvs::{ConnectionEntry, Protocol};
 use jiff::Timestamp;
+use lvsd::cluster::sync::is_dummy;
+use lvsd::director::{ConnectionNames, NamedDestination};
+use lvsd::kernel::connection_table::{self, CONNECTIONS};
+use lvsd::realservers::names::is_named;
+use lvsd::status::usage::ForwardingRole;
+use lvsd::support::format::listed;
 use serde::Serialize;
 
 use super::client::{TIMEOUT, converse, within};
 use super::names;
 use super::output::print_json;
-use crate::cluster::sync::is_dummy;
-use crate::director::{ConnectionNames, NamedDestination};
-use crate::kernel::connection_table::{self, CONNECTIONS};
-use crate::realservers::names::is_named;
-use crate::status::usage::ForwardingRole;
-use crate::support::format::listed;
 use index::Index;
 
 /// The states of TCP and SCTP connections that have ended. Without NAT, IPVS sees only the client's packets, and stops at `FIN_WAIT`.

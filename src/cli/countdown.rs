@@ -7,11 +7,11 @@ mod release;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use lvsd::api::OverrideReply;
+use lvsd::support::format::printable;
 use serde::Serialize;
 
 use super::client::Daemon;
-use crate::api::OverrideReply;
-use crate::support::format::printable;
 
 const PAUSE: Duration = Duration::from_secs(5);
 

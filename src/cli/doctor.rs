@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use lvsd::api::DoctorQuery;
+use lvsd::doctor::managers;
+use lvsd::status::{Diagnosis, Status, text};
+use lvsd::support::events::Event;
+use lvsd::support::format::printable_json;
 
 use super::client::{Daemon, converse};
-use crate::api::DoctorQuery;
-use crate::doctor::managers;
-use crate::status::{Diagnosis, Status, text};
-use crate::support::events::Event;
-use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -12,19 +12,19 @@ use clap::Args;
 use failover::cib::Cib;
 use ipnet::IpNet;
 use jiff::Timestamp;
+use lvsd::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
+use lvsd::config::text::{operand, operands};
+use lvsd::config::{Interface, Purpose};
+use lvsd::doctor::drill::{Drill, Losses, Target, forecast};
+use lvsd::doctor::predicts_loss;
+use lvsd::status::cluster::{Node, SyncState};
+use lvsd::status::{Diagnosis, Service, Status, Vip, text};
+use lvsd::support::format::{printable, printable_json};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{Daemon, converse, within};
 use super::doctor::examine;
-use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
-use crate::config::text::{operand, operands};
-use crate::config::{Interface, Purpose};
-use crate::doctor::drill::{Drill, Losses, Target, forecast};
-use crate::doctor::predicts_loss;
-use crate::status::cluster::{Node, SyncState};
-use crate::status::{Diagnosis, Service, Status, Vip, text};
-use crate::support::format::{printable, printable_json};
 
 /// The timeout for a command to the daemon, which answers a VIP move within about 28 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -333,8 +333,9 @@ impl fmt::Display for DrillReport {
 
 #[cfg(test)]
 mod tests {
+    use lvsd::status::sample::Scenario::{DirectorDead, Healthy};
+
     use super::*;
-    use crate::status::sample::Scenario::{DirectorDead, Healthy};
 
     #[test]
     fn waiting_is_advised_only_while_heard_nodes_lack_their_vote() {

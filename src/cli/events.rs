@@ -10,12 +10,12 @@ use clap::builder::NonEmptyStringValueParser;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use lvsd::api::{EventLevel, EventQuery};
+use lvsd::config::parse_duration;
+use lvsd::support::events::Event;
+use lvsd::support::format::{printable, printable_json};
 
 use super::client::{self, Daemon};
-use crate::api::{EventLevel, EventQuery};
-use crate::config::parse_duration;
-use crate::support::events::Event;
-use crate::support::format::{printable, printable_json};
 
 const PATH: &str = "/v1/events";
 
@@ -174,9 +174,9 @@ fn line(event: &Event) -> String {
 #[cfg(test)]
 mod tests {
     use clap::FromArgMatches as _;
+    use lvsd::support::events::{Events, Kind};
 
     use super::*;
-    use crate::support::events::{Events, Kind};
 
     fn selection(options: &str) -> anyhow::Result<EventQuery> {
         let matches =

@@ -10,24 +10,24 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
+use lvsd::api::ExplainQuery;
+use lvsd::cluster::cib::explanation::Explanation;
+use lvsd::config::text::operand;
+use lvsd::director::{FailedCheck, RealserverQuery};
+use lvsd::realservers::names::is_named;
+use lvsd::status::explain::{self, Subject, SubjectKind};
+use lvsd::status::text::{Style, explain_routed_vip, render_explanation};
+use lvsd::status::wording::Level;
+use lvsd::status::{Finding, Health, Problem, Realserver, RoutedVip, Status};
+use lvsd::support::events::Event;
+use lvsd::support::format::printable_json;
+use lvsd::support::object::Object;
 use serde_json::{Value, json};
 
 use super::client::{Daemon, TIMEOUT, converse, within};
 use super::events::of_all_starts;
 use super::names;
 use super::output::{self, Format, print_json};
-use crate::api::ExplainQuery;
-use crate::cluster::cib::explanation::Explanation;
-use crate::config::text::operand;
-use crate::director::{FailedCheck, RealserverQuery};
-use crate::realservers::names::is_named;
-use crate::status::explain::{self, Subject, SubjectKind};
-use crate::status::text::{Style, explain_routed_vip, render_explanation};
-use crate::status::wording::Level;
-use crate::status::{Finding, Health, Problem, Realserver, RoutedVip, Status};
-use crate::support::events::Event;
-use crate::support::format::printable_json;
-use crate::support::object::Object;
 
 /// How long `lvsd explain` waits for the requests of failed checks.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,8 +8,7 @@ use std::process::ExitCode;
 use anyhow::{anyhow, bail};
 use clap::Args;
 use formats::import::{self, Converted, Format};
-
-use crate::config::Diagnostic;
+use lvsd::config::Diagnostic;
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -11,10 +11,9 @@ use formats::ipvsadm::{
     SystemNames, TableText, TimeoutsText, UsageError,
 };
 use ipvs::{Connection, ConnectionEntry, Error, Info, Op, Refusal, Unknown};
-
-use crate::config::text::{decode, readable};
-use crate::kernel::connection_table::CONNECTIONS;
-use crate::kernel::error_text;
+use lvsd::config::text::{decode, readable};
+use lvsd::kernel::connection_table::CONNECTIONS;
+use lvsd::support::format::error_text;
 
 /// The exit status that a shell reports for SIGPIPE.
 const BROKEN_PIPE: u8 = 128 + 13;

@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use jiff::Timestamp;
+use lvsd::status::explain::{Subject, SubjectKind};
+use lvsd::status::text::lists;
+use lvsd::status::{Realserver, Status};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::client::fetch_status;
 use super::output::{Format, print_json, print_text, style};
-use crate::status::explain::{Subject, SubjectKind};
-use crate::status::text::lists;
-use crate::status::{Realserver, Status};
 
 const NO_CLUSTER: &str = "this director is in no cluster; `lvsd cluster init` forms one";
 

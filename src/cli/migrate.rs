@@ -13,18 +13,18 @@ use anyhow::{Context, bail};
 use clap::Args;
 use failover::BootTime;
 use ipnet::IpNet;
+use lvsd::cluster::sync;
+use lvsd::config::text::shell_word;
+use lvsd::config::{Config, Interface, Purpose};
+use lvsd::kernel::address::Addresses;
+use lvsd::kernel::{InterfaceAddress, interface_names, lease_filter, missing_interface};
+use lvsd::reconcile::state::Store;
+use lvsd::rollout::last_loaded_copy;
+use lvsd::status::Status;
 
 use super::operator::{self, VipCommand};
 use super::output::Format;
 use super::{client, run};
-use crate::cluster::sync;
-use crate::config::text::shell_word;
-use crate::config::{Config, Interface, Purpose};
-use crate::kernel::address::Addresses;
-use crate::kernel::{InterfaceAddress, interface_names, lease_filter, missing_interface};
-use crate::reconcile::state::Store;
-use crate::rollout::last_loaded_copy;
-use crate::status::Status;
 
 use sync_daemons::StoppedDaemons;
 

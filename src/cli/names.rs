@@ -1,8 +1,7 @@
 //! The names of realservers on the command line.
 
 use anyhow::{bail, ensure};
-
-use crate::director::RealserverQuery;
+use lvsd::director::RealserverQuery;
 
 /// Reads `[SERVICE] REALSERVER`, where the realserver can be written as the status and events print it: `SERVICE/REALSERVER`.
 pub(super) fn realserver(service: Option<String>, name: String) -> anyhow::Result<RealserverQuery> {
@@ -21,7 +20,7 @@ pub(super) fn realserver(service: Option<String>, name: String) -> anyhow::Resul
 
 #[cfg(test)]
 mod tests {
-    use crate::status::explain::{Subject, SubjectKind};
+    use lvsd::status::explain::{Subject, SubjectKind};
 
     #[test]
     fn the_suggested_command_works_for_a_name_with_a_hyphen() {

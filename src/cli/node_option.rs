@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::ArgMatches;
+use lvsd::config::text::{operand, shell_word};
+use lvsd::daemon::node_name;
+use lvsd::reconcile::state::Store;
+use lvsd::{cluster, rollout};
 use serde::Deserialize;
 
 use super::client::{self, Daemon};
-use crate::config::text::{operand, shell_word};
-use crate::daemon::node_name;
-use crate::reconcile::state::Store;
-use crate::{cluster, rollout};
 
 /// The daemon answers with its last status long before this time.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,21 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use lvsd::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
+use lvsd::cluster::sync;
+use lvsd::daemon::stale_vips;
+use lvsd::kernel::nat::RulesThread;
+use lvsd::kernel::nat::nft::Nft;
+use lvsd::kernel::{self, Linux, lease_filter};
+use lvsd::reconcile::Reconciler;
+use lvsd::reconcile::state::Store;
+use lvsd::status::Status;
+use lvsd::support::events::Events;
+use lvsd::support::format::printable;
 use serde::Serialize;
 
 use super::client::{self, converse};
 use super::output::{Format, exit_status, print_json};
 use super::{countdown, drill, explain, list};
-use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
-use crate::cluster::{self, sync};
-use crate::kernel::nat::RulesThread;
-use crate::kernel::nat::nft::Nft;
-use crate::kernel::{self, Linux, lease_filter};
-use crate::reconcile::Reconciler;
-use crate::reconcile::state::Store;
-use crate::status::Status;
-use crate::support::events::Events;
-use crate::support::format::printable;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -247,7 +248,7 @@ pub(super) async fn release_without_daemon() -> anyhow::Result<String> {
 /// Removes the addresses of VIPs that a killed daemon left and that have no valid lease.
 pub(super) fn release_vips() -> anyhow::Result<ExitCode> {
     let store = Store::open(&Store::default_directory())?;
-    let released = cluster::release_expired_vips(&store)?.removed;
+    let released = stale_vips::release_expired_vips(&store)?.removed;
     for address in &released {
         println!("removed {address}");
     }

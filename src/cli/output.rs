@@ -4,12 +4,11 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::Args;
+use lvsd::config::{Diagnostic, Place, Severity};
+use lvsd::status::text::Style;
+use lvsd::support::format::printable_json;
 use serde::Serialize;
 use terminal_size::{Height, Width, terminal_size_of};
-
-use crate::config::{Diagnostic, Place, Severity};
-use crate::status::text::Style;
-use crate::support::format::printable_json;
 
 /// For terminals that do not report their size, such as serial consoles.
 const DEFAULT_WIDTH: usize = 80;

@@ -8,22 +8,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
+use lvsd::api::{PlanQuery, Planned};
+use lvsd::config::{Config, Role};
+use lvsd::director::{self, Current, Preview};
+use lvsd::doctor::exposure;
+use lvsd::kernel::nat::{self, Change, RuleSet, nft};
+use lvsd::kernel::{self, Linux};
+use lvsd::realservers::checks::trial::{Trial, TrialVerdict};
+use lvsd::realservers::health::HealthTracker;
+use lvsd::realservers::overrides::{Overrides, document};
+use lvsd::reconcile::routed_vips::RoutedVips;
+use lvsd::reconcile::state::{self, Found, State, Store};
+use lvsd::reconcile::{self, Observed};
+use lvsd::{cluster, daemon};
 
 use super::output::print_json;
 use super::{File, check, client, colour, file_error, load_discovered, this_node};
-use crate::api::{PlanQuery, Planned};
-use crate::config::{Config, Role};
-use crate::director::{self, Current, Preview};
-use crate::doctor::exposure;
-use crate::kernel::nat::{self, Change, RuleSet, nft};
-use crate::kernel::{self, Linux};
-use crate::realservers::checks::trial::{Trial, TrialVerdict};
-use crate::realservers::health::HealthTracker;
-use crate::realservers::overrides::{Overrides, document};
-use crate::reconcile::routed_vips::RoutedVips;
-use crate::reconcile::state::{self, Found, State, Store};
-use crate::reconcile::{self, Observed};
-use crate::{cluster, daemon};
 
 /// The daemon can take 30 s to read the file, and a reload before it can take as long and then wait for its disk.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(90);

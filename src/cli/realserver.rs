@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use lvsd::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
+use lvsd::director::RealserverQuery;
+use lvsd::support::format::printable;
 
 use super::client::{Daemon, converse};
 use super::countdown;
 use super::output::{Format, exit_status, print_json};
 use super::{list, names};
-use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
-use crate::director::RealserverQuery;
-use crate::support::format::printable;
 use wait::{Goal, Wait};
 
 #[derive(Subcommand)]

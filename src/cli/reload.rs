@@ -7,14 +7,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use lvsd::api::{ReloadQuery, Reloaded};
+use lvsd::config::Difference;
+use lvsd::director::ReloadChecks;
+use lvsd::support::format::printable;
+use lvsd::support::log;
 
 use super::client::{Daemon, TIMEOUT, converse, within};
 use super::output::{exit_status, print_json};
-use crate::api::{ReloadQuery, Reloaded};
-use crate::config::Difference;
-use crate::director::ReloadChecks;
-use crate::support::format::printable;
-use crate::support::log;
 
 /// How long the command waits for first results. A broken path through the VIP shows after 12 to 20 s.
 const CHECKS_TIMEOUT: Duration = Duration::from_secs(25);

@@ -16,14 +16,14 @@ use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
+use lvsd::config::{MAX_BYTES, read_limited, text};
+use lvsd::daemon;
+use lvsd::kernel::nat::nft;
 use serde::de::IgnoredAny;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::{DEFAULT_CONFIG, client};
-use crate::config::{MAX_BYTES, read_limited, text};
-use crate::daemon;
-use crate::kernel::nat::nft;
 use redact::Secrets;
 
 /// The timeout for each command and each request to the daemon.

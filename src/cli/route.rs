@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use lvsd::config::{Config, Purpose, RoutedVip};
+use lvsd::daemon;
 
 use super::File;
-use crate::config::{Config, Purpose, RoutedVip};
-use crate::daemon;
 use daemon_config::{DaemonConfig, Neighbor, RoutingDaemon};
 
 #[derive(Subcommand)]

@@ -9,18 +9,18 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use anyhow::anyhow;
+use lvsd::cluster;
+use lvsd::cluster::former::Removal;
+use lvsd::config::text::shell_word;
+use lvsd::daemon::{self, End, Options, stale_vips};
+use lvsd::kernel::lease_filter;
+use lvsd::reconcile::state::Store;
+use lvsd::rollout::mention_last_copy;
+use lvsd::support::log;
 
 use super::client::block_on;
 use super::operator::release_without_daemon;
 use super::{DEFAULT_CONFIG, colour};
-use crate::cluster;
-use crate::cluster::former::Removal;
-use crate::config::text::shell_word;
-use crate::daemon::{self, End, Options};
-use crate::kernel::lease_filter;
-use crate::reconcile::state::Store;
-use crate::rollout::mention_last_copy;
-use crate::support::log;
 use backoff::Backoff;
 
 /// The exit status without a configuration file, and of a former member, so that systemd does not restart the daemon: `EX_CONFIG` of `sysexits.h`.
@@ -58,7 +58,7 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
     };
     // No VIP may stay without a lease, whatever the error is.
     let released = Store::open(&directory).map_err(Into::into);
-    let released = released.and_then(|store| cluster::release_expired_vips(&store));
+    let released = released.and_then(|store| stale_vips::release_expired_vips(&store));
     let has_leases = released.as_ref().is_ok_and(|vips| !vips.expiring.is_empty());
     let vips_are_left = has_leases || released.is_err();
     if let Err(error) = released {
@@ -98,7 +98,7 @@ fn retire(removal: &Removal) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(NO_CONFIG));
     }
     // The other directors still forward to such a machine. Without its preparation, it would pass their checks and serve nobody.
-    if cluster::is_only_realserver(&Store::open(&Store::default_directory())?)? {
+    if stale_vips::is_only_realserver(&Store::open(&Store::default_directory())?)? {
         tracing::warn!(
             "this machine is also a realserver, and serves its clients until its next boot; delete it from `realservers`, and run \
              `lvsd release` here after the drain"

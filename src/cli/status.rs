@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use clap::Args;
 use jiff::Timestamp;
+use lvsd::status::text::{self, Style, overview};
+use lvsd::status::{Health, Status};
+use lvsd::support::format::printable_json;
 
 use super::client::fetch_status;
 use super::explain;
 use super::output::{self, Format, print_text};
 use super::watch::{self, REFRESH};
-use crate::status::text::{self, Style, overview};
-use crate::status::{Health, Status};
-use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use jiff::Timestamp;
+use lvsd::api::EventQuery;
+use lvsd::status::Status;
+use lvsd::support::events::Event;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event as Input};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{self, TIMEOUT, within};
-use crate::api::EventQuery;
-use crate::status::Status;
-use crate::support::events::Event;
 
 use screen::Screen;
 

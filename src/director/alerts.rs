@@ -1,16 +1,52 @@
-//! Passes the present state of this director to the alerts.
+//! Connects the alerts to the cluster and the state directory, and passes the present state of this director to them.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use failover::core::View;
 use healthcheck::Health;
 use jiff::Zoned;
+use tokio::sync::mpsc;
 
 use super::Director;
-use crate::alert::Moment;
+use crate::alert::{Alerts, Answer, Moment, Peers};
+use crate::cluster::peers::{Calls, Topic};
+use crate::model::{Call, Pseudonyms};
 use crate::realservers::health::vip_monitors;
-use crate::support::events::Kind;
+use crate::reconcile::state::Store;
+use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
+
+pub(super) fn new(node: &str, events: Events, calls: Calls, store: Arc<Store>) -> Alerts {
+    let saved = store.incidents();
+    Alerts::new(node, events)
+        .with_peers(AlertCalls(calls))
+        .with_incidents(saved, move |open| store.save_incidents(open))
+}
+
+/// The calls of the cluster with the topic `Alert`.
+struct AlertCalls(Calls);
+
+impl Peers for AlertCalls {
+    fn names(&self) -> Vec<String> {
+        self.0.peers().into_iter().map(|peer| peer.name).collect()
+    }
+
+    fn pseudonyms(&self) -> Option<Pseudonyms> {
+        self.0.pseudonyms()
+    }
+
+    fn call<'a>(&'a self, name: &'a str, request: &'a [u8], timeout: Duration) -> Answer<'a> {
+        Box::pin(async move {
+            let peer = self.0.peers().into_iter().find(|peer| peer.name == name)?;
+            self.0.call(&peer, Topic::Alert, request, timeout).await
+        })
+    }
+
+    fn incoming(&self) -> mpsc::Receiver<Call> {
+        self.0.incoming(Topic::Alert)
+    }
+}
 
 impl Director {
     pub(super) async fn sample_for_alerts(&mut self, now: Instant) {

@@ -15,12 +15,12 @@ use super::command::Overridden;
 use super::error::Reply;
 use super::{Director, RequestError};
 use crate::config::{Config, VirtualService};
-use crate::realservers::ServiceState;
+use crate::model::{Action, ServiceState};
 use crate::realservers::minimum::Minimum;
 use crate::realservers::overrides::bindings::Change;
-use crate::realservers::overrides::{Action, Override, Overrides, selected};
+use crate::realservers::overrides::{Override, Overrides, selected};
 use crate::reconcile::Reconciler;
-use crate::status::findings::Code;
+use crate::status::Code;
 use crate::support::events::{Cause, Kind, MAX_EVENTS};
 use crate::support::object::Object;
 

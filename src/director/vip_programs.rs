@@ -18,9 +18,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
-use crate::status::build::SHOW_LOG;
-use crate::status::findings::Code;
-use crate::status::{Finding, Health};
+use crate::status::problems::SHOW_LOG;
+use crate::status::{Code, Finding, Health};
 use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
 

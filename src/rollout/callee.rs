@@ -14,8 +14,8 @@ use super::context::{LACKS_FILE, RolloutContext};
 use super::message::{Message, NodePlan, NodeState, decode, encode};
 use super::storage::Storage;
 use super::text::{Text, checksum_of, reduced};
-use crate::cluster::peers::Call;
 use crate::director::{ConfigRequest, Preview, RequestError};
+use crate::model::Call;
 
 /// How many calls are answered at the same time. Each can hold a file in memory.
 const MAX_RUNNING: usize = 16;

@@ -19,7 +19,7 @@ use crate::cluster::now;
 use crate::cluster::peers::{Peer, Settings};
 use crate::config::Node;
 use crate::kernel::address::Addresses;
-use crate::kernel::error_text;
+use crate::support::format::error_text;
 
 /// How much longer than `deadtime` a node waits for heartbeats. It needs two reports of the cluster thread, each up to 1 s late.
 const MARGIN: Duration = Duration::from_secs(3);

@@ -274,7 +274,7 @@ async fn plan_reload_and_apply_all_refuse_a_new_cluster() {
     let daemon = Daemon::start().await;
     let nodes = "{ name = 'lb1', links = ['10.1.0.1'] }, { name = 'lb2', links = ['10.1.0.2'] }";
     let label = format!("\n[cluster]\nname = 'web'\nnodes = [{nodes}]");
-    let refusal = crate::cluster::SettingsError::AddedCluster.to_string();
+    let refusal = cluster::SettingsError::AddedCluster.to_string();
 
     let plan = daemon.rollout.plan("new.toml".into(), file(&label).as_bytes(), false).await.unwrap();
     assert_eq!(plan.unwrap_err().to_string(), refusal);

@@ -3,7 +3,7 @@
 //! 1. `services`, `vips`, `routed_vip` and `cluster` convert the components' state to the types of [`status`](crate::status).
 //! 2. The summaries of the other directors contribute their traffic and connection counts.
 //! 3. `problems` finds what an operator has to resolve. The most severe problem determines the health.
-//! 4. `status::findings` adds the passive findings of `lvsd doctor`.
+//! 4. `doctor::findings` adds the passive findings of `lvsd doctor`.
 //!
 //! Only times are carried from one build to the next: `ProblemStarts` has those of problems, and `ages` reads the previous status.
 
@@ -17,13 +17,11 @@ mod snapshot;
 mod thresholds;
 mod vips;
 
-use super::findings;
+use crate::doctor::findings;
+use crate::status::problems::ProblemStarts;
 use crate::status::{ActiveConfig, Health, Service, Status, summary};
 
 pub(crate) use cluster::ClusterSnapshot;
-#[cfg(test)]
-pub(crate) use problems::sample_problems;
-pub(crate) use problems::{ProblemStarts, SHOW_LOG};
 pub(crate) use snapshot::Snapshot;
 
 /// Builds the director's status with the `services` from [`Snapshot::add_services`]. Also returns when each problem started, to pass to

@@ -13,9 +13,10 @@ use ipvs::{Endpoint, Protocol};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::config::SOURCE_PORTS;
 use crate::config::{Config, PortGroup};
 use crate::kernel::nat::ServiceSource;
-use crate::kernel::nat::conntrack::ports::{FINE_STEP, PORTS, PortPool, SharedSources};
+use crate::kernel::nat::conntrack::ports::{FINE_STEP, PortPool, SharedSources};
 use crate::kernel::{Counters, KernelState, connections};
 
 /// A realserver with fewer IPVS entries is not sampled: the number of its entries is reported instead.
@@ -71,7 +72,7 @@ impl Sample {
         // One pool can have all flows, and a high result must not outlast them.
         let flows = (load.entries / pools).max(self.used.unwrap_or_default()).max(1);
         // IPVS keeps a closed connection about twice as long as conntrack.
-        let interval = MIN_INTERVAL.max(MIN_INTERVAL * 2 * PORTS / flows);
+        let interval = MIN_INTERVAL.max(MIN_INTERVAL * 2 * SOURCE_PORTS / flows);
         self.pools == load.pools && now.saturating_duration_since(self.at) < interval
     }
 }
@@ -204,9 +205,9 @@ mod tests {
 
     #[test]
     fn idle_pools_do_not_delay_the_next_sample_of_a_full_one() {
-        let mut load = Load { entries: PORTS, ..Load::default() };
+        let mut load = Load { entries: SOURCE_PORTS, ..Load::default() };
         load.add_pools(endpoint(9, 80), None, &[None]);
-        let sample = Sample { at: Instant::now(), pools: load.pools.clone(), used: Some(PORTS) };
+        let sample = Sample { at: Instant::now(), pools: load.pools.clone(), used: Some(SOURCE_PORTS) };
         assert!(!sample.is_current(sample.at + 2 * MIN_INTERVAL, &load));
     }
 
@@ -214,7 +215,9 @@ mod tests {
     fn a_busier_realserver_is_sampled_more_often() {
         let pool =
             PortPool { protocol: Protocol::Tcp, source: None, server: "192.0.2.1:80".parse().unwrap() };
-        for (entries, used, seconds) in [(PORTS / 8, 0, 160), (4 * PORTS, 0, 10), (PORTS / 8, PORTS, 20)] {
+        for (entries, used, seconds) in
+            [(SOURCE_PORTS / 8, 0, 160), (4 * SOURCE_PORTS, 0, 10), (SOURCE_PORTS / 8, SOURCE_PORTS, 20)]
+        {
             let load = Load { entries, pools: [pool].into(), groups: Vec::new() };
             let sample = Sample { at: Instant::now(), pools: [pool].into(), used: Some(used) };
             assert!(sample.is_current(sample.at + Duration::from_secs(seconds - 1), &load));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 /// A document of two directors and a witness.
-const GOOD: &str = include_str!("../../src/cluster/cib/sample.toml");
+const GOOD: &str = include_str!("../../crates/cluster/src/cib/sample.toml");
 
 fn lvsd(directory: &Path, arguments: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
     let mut command = crate::lvsd_command();

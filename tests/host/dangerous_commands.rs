@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
+use formats::xml::XML;
 use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
-use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::director::{OperatorCommand, Prediction, Request, RequestError};
 use lvsd::status::{Status, Vip};

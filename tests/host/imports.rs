@@ -9,10 +9,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-const CRATES: &[&str] =
-    &["src", "crates/config/src", "crates/formats/src", "failover/src", "healthcheck/src", "ipvs/src"];
-
-const EXEMPT_MODULES: &[&str] = &["tests", "sample", "fake", "compatibility", "main"];
+const EXEMPT_MODULES: &[&str] = &["tests", "sample", "fake", "test_network", "compatibility", "main"];
 
 /// The segments of a path below `crate`.
 type ItemPath = Vec<String>;
@@ -104,12 +101,11 @@ struct Crate {
 }
 
 impl Crate {
-    fn read(folder: &str) -> Self {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    fn read(folder: &Path) -> Self {
         let root = fs::read_to_string(folder.join("lib.rs"));
         let mut code = Self::default();
         code.add(Vec::new(), &root.expect("the root of a crate"));
-        code.add_folder(&folder, &[]);
+        code.add_folder(folder, &[]);
         code
     }
 
@@ -211,9 +207,12 @@ impl Crate {
 
 #[test]
 fn no_import_goes_upwards() {
-    let rows = include_str!("../../ARCHITECTURE.md").lines().filter_map(|line| line.strip_prefix("| `src/"));
-    let layers: Vec<_> = rows.filter_map(|row| row.split(['/', '.']).next()).collect();
-    let code = Crate::read("src");
+    let architecture = include_str!("../../ARCHITECTURE.md");
+    let table = architecture.split("\n\n").find(|block| block.starts_with("| module |")).unwrap();
+    let rows = table.lines().filter_map(|line| line.strip_prefix("| `src/")?.split('/').next());
+    // The command line is above the whole library.
+    let layers: Vec<_> = ["cli"].into_iter().chain(rows).collect();
+    let code = Crate::read(&fixtures::repository().join("src"));
     let present: BTreeSet<_> =
         code.modules.keys().filter_map(|path| path.first()).map(String::as_str).collect();
     assert_eq!(
@@ -228,9 +227,9 @@ fn no_import_goes_upwards() {
 #[test]
 fn no_import_closes_a_circle() {
     let mut found = Vec::new();
-    for folder in CRATES {
-        for import in Crate::read(folder).circular_imports() {
-            found.push(format!("{folder}: {import}"));
+    for folder in crate::crates::folders() {
+        for import in Crate::read(&folder.join("src")).circular_imports() {
+            found.push(format!("{}: {import}", folder.display()));
         }
     }
     assert!(found.is_empty(), "move what both modules need into one of them, or into a third: {found:#?}");

@@ -9,9 +9,13 @@ fn json_has_the_result_and_the_exit_status_of_the_text() {
         ("check -c configs/minimal.toml", "/valid", json!(true)),
         ("check clippy.toml", "/diagnostics/1/line", json!(1)),
         ("check absent.toml", "/diagnostics/0/severity", json!("error")),
-        ("cib verify src/cluster/cib/sample.toml", "/valid", json!(true)),
+        ("cib verify crates/cluster/src/cib/sample.toml", "/valid", json!(true)),
         ("cib verify clippy.toml", "/valid", json!(false)),
-        ("cib diff src/cluster/cib/sample.toml src/cluster/cib/sample.toml", "/changes", json!([])),
+        (
+            "cib diff crates/cluster/src/cib/sample.toml crates/cluster/src/cib/sample.toml",
+            "/changes",
+            json!([]),
+        ),
     ];
     let run =
         |line: &str| crate::lvsd_command().args(line.split(' ')).current_dir(crate::root()).output().unwrap();

@@ -3,6 +3,7 @@
 mod cib;
 mod config;
 mod core_tests;
+mod crates;
 mod dangerous_commands;
 mod dependencies;
 mod documents;

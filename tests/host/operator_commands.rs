@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Output;
 use std::sync::Arc;
 
+use formats::xml::XML;
 use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
-use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::director::{Request, RequestError};
 use lvsd::status::{RouteState, RoutedVip, RoutedVipDirector, Status};
@@ -59,9 +59,9 @@ fn output(socket: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
 
 #[test]
 fn commands_reach_the_daemon() {
-    lvsd::support::log::start(false);
+    support::log::start(false);
     // `LVSD_LOG` may be set.
-    lvsd::support::log::set_filter("info").expect("a filter");
+    support::log::set_filter("info").expect("a filter");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("socket");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

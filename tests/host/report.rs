@@ -8,9 +8,9 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
+use formats::xml::XML;
 use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
-use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::status::Status;
 use lvsd::support::events::{Events, Kind};

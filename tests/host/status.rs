@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 
+use formats::xml::XML;
 use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
-use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::status::{Finding, Health, Status, Topic};
 use lvsd::support::events::Events;
@@ -48,7 +48,7 @@ fn with_daemon(snapshot: Status, test: impl FnOnce(&Path)) {
     let guard = runtime.enter();
     let (requests, _inbox) = mpsc::channel(1);
     let (_, status) = watch::channel(Arc::new(snapshot));
-    let view = StatusApi::new(status, Events::default(), lvsd::support::watchdog::Watchdog::default());
+    let view = StatusApi::new(status, Events::default(), support::watchdog::Watchdog::default());
     let socket = Socket::bind(&path).expect("the path is free");
     runtime.spawn(socket.serve(requests, crate::idle_rollout(), view, XML, std::future::pending()));
     drop(guard);

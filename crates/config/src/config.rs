@@ -152,6 +152,12 @@ impl Config {
     pub fn digest(&self) -> [u8; 32] {
         checksum(self.text.expose())
     }
+
+    /// Whether a director has reduced this configuration for a witness.
+    #[must_use]
+    pub fn is_reduced(&self) -> bool {
+        self.is_witness && witness::full_checksum(self.text.expose()).is_some()
+    }
 }
 
 /// Removes the settings that only the owner of a VIP uses.

@@ -44,7 +44,7 @@ pub use changes::difference::{Change, Difference};
 pub use changes::edit;
 pub use config::Config;
 pub use config::size::MAX_ENTRIES;
-pub use config::source_nat::DirectServers;
+pub use config::source_nat::{DirectServers, SOURCE_PORTS};
 pub use config::witness::{checksum, reduce_for_witness};
 pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
 pub use failover::{NoQuorumPolicy, Role};

@@ -14,12 +14,19 @@ mod settings;
 mod tests;
 
 use askama::Template;
-use failover::cib::{Cib, Expression, Location, LocationScore, Operation, Resource, Rule};
+use failover::cib::{Cib, Expression, Location, LocationScore, Operation, Resource, Rule, Xml};
 use failover::{Role, Score};
 
 pub use parse::Error;
 pub use read::read;
 pub(crate) use read::{Address, Loss, Salvaged, prefix_length, salvage};
+
+/// The reader and the writers of this module, for code that does not depend on this crate.
+pub const XML: Xml = Xml {
+    read: |bytes| read(bytes).map_err(|error| error.to_string()),
+    write_heartbeat: |cib| write(cib, Dialect::Heartbeat),
+    write_pacemaker: |cib| write(cib, Dialect::Pacemaker),
+};
 
 /// The start of the id of a `rsc_location` with the preferences of a VIP, as `haresources2cib.py` writes it.
 const PREFER: &str = "rsc_location_";

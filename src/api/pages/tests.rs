@@ -92,7 +92,7 @@ async fn browsers_receive_what_changes_until_the_daemon_ends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_number_of_different_pages_is_limited() {
     let (_director, status) = watch::channel(Arc::new(rich()));
-    let api = StatusApi::new(status, Events::default(), crate::support::watchdog::Watchdog::default());
+    let api = StatusApi::new(status, Events::default(), support::watchdog::Watchdog::default());
     let open_pages = OpenPages { api, pages: Arc::default() };
     let view = |number: usize| View::Services { filter: number.to_string() };
     let pages: Vec<_> = (0..MAX_PAGES).map(|number| open_pages.open(view(number)).unwrap()).collect();

@@ -10,7 +10,8 @@ use super::*;
 use crate::api::{Committed, Replaced, Reply};
 use crate::cluster::cib::explanation::Explanation;
 use crate::cluster::cib::sample::{TEXT, cluster_state};
-use crate::cluster::{Command, Names, proposer};
+use crate::cluster::fake::proposer;
+use crate::cluster::{Command, Names};
 use crate::config::Config;
 use crate::director::{CibSession, RequestError};
 

@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
-use crate::config::{Config, Diagnostic, Place, Source};
-use crate::realservers::discovery::{Error, Found, Lookup, distinct, list};
+use lvsd::config::{Config, Diagnostic, Place, Source};
+use lvsd::realservers::discovery::{Error, Found, Lookup, distinct, list};
 
 /// Problems of discovery sources. An invalid source is an error; a missing source is a warning, since it may exist on the director.
 pub(super) fn check(config: &Config, lookups: &[Lookup]) -> impl Iterator<Item = Diagnostic> {
@@ -66,8 +66,9 @@ fn file_problem(source: &Source, error: list::Error) -> Diagnostic {
 
 #[cfg(test)]
 mod tests {
+    use lvsd::config::Server;
+
     use super::*;
-    use crate::config::Server;
 
     #[test]
     fn saved_realservers_do_not_hide_a_wrong_list() {

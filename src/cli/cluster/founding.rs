@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use lvsd::api::{FoundingReply, InitQuery, RecoverQuery, TokenQuery};
 use serde::Serialize;
 
 use super::token;
-use crate::api::{FoundingReply, InitQuery, RecoverQuery, TokenQuery};
 use crate::cli::allow_apply::allow_writing;
 use crate::cli::apply::print_result;
 use crate::cli::client::converse;

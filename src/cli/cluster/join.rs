@@ -16,19 +16,19 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
+use lvsd::cluster::peers::{Identity, pin_keys_of};
+use lvsd::config::text::{decode, operand};
+use lvsd::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
+use lvsd::daemon::node_name;
+use lvsd::kernel::interface_names;
+use lvsd::membership::joining::{Applicant, Joiner, Welcome};
+use lvsd::membership::token::Token;
+use lvsd::rollout::record_joined_file;
 
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::apply::print_result;
 use crate::cli::client::block_on;
 use crate::cli::output::Format;
-use crate::cluster::peers::{Identity, pin_keys_of};
-use crate::config::text::{decode, operand};
-use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
-use crate::daemon::node_name;
-use crate::kernel::interface_names;
-use crate::membership::joining::{Applicant, Joiner, Welcome};
-use crate::membership::token::Token;
-use crate::rollout::record_joined_file;
 use checks::Past;
 use start::Start;
 use state::{Backups, StateDirectory};
@@ -265,8 +265,9 @@ fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
+    use lvsd::config::text::encode_like;
+
     use super::*;
-    use crate::config::text::encode_like;
 
     #[test]
     fn a_token_from_a_file_can_have_any_encoding() {

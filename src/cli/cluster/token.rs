@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::api::{ReplaceNodeQuery, Reply, TokenQuery, TokenReply};
+use lvsd::api::{ReplaceNodeQuery, Reply, TokenQuery, TokenReply};
+
 use crate::cli::apply::print_reply;
 use crate::cli::client::converse;
 use crate::cli::output::{Format, exit_status, print_json};

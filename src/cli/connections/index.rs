@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use ipvs::{ConnectionEntry, Endpoint, ServiceId};
-
-use crate::director::NamedDestination;
-use crate::kernel::connection_table::template_mark;
+use lvsd::director::NamedDestination;
+use lvsd::kernel::connection_table::template_mark;
 
 /// Ranges are indexed in blocks of this many ports. This limits both the keys of a wide range and the ranges that share a key.
 const BLOCK: u16 = 256;
@@ -129,10 +128,10 @@ fn fit(destination: &NamedDestination, entry: &ConnectionEntry<'_>) -> Option<Fi
 #[cfg(test)]
 mod tests {
     use ipvs::{Family, Protocol};
+    use lvsd::config::PortGroup;
+    use lvsd::status::usage::ForwardingRole;
 
     use super::*;
-    use crate::config::PortGroup;
-    use crate::status::usage::ForwardingRole;
 
     fn destination(mark: u32, ports: Option<PortGroup>) -> NamedDestination {
         NamedDestination {

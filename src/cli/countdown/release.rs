@@ -1,13 +1,13 @@
 //! Predicts the effect of `lvsd release` from the status. The route has no dry run: earlier daemons would ignore the parameter.
 
+use lvsd::reconcile::state::{self, Found, Store};
+use lvsd::status::cluster::Cluster;
+use lvsd::status::redundancy::{Candidacy, Eligibility, has_spare_vote};
+use lvsd::status::{Service, Status};
+use lvsd::support::format::listed;
 use tokio::time::error::Elapsed;
 
 use crate::cli::client::{self, Daemon};
-use crate::reconcile::state::{self, Found, Store};
-use crate::status::cluster::Cluster;
-use crate::status::redundancy::{Candidacy, Eligibility, has_spare_vote};
-use crate::status::{Service, Status};
-use crate::support::format::listed;
 
 const MAX_NAMES: usize = 5;
 
@@ -104,9 +104,10 @@ fn ends_with_director(status: &Status, service: &Service) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use lvsd::status::sample::Scenario::{DirectorDead, Healthy};
+    use lvsd::status::sample::routed_vip;
+
     use super::*;
-    use crate::status::sample::Scenario::{DirectorDead, Healthy};
-    use crate::status::sample::routed_vip;
 
     const MAJORITY: &str = "the cluster would lose its majority, which can stop all vips";
     const STRANDED: &str = "no other director is known to take over vip internal";

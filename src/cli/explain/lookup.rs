@@ -4,12 +4,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{bail, ensure};
 use clap::ValueEnum as _;
+use lvsd::config::text::{nearest, operand};
+use lvsd::status::Status;
+use lvsd::status::explain::{Subject, SubjectKind};
 
 use super::realservers;
 use crate::cli::names;
-use crate::config::text::{nearest, operand};
-use crate::status::Status;
-use crate::status::explain::{Subject, SubjectKind};
 
 /// The most typing errors in a name for which the right one is suggested.
 const MAX_TYPOS: usize = 2;

@@ -2,9 +2,8 @@
 
 use anyhow::Context;
 use ipvs::{Connection, SyncDaemon};
-
-use crate::cluster::sync;
-use crate::config::text::shell_word;
+use lvsd::cluster::sync;
+use lvsd::config::text::shell_word;
 
 /// The sync daemons that a migration has stopped.
 #[derive(Default)]

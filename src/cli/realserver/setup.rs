@@ -23,11 +23,11 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
+use lvsd::config::{Config, Purpose};
+use lvsd::reconcile::state::Store;
 use nix::unistd::Uid;
 
 use crate::cli::{DEFAULT_CONFIG, load, names};
-use crate::config::{Config, Purpose};
-use crate::reconcile::state::Store;
 use apply::Record;
 use machine::Machine;
 use permanent::Manager;

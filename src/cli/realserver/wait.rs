@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use lvsd::director::RealserverQuery;
+use lvsd::status::usage::{DestinationUsage, Usage};
+use lvsd::support::format::{count, listed, printable};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::client::{Daemon, TIMEOUT, is_interrupted, within};
-use crate::director::RealserverQuery;
-use crate::status::usage::{DestinationUsage, Usage};
-use crate::support::format::{count, listed, printable};
 
 const PATH: &str = "/v1/realserver/usage";
 const MIN_PAUSE: Duration = Duration::from_millis(250);

@@ -8,6 +8,15 @@ use std::mem;
 use std::ops::ControlFlow;
 
 use jiff::{SignedDuration, Timestamp};
+use lvsd::status::delivery::Deliveries;
+use lvsd::status::explain::{Subject, SubjectKind};
+use lvsd::status::filter::Filter;
+use lvsd::status::headline::Headline;
+use lvsd::status::history::realserver_name;
+use lvsd::status::wording::Level;
+use lvsd::status::{Finding, Status, text};
+use lvsd::support::events::Event;
+use lvsd::support::format::{age, instant, rate, short_age, truncated};
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -16,15 +25,6 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, Wrap};
 
 use super::Answer;
-use crate::status::delivery::Deliveries;
-use crate::status::explain::{Subject, SubjectKind};
-use crate::status::filter::Filter;
-use crate::status::headline::Headline;
-use crate::status::history::realserver_name;
-use crate::status::wording::Level;
-use crate::status::{Finding, Status, text};
-use crate::support::events::Event;
-use crate::support::format::{age, instant, rate, short_age, truncated};
 
 /// The characters of a sparkline, from empty to full.
 const BARS: [char; 9] =

@@ -13,13 +13,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::ClusterMember;
-use crate::cluster::peers::PeerReport;
 use crate::cluster::{EditError, Proposer};
 use crate::config::Config;
 use crate::director::error::Reply;
 use crate::director::{Overridden, RequestError};
+use crate::model::{Action, PeerReport};
 use crate::realservers::minimum::{Minimum, TooFew};
-use crate::realservers::overrides::{Action, Override, Overrides, document};
+use crate::realservers::overrides::{Override, Overrides, document};
 use crate::reconcile::state::State;
 use crate::support::threads::lock;
 

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 
 use super::ClusterMember;
 use crate::cluster::ClusterReport;
-use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::{Inputs, MAX_INVENTORY_DELAY};
 use crate::config::{Config, PortGroup, RoutedVip, Vip};
 use crate::kernel::nat::ServiceSource;
+use crate::model::{PeerReport, SharedDrain};
 use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Heartbeats, MissingDrain, PeerDirector, PeerHealth};
-use crate::reconcile::{Reconciler, SharedDrain};
+use crate::reconcile::Reconciler;
 
 /// How long a former owner goes on reporting the drains of a VIP. The next owner can get their copies as late as with the inventory.
 const HANDOVER_TIME: Duration = MAX_INVENTORY_DELAY;

@@ -13,9 +13,10 @@ use crate::config::{Config, PortGroup, Realserver, VirtualService};
 use crate::director::names::stored_name;
 use crate::director::{OverrideCommand, RequestError};
 use crate::kernel::{ServiceLoad, expires_quiescent_templates};
+use crate::model::{Action, Persistence};
 use crate::realservers::health::has_udp;
-use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings, selected};
-use crate::realservers::persistence::Persistence;
+use crate::realservers::overrides::{InForce, Override, Overrides, bindings, selected};
+use crate::realservers::persistence::persistent_clients;
 use crate::reconcile::Reconciler;
 use crate::status::wording::override_effect;
 use crate::support::events::{Cause, Kind};
@@ -75,7 +76,13 @@ impl Realservers {
                 };
                 connections = connections.saturating_add(load.open(has_udp(service, id)));
                 let group = PortGroup::of(id, &service.marks);
-                persistent.extend(Persistence::of(config, reconciler.observed(), id, group, load.templates));
+                persistent.extend(persistent_clients(
+                    config,
+                    reconciler.observed(),
+                    id,
+                    group,
+                    load.templates,
+                ));
             }
         }
 

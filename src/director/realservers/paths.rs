@@ -7,8 +7,8 @@ use healthcheck::{Health, HealthChange, PathHealth};
 use ipvs::Endpoint;
 
 use super::Realservers;
-use crate::cluster::peers::PeerReport;
 use crate::config::Config;
+use crate::model::PeerReport;
 use crate::realservers::checks::BrokenPaths;
 use crate::realservers::health::Key;
 use crate::reconcile::Reconciler;

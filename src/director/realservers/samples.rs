@@ -8,8 +8,8 @@ use healthcheck::{Code, Outcome, Status};
 use super::Realservers;
 use crate::alert::{Failure, ServiceSample};
 use crate::config::{Config, Realserver, VirtualService};
+use crate::model::health_report::FailureReport;
 use crate::realservers::health::{Key, monitors};
-use crate::realservers::peers::FailureReport;
 
 impl Realservers {
     pub(in crate::director) async fn samples(&self, config: &Config) -> Vec<ServiceSample> {

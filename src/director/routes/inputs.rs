@@ -8,7 +8,7 @@ use healthcheck::Health;
 
 use crate::config::{Config, Name, RoutedVip, VirtualService};
 use crate::director::cluster::ClusterMember;
-use crate::realservers::ServiceState;
+use crate::model::ServiceState;
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::peers::PeerHealth;
 use crate::reconcile::Reconciler;

@@ -3,7 +3,7 @@
 use failover::BootTime;
 
 use super::*;
-use crate::reconcile::SharedDrain;
+use crate::model::SharedDrain;
 
 fn drain() -> SharedDrain {
     let service: ServiceId = "tcp 192.0.2.1:80".parse().unwrap();

@@ -14,9 +14,10 @@ use crate::config::{Cluster, Config, Name, Node, Role, edit};
 use crate::kernel::address::Addresses;
 use crate::kernel::lease_filter::{self, LeaseFilter};
 use crate::kernel::nat::{ServiceSource, Source};
-use crate::kernel::{InterfaceAddress, error_text, random};
+use crate::kernel::{InterfaceAddress, random};
 use crate::reconcile::state::{self, Found, State};
 use crate::support::files::write_privately;
+use crate::support::format::error_text;
 use crate::support::paths::backup_of;
 
 pub(super) fn draft(

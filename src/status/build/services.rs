@@ -13,9 +13,11 @@ use rustc_hash::FxHashMap;
 use super::snapshot::Snapshot;
 use crate::config::{Name, PortGroup, Realserver, VirtualService, port_text};
 use crate::kernel::{DestinationCounters, Overload};
+use crate::model::Action;
 use crate::realservers::health::{Key, monitors};
 use crate::realservers::names::Deleted;
-use crate::realservers::overrides::{Action, Override};
+use crate::realservers::overrides::Override;
+use crate::realservers::persistence::persistent_clients;
 use crate::status::summary::Traffic;
 use crate::status::wording::{CheckResult, health_reason};
 use crate::status::{
@@ -63,7 +65,7 @@ impl Snapshot<'_> {
         if templates == 0 && state != RealserverState::Draining {
             return None;
         }
-        Persistence::of(self.config, self.kernel, id, self.group(id), templates)
+        persistent_clients(self.config, self.kernel, id, self.group(id), templates)
     }
 
     fn service(&self, service: &VirtualService) -> status::Service {

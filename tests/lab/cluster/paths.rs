@@ -11,7 +11,7 @@ use harness::responder::Responder;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
 use harness::wait::{throughout, until};
 use ipvs::ServiceId;
-use lvsd::cluster::DROP_RESETS;
+use lvsd::kernel::lease_filter::DROP_RESETS;
 use lvsd::status::{Health, RealserverState};
 use socket2::{Domain, Socket, Type};
 

@@ -24,7 +24,7 @@ use lvsd::status::{Health, RealserverState};
 
 use super::frozen;
 
-/// The rows that a later release had to break. `BROKEN` in `src/compatibility.rs` has the reasons.
+/// The rows that a later release had to break. `BROKEN` in `tests/fixtures/src/releases.rs` has the reasons.
 const BROKEN_ROWS: &[&str] = &[];
 
 /// The daemon reuses a status for 500 ms, which could still show the situation before.

@@ -58,7 +58,7 @@ fn with_a_full_conntrack_table_only_refusals_remove_a_realserver() {
     let director = start(&topology, &realservers, &monitors);
     let mut connections = [(); 30].map(|()| topology.client.connect("192.168.71.205:80").unwrap());
 
-    let drops = || topology.director.enter(lvsd::kernel::tables::drops_by_netlink).unwrap();
+    let drops = || topology.director.enter(kernel::tables::drops_by_netlink).unwrap();
     assert_eq!(drops(), 0);
     let _limit = Limit::set("netfilter/nf_conntrack_max", 25);
     let remedy = survives_failed_checks(&director, "conntrack");
@@ -95,7 +95,7 @@ fn too_few_buckets_of_conntrack_remove_no_realserver() {
     let _few_buckets = Limit::set("netfilter/nf_conntrack_buckets", 512);
     let remedy = survives_failed_checks(&director, "conntrack");
     assert!(status(&director).problems[0].what.contains("its 512 buckets are too few"));
-    assert!(topology.director.enter(lvsd::kernel::tables::long_chains_by_netlink).unwrap() > 0);
+    assert!(topology.director.enter(kernel::tables::long_chains_by_netlink).unwrap() > 0);
     let doctor = String::from_utf8(director.lvsd(["doctor"]).stdout).unwrap();
     assert!(doctor.contains("conntrack_buckets") && !doctor.contains("realserver_"), "{doctor}");
     assert!(!doctor.contains("nat_bypass") && !doctor.contains("_dropped"), "{doctor}");

@@ -10,6 +10,9 @@ use super::Config;
 use crate::tables::service::VirtualService;
 use crate::tables::vip::Vip;
 
+/// The number of ports that source NAT can use for each pair of a source address and a realserver: all from 1024 up.
+pub const SOURCE_PORTS: u32 = 64_512;
+
 /// For each virtual address, the servers that have the address themselves, for direct routing or a tunnel.
 #[derive(Debug, Default)]
 pub struct DirectServers(BTreeMap<IpAddr, BTreeSet<IpAddr>>);

@@ -129,7 +129,7 @@ pub fn checksum(text: &[u8]) -> [u8; 32] {
     full_checksum(text).unwrap_or_else(|| Sha256::digest(text).into())
 }
 
-fn full_checksum(text: &[u8]) -> Option<[u8; 32]> {
+pub(super) fn full_checksum(text: &[u8]) -> Option<[u8; 32]> {
     let text = str::from_utf8(text.strip_prefix(TITLE.as_bytes())?).ok()?.strip_prefix('\n')?;
     let (hash, rest) = text.strip_prefix(HASH_LABEL)?.split_once('\n')?;
     let (checksum, _) = rest.strip_prefix(CHECKSUM_LABEL)?.split_once('\n')?;

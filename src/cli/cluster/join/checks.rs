@@ -6,18 +6,18 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use failover::keys::KeyRing;
+use lvsd::cluster::peers::KeyHash;
+use lvsd::config::text::{decode, operand, shell_word};
+use lvsd::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Node, Role, edit, read_limited};
+use lvsd::kernel::address::Addresses;
+use lvsd::kernel::missing_interface;
+use lvsd::membership::joining::{Joiner, Welcome};
+use lvsd::realservers::discovery;
 
 use super::state::StateDirectory;
 use super::{Machine, files};
 use crate::cli::client::block_on;
 use crate::cli::{check, plan};
-use crate::cluster::peers::KeyHash;
-use crate::config::text::{decode, operand, shell_word};
-use crate::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Node, Role, edit, read_limited};
-use crate::kernel::address::Addresses;
-use crate::kernel::missing_interface;
-use crate::membership::joining::{Joiner, Welcome};
-use crate::realservers::discovery;
 
 /// What remains on this machine of an earlier membership in a cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,10 +6,9 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use lvsd::support::files::Replacement;
+use lvsd::support::paths::{backup_of, with_suffix};
 use nix::unistd::{Gid, Uid, geteuid};
-
-use crate::support::files::Replacement;
-use crate::support::paths::{backup_of, with_suffix};
 
 /// The user of a witness.
 pub(super) type Owner = (Uid, Gid);

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use lvsd::config::{MAX_BYTES, edit, read_limited};
+use lvsd::membership::joining::{Applicant, Joiner};
+use lvsd::membership::ping_host;
 
 use crate::cli::client::block_on;
-use crate::config::{MAX_BYTES, edit, read_limited};
-use crate::membership::joining::{Applicant, Joiner};
-use crate::membership::ping_host;
 
 pub(super) const RISK: &str = "The pair fails over by tie_break: if both directors reach the ping host but not each other, both take the VIPs.";
 

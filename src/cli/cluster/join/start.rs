@@ -5,17 +5,17 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use lvsd::api::SOCKET;
+use lvsd::config::Role;
+use lvsd::config::text::shell_word;
+use lvsd::daemon::node_name;
+use lvsd::status::Status;
 
 use super::{Machine, files};
-use crate::api::SOCKET;
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::allow_apply::write_drop_in;
 use crate::cli::client::{TIMEOUT, converse, within};
 use crate::cli::migrate::{property, systemctl};
-use crate::config::Role;
-use crate::config::text::shell_word;
-use crate::daemon::node_name;
-use crate::status::Status;
 
 const DIRECTOR_UNIT: &str = "lvsd.service";
 const WITNESS_UNIT: &str = "lvsd-witness.service";

@@ -7,16 +7,16 @@ use std::{env, fs, io};
 
 use anyhow::{Context as _, anyhow, bail};
 use failover::FormatLevel;
+use lvsd::cluster::former::Removal;
+use lvsd::cluster::peers::{KEY_FILE, PINS_FILE};
+use lvsd::cluster::received_file;
+use lvsd::config::Role;
+use lvsd::realservers::overrides::Overrides;
+use lvsd::reconcile::state::{Found, State, Store, StoreError};
+use lvsd::support::paths::backup_of;
 use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::Owner;
-use crate::cluster::former::Removal;
-use crate::cluster::peers::{KEY_FILE, PINS_FILE};
-use crate::cluster::received_file;
-use crate::config::Role;
-use crate::realservers::overrides::Overrides;
-use crate::reconcile::state::{Found, State, Store, StoreError};
-use crate::support::paths::backup_of;
 
 /// The user and the state directory of `lvsd-witness.service`.
 const WITNESS_USER: &str = "_lvsd-witness";

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Context, bail, ensure};
+use lvsd::support::files::write_atomically;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use serde_with::{Seq, serde_as};
 
 use super::commands::{Change, Commands, WAIT_FOR_UDEV};
 use super::needs::{Need, Needs, first_conflict};
-use crate::support::files::write_atomically;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 

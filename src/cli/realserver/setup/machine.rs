@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use lvsd::config::{Config, Role};
+use lvsd::reconcile::state::{self, Found};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 
 use super::needs::{Need, Needs};
-use crate::config::{Config, Role};
-use crate::reconcile::state::{self, Found};
 
 pub(super) struct Machine {
     pub(super) addresses: Vec<Address>,

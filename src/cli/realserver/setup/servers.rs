@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use anyhow::{Context, bail, ensure};
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
+use lvsd::config::text::operands;
+use lvsd::config::{Config, Vip, VirtualService};
+use lvsd::realservers::names::is_named;
 
 use super::Options;
 use super::machine::Machine;
 use super::needs::{self, Need, Needs};
-use crate::config::text::operands;
-use crate::config::{Config, Vip, VirtualService};
-use crate::realservers::names::is_named;
 
 /// The realservers and the fallback of a service.
 pub(super) struct Servers<'a> {

@@ -1,11 +1,11 @@
+use lvsd::status::sample::{Scenario, before, hostile, many, now, rich};
+use lvsd::status::{RealserverState, WithCauses};
+use lvsd::support::events::{Events, Kind};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Cell;
 
 use super::*;
-use crate::status::sample::{Scenario, before, hostile, many, now, rich};
-use crate::status::{RealserverState, WithCauses};
-use crate::support::events::{Events, Kind};
 
 fn screen(status: Status) -> Screen {
     let events = Events::default();

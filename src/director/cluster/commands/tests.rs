@@ -7,9 +7,10 @@ use failover::message::NodeStatus;
 use failover::{BootTime, FormatLevel, NotReady, PlacementReason, Role, RoutedVip, Term};
 
 use super::*;
+use crate::cluster::Command;
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::cib::sample::TEXT;
-use crate::cluster::{Command, proposer};
+use crate::cluster::fake::proposer;
 use crate::config::Config;
 
 const FILE: &str = r#"

@@ -5,7 +5,7 @@ use failover::cib::Document;
 
 use super::*;
 use crate::cluster::cib::sample::{TEXT, cluster_state, id};
-use crate::cluster::proposer;
+use crate::cluster::fake::proposer;
 
 #[tokio::test]
 async fn a_commit_that_is_reported_late_is_no_conflict() {

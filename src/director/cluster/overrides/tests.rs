@@ -2,7 +2,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::cluster::cib::sample::{TEXT, cluster_state};
-use crate::cluster::proposer;
+use crate::cluster::fake::proposer;
 
 fn command(number: u32, action: Action) -> Override {
     Override {

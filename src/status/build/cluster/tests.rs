@@ -168,7 +168,7 @@ fn cluster_status(report: &ClusterReport, history: &History) -> (Cluster, Vec<Vi
         report: Arc::clone(&state.report),
         sync: Arc::default(),
         summaries: BTreeMap::new(),
-        keys: crate::cluster::KeyState::default(),
+        keys: cluster::KeyState::default(),
         history,
         takeovers,
         placements: state.predict(state.committed()),

@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use super::{Kind, ProblemList};
+use crate::status::Code;
 use crate::status::build::snapshot::Snapshot;
-use crate::status::findings::Code;
 
 /// How long a lack of resources stays a problem after it has last kept a check from running.
 const SHORTAGE_MEMORY: Duration = Duration::from_secs(30);
 
-impl ProblemList<'_> {
-    pub(super) fn shortage(&mut self, snapshot: &Snapshot<'_>) {
-        let Some((at, why)) = &snapshot.checks.last_shortage else { return };
-        if snapshot.instant.saturating_duration_since(*at) < SHORTAGE_MEMORY {
-            let what =
-                format!("some cannot run on this director, so their realservers keep their state: {why}");
-            let finding = Code::ChecksLimited.finding("checks", what, "systemctl status lvsd; ss -s");
-            self.degraded_finding(Kind::Shortage, finding);
-        }
+pub(super) fn shortage(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    let Some((at, why)) = &snapshot.checks.last_shortage else { return };
+    if snapshot.instant.saturating_duration_since(*at) < SHORTAGE_MEMORY {
+        let what = format!("some cannot run on this director, so their realservers keep their state: {why}");
+        let finding = Code::ChecksLimited.finding("checks", what, "systemctl status lvsd; ss -s");
+        list.degraded_finding(Kind::Shortage, finding);
     }
 }

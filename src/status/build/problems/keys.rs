@@ -9,44 +9,42 @@ use crate::config::text::{operand, shell_word};
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::support::object::Object;
 
-impl ProblemList<'_> {
-    pub(super) fn lost_keys(&mut self, cluster: &ClusterSnapshot<'_>) {
-        let view = &cluster.report.view;
-        let heard = view.nodes.iter().filter(|node| node.state.is_heard());
-        for node in heard.filter(|node| cluster.keys.lost.contains(&node.member)) {
-            let helpers = directors_to_replace(node, view, &cluster.keys);
-            let is_helper = helpers.iter().any(|helper| helper.member.slot() == cluster.me);
-            let replace = format!("lvsd cluster replace {}", operand(&node.name));
-            let (help, command) = match helpers.first() {
-                Some(_) if is_helper => ("replace the node", replace),
-                Some(helper) => ("replace the node", format!("ssh {} {replace}", operand(&helper.name))),
-                None => (
-                    "no director can replace it, so stop all nodes but one director, and recover there",
-                    "lvsd cluster recover".to_owned(),
-                ),
-            };
-            let what = format!(
-                "has lost the node key that [cluster] nodes lists for it, as after a reinstallation, and blocks all changes; {help}"
-            );
-            self.degraded(Kind::Keys, Object::Node(node.name.clone()), what, command);
-        }
+pub(super) fn lost_keys(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_>) {
+    let view = &cluster.report.view;
+    let heard = view.nodes.iter().filter(|node| node.state.is_heard());
+    for node in heard.filter(|node| cluster.keys.lost.contains(&node.member)) {
+        let helpers = directors_to_replace(node, view, &cluster.keys);
+        let is_helper = helpers.iter().any(|helper| helper.member.slot() == cluster.me);
+        let replace = format!("lvsd cluster replace {}", operand(&node.name));
+        let (help, command) = match helpers.first() {
+            Some(_) if is_helper => ("replace the node", replace),
+            Some(helper) => ("replace the node", format!("ssh {} {replace}", operand(&helper.name))),
+            None => (
+                "no director can replace it, so stop all nodes but one director, and recover there",
+                "lvsd cluster recover".to_owned(),
+            ),
+        };
+        let what = format!(
+            "has lost the node key that [cluster] nodes lists for it, as after a reinstallation, and blocks all changes; {help}"
+        );
+        list.degraded(Kind::Keys, Object::Node(node.name.clone()), what, command);
+    }
+}
+
+/// A witness never returns to `authkeys` by itself, since a removed node has that key too.
+pub(super) fn received_keys(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_>) {
+    let Some(path) = &cluster.keys.received else { return };
+    let report = &cluster.report;
+    let hears_director =
+        report.view.nodes.iter().any(|node| node.role == Role::Director && node.state.is_heard());
+    if hears_director || !cluster.keys.sees_other_key {
+        return;
     }
 
-    /// A witness never returns to `authkeys` by itself, since a removed node has that key too.
-    pub(super) fn received_keys(&mut self, cluster: &ClusterSnapshot<'_>) {
-        let Some(path) = &cluster.keys.received else { return };
-        let report = &cluster.report;
-        let hears_director =
-            report.view.nodes.iter().any(|node| node.role == Role::Director && node.state.is_heard());
-        if hears_director || !cluster.keys.sees_other_key {
-            return;
-        }
-
-        let what = "this witness uses the key of `lvsd cluster rotate-key` in place of its authkeys, and has rejected heartbeats with \
-                    another key; if the directors have the same authkeys as this witness, set the rotated key aside";
-        let command = format!("mv {0} {0}.old && lvsd reload", shell_word(&path.to_string_lossy()));
-        self.degraded(Kind::Keys, "keys".into(), what, command);
-    }
+    let what = "this witness uses the key of `lvsd cluster rotate-key` in place of its authkeys, and has rejected heartbeats with \
+                another key; if the directors have the same authkeys as this witness, set the rotated key aside";
+    let command = format!("mv {0} {0}.old && lvsd reload", shell_word(&path.to_string_lossy()));
+    list.degraded(Kind::Keys, "keys".into(), what, command);
 }
 
 /// The directors that could replace a node, beginning with those that are heard. A sole voter without its state commits no change.

@@ -1,268 +1,211 @@
 //! Finds the problems of this director's own VIPs, services and components.
 
-use std::mem::discriminant;
 use std::time::Duration;
 
 use super::{Kind, ProblemList, SHOW_LOG};
-use crate::config::text::{operand, operands, shell_word};
+use crate::config::text::{operand, shell_word};
+use crate::doctor::findings::host::full_table;
+use crate::doctor::findings::ports;
 use crate::kernel::KernelState;
 use crate::kernel::tables::Table;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
+use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::build::snapshot::Snapshot;
-use crate::status::findings::host::full_table;
-use crate::status::findings::{Code, ports};
-use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Topic, Vip};
+use crate::status::{Code, Health, Service, Topic, Vip};
 use crate::support::object::Object;
 
 /// How long a kernel table stays a problem after it has last dropped packets, unless its limit is raised.
 const OVERFLOW_MEMORY: Duration = Duration::from_secs(30);
 
-impl ProblemList<'_> {
-    /// Reports the kernel tables that drop packets because they are full.
-    pub(super) fn overflows(&mut self, snapshot: &Snapshot<'_>) {
-        for usage in &snapshot.host.tables {
-            let Some(overflow) = snapshot.overflows.latest.get(&usage.table) else { continue };
-            let age = snapshot.instant.saturating_duration_since(overflow.noticed);
-            if age < OVERFLOW_MEMORY && usage.limit <= overflow.limit {
-                let remedy = match usage.table {
-                    Table::ConntrackBuckets => {
-                        format!("its {} buckets are too few for {} entries", usage.limit, usage.entries)
-                    }
-                    _ => format!("raise its limit of {} entries", usage.limit),
-                };
-                let what = format!(
-                    "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; {remedy}",
-                    usage.table
-                );
-                let finding = full_table(usage, &snapshot.host.tables, what);
-                self.degraded_finding(Kind::Overflow(usage.table), finding);
-            }
-        }
-    }
-
-    /// Reports the addresses of links that this director lacks, as after a restore on another machine.
-    pub(super) fn missing_links(&mut self, snapshot: &Snapshot<'_>) {
-        let Some(cluster) = &snapshot.cluster else { return };
-        let entry = snapshot.config.cluster.as_ref().and_then(|table| table.node(snapshot.node));
-        let Some(me) = entry else { return };
-        // With a peer, the link is reported as down. A witness does not read the kernel's addresses.
-        let hears_peer =
-            cluster.report.view.nodes().any(|(id, node)| id != cluster.me && node.state.is_heard());
-        if hears_peer || snapshot.config.is_witness {
-            return;
-        }
-        let present = snapshot.kernel.own_addresses();
-        for link in me.links.iter().filter(|link| !link.is_loopback() && !present.contains(link)) {
-            let mut what = format!("lacks the address {link} of its `links`; add that address");
-            if cluster.report.view.nodes.len() == 1 {
-                what = format!("{what}, or run `lvsd cluster change-address {link}=ADDRESS`");
-            }
-            let object = Object::Node(me.name.to_string());
-            self.degraded(Kind::MissingLink(*link), object, what, "ip address".to_owned());
-        }
-    }
-
-    pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
-        for vip in vips {
-            let object = || Object::Vip(vip.name.clone());
-            let link =
-                kernel.links.iter().find(|(name, _)| name.as_str() == vip.interface).map(|(_, link)| link);
-            let fault = match link {
-                None => Some((vip.reason.clone(), "ip link".to_owned())),
-                Some(_) if !vip.mine => Some((vip.reason.clone(), "lvsd reload".to_owned())),
-                Some(link) if link.carrier => None,
-                // A bridge without ports has no carrier, but a router can send packets for the address by another interface.
-                Some(link) => {
-                    let state = if link.up { "not connected" } else { "down" };
-                    Some((
-                        format!("{} is {state}", vip.interface),
-                        format!("ip link show dev {}", shell_word(&vip.interface)),
-                    ))
+/// Reports the kernel tables that drop packets because they are full.
+pub(super) fn overflows(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    for usage in &snapshot.host.tables {
+        let Some(overflow) = snapshot.overflows.latest.get(&usage.table) else { continue };
+        let age = snapshot.instant.saturating_duration_since(overflow.noticed);
+        if age < OVERFLOW_MEMORY && usage.limit <= overflow.limit {
+            let remedy = match usage.table {
+                Table::ConntrackBuckets => {
+                    format!("its {} buckets are too few for {} entries", usage.limit, usage.entries)
                 }
+                _ => format!("raise its limit of {} entries", usage.limit),
             };
-            if let Some((what, command)) = fault {
-                let is_served = vip.mine && link.is_some_and(|link| link.up);
-                let severity = if is_served { Health::Degraded } else { Health::Critical };
-                self.add_detected(Kind::Interface, severity, object(), what, command);
-            }
-            self.conflicts(vip);
-        }
-    }
-
-    pub(super) fn routing_problems(&mut self, routing_problems: &[RoutingProblem]) {
-        for obstacle in routing_problems {
-            // A route through a gateway is not reported, since the gateway may be the realserver itself.
-            if matches!(obstacle.why, RoutingProblemKind::Router(_)) {
-                continue;
-            }
-            let kind = Kind::RoutingProblem(obstacle.address, discriminant(&obstacle.why));
-            let object = Object::Service(obstacle.service.to_string());
-            let command = format!("ip route get {}", obstacle.address);
-            self.degraded(kind, object, obstacle.to_string(), command);
-        }
-    }
-
-    pub(super) fn services(&mut self, services: &[Service]) {
-        for service in services {
-            let severity = match service.state {
-                ServiceState::Up => Health::Ok,
-                ServiceState::Degraded | ServiceState::Panic | ServiceState::Fallback => Health::Degraded,
-                ServiceState::Down => Health::Critical,
-            };
-            if severity > Health::Ok {
-                let object = Object::Service(service.name.clone());
-                let what = format!("{}: {}", service.state.into_str(), service.reason);
-                let command = format!("lvsd explain service {}", operand(&service.name));
-                self.add(Topic::Service, severity, object, what, command, service.since);
-            }
-            for realserver in &service.realservers {
-                if realserver.has_failed() {
-                    self.failed_realserver(service, realserver);
-                }
-            }
-        }
-    }
-
-    fn failed_realserver(&mut self, service: &Service, realserver: &Realserver) {
-        let object = Object::realserver(&service.name, &realserver.name);
-        let what = format!("{}: {}", realserver.state.into_str(), realserver.reason);
-        let is_unreachable_through_vip =
-            realserver.broken_path().is_some_and(|path| path.check.is_unreachable());
-        let command = if is_unreachable_through_vip {
-            setup_command(service, realserver)
-        } else {
-            let name = format!("{}/{}", service.name, realserver.name);
-            format!("lvsd explain realserver {}", operand(&name))
-        };
-        let topic = if realserver.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
-        self.add(topic, Health::Degraded, object, what, command, realserver.failed_at());
-    }
-
-    /// Reports the services for whose FTP transfers the kernel has the wrong modules.
-    pub(super) fn ftp(&mut self, snapshot: &Snapshot<'_>) {
-        for service in &snapshot.config.services {
-            if let Some((what, command)) = snapshot.host.ftp_modules.obstacle(service) {
-                self.degraded(Kind::Ftp, Object::Service(service.name.to_string()), what, command);
-            }
-        }
-    }
-
-    pub(super) fn source_ports(&mut self, snapshot: &Snapshot<'_>, services: &[Service]) {
-        for finding in services.iter().filter_map(|service| ports::exhausted(snapshot.config, service)) {
-            self.degraded_finding(Kind::SourcePorts, finding);
-        }
-    }
-
-    /// Reports the services whose clients do not get connected.
-    pub(super) fn handshakes(&mut self, snapshot: &Snapshot<'_>) {
-        for service in &snapshot.config.services {
-            let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
             let what = format!(
-                "many clients connect to {}, but none completes its handshake",
-                snapshot.address(*id)
+                "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; {remedy}",
+                usage.table
             );
-            let command = format!("lvsd doctor {}", operand(&service.name));
-            let finding =
-                Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
-            self.degraded_finding(Kind::Handshakes, finding);
-        }
-    }
-
-    /// Reports realservers that get connections although they do not answer this director through the VIP. That proves nothing about
-    /// clients: a route or a filter of the realserver may let its answers pass only to them.
-    pub(super) fn paths(&mut self, service: &Service) {
-        for realserver in &service.realservers {
-            if !matches!(realserver.state, RealserverState::Up | RealserverState::Failing) {
-                continue;
-            }
-            let Some(Path { check, .. }) = realserver.broken_path() else { continue };
-            let object = Object::realserver(&service.name, &realserver.name);
-            let what = format!(
-                "its checks pass, but it does not answer this director through the vip, and perhaps no client either: {} {}",
-                check.code, check.detail
-            );
-            self.degraded(Kind::BrokenPath, object, what, setup_command(service, realserver));
-        }
-    }
-
-    /// Adds the errors that the components of this director have recorded.
-    pub(super) fn components(&mut self, snapshot: &Snapshot<'_>) {
-        if let Some((since, what)) = snapshot.kernel_error {
-            self.add(Topic::Other, Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
-        }
-        if let Some((since, error)) = &snapshot.storage_error {
-            let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
-            self.add(Topic::Other, Health::Degraded, "state".into(), what, SHOW_LOG, *since);
-        }
-        if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|entry| !entry.is_local) {
-            let what = "some that were carried over are not in the cluster's document yet, so a failover can end them";
-            self.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
-        }
-
-        if let Some((since, error)) = &snapshot.nat_error {
-            let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
-            let what = format!("packets may {effect}leave with a wrong source: {error}");
-            self.add(Topic::Rules, Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
-        }
-        let is_unenforced =
-            snapshot.cluster.as_ref().is_some_and(|cluster| cluster.report.enforcement_error.is_some());
-        if snapshot.is_realserver && is_unenforced {
-            let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
-            self.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
-        }
-
-        if let Some((since, _)) = snapshot.rejected {
-            let mut what =
-                "the changed file was refused; the previous configuration is still active".to_owned();
-            if !snapshot.needs_restart.is_empty() {
-                what = format!(
-                    "{what}: a change of [cluster] {} needs a restart",
-                    snapshot.needs_restart.join(", ")
-                );
-            }
-            // Only the daemon can tell that a valid file does not fit its cluster.
-            let command = if snapshot.config.cluster.is_some() { "lvsd plan" } else { "lvsd check" };
-            self.add(Topic::Refused, Health::Degraded, Object::File, what, command, *since);
-        }
-        if let Some((since, what)) = snapshot.page_error {
-            self.add(Topic::Other, Health::Degraded, "status".into(), what.clone(), "lvsd events", *since);
-        }
-        if let Some((since, what, command)) = snapshot.rollout {
-            self.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
-        }
-
-        for (source, since, what) in &snapshot.lookup_problems {
-            self.add(
-                Topic::Other,
-                Health::Degraded,
-                Object::Source(source.to_string()),
-                what.clone(),
-                "lvsd events",
-                *since,
-            );
-        }
-        for (monitor, record) in snapshot.health.failing_monitors() {
-            let result =
-                record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
-            let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
-            self.add(
-                Topic::Other,
-                Health::Degraded,
-                monitor.object(),
-                what,
-                "lvsd events",
-                snapshot.timestamp(record.since),
-            );
-        }
-        self.problems.extend_from_slice(&snapshot.failed_programs);
-        for problem in snapshot.route_problems {
-            let object = problem.object.clone();
-            let command = "ip route show table all".to_owned();
-            self.add(Topic::Other, Health::Degraded, object, problem.what.clone(), command, problem.since);
+            let finding = full_table(usage, &snapshot.host.tables, what);
+            list.degraded_finding(Kind::Overflow(format!("{:?}", usage.table)), finding);
         }
     }
 }
 
-fn setup_command(service: &Service, realserver: &Realserver) -> String {
-    format!("lvsd realserver setup {}", operands(&[&service.name, &realserver.name]))
+pub(super) fn duplicates(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_>) {
+    for node in cluster.report.duplicates.iter() {
+        let what = "runs on two machines, of which only one gets leases; switch the copy off".to_owned();
+        list.degraded(Kind::Duplicate, Object::Node(cluster.names.node(node)), what, "ip neighbour");
+    }
+}
+
+/// Reports the addresses of links that this director lacks, as after a restore on another machine.
+pub(super) fn missing_links(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    let Some(cluster) = &snapshot.cluster else { return };
+    let entry = snapshot.config.cluster.as_ref().and_then(|table| table.node(snapshot.node));
+    let Some(me) = entry else { return };
+    // With a peer, the link is reported as down. A witness does not read the kernel's addresses.
+    let hears_peer = cluster.report.view.nodes().any(|(id, node)| id != cluster.me && node.state.is_heard());
+    if hears_peer || snapshot.config.is_witness {
+        return;
+    }
+    let present = snapshot.kernel.own_addresses();
+    for link in me.links.iter().filter(|link| !link.is_loopback() && !present.contains(link)) {
+        let mut what = format!("lacks the address {link} of its `links`; add that address");
+        if cluster.report.view.nodes.len() == 1 {
+            what = format!("{what}, or run `lvsd cluster change-address {link}=ADDRESS`");
+        }
+        let object = Object::Node(me.name.to_string());
+        list.degraded(Kind::MissingLink(*link), object, what, "ip address".to_owned());
+    }
+}
+
+pub(super) fn standalone_vips(list: &mut ProblemList<'_>, vips: &[Vip], kernel: &KernelState) {
+    for vip in vips {
+        let object = || Object::Vip(vip.name.clone());
+        let link = kernel.links.iter().find(|(name, _)| name.as_str() == vip.interface).map(|(_, link)| link);
+        let fault = match link {
+            None => Some((vip.reason.clone(), "ip link".to_owned())),
+            Some(_) if !vip.mine => Some((vip.reason.clone(), "lvsd reload".to_owned())),
+            Some(link) if link.carrier => None,
+            // A bridge without ports has no carrier, but a router can send packets for the address by another interface.
+            Some(link) => {
+                let state = if link.up { "not connected" } else { "down" };
+                Some((
+                    format!("{} is {state}", vip.interface),
+                    format!("ip link show dev {}", shell_word(&vip.interface)),
+                ))
+            }
+        };
+        if let Some((what, command)) = fault {
+            let is_served = vip.mine && link.is_some_and(|link| link.up);
+            let severity = if is_served { Health::Degraded } else { Health::Critical };
+            list.add_detected(Kind::Interface, severity, object(), what, command);
+        }
+        list.conflicts(vip);
+    }
+}
+
+pub(super) fn routing_problems(list: &mut ProblemList<'_>, routing_problems: &[RoutingProblem]) {
+    for obstacle in routing_problems {
+        // A route through a gateway is not reported, since the gateway may be the realserver itlist.
+        if matches!(obstacle.why, RoutingProblemKind::Router(_)) {
+            continue;
+        }
+        let kind = Kind::RoutingProblem(obstacle.address, (&obstacle.why).into());
+        let object = Object::Service(obstacle.service.to_string());
+        let command = format!("ip route get {}", obstacle.address);
+        list.degraded(kind, object, obstacle.to_string(), command);
+    }
+}
+
+/// Reports the services for whose FTP transfers the kernel has the wrong modules.
+pub(super) fn ftp(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    for service in &snapshot.config.services {
+        if let Some((what, command)) = snapshot.host.ftp_modules.obstacle(service) {
+            list.degraded(Kind::Ftp, Object::Service(service.name.to_string()), what, command);
+        }
+    }
+}
+
+pub(super) fn source_ports(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>, services: &[Service]) {
+    for finding in services.iter().filter_map(|service| ports::exhausted(snapshot.config, service)) {
+        list.degraded_finding(Kind::SourcePorts, finding);
+    }
+}
+
+/// Reports the services whose clients do not get connected.
+pub(super) fn handshakes(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    for service in &snapshot.config.services {
+        let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
+        let what =
+            format!("many clients connect to {}, but none completes its handshake", snapshot.address(*id));
+        let command = format!("lvsd doctor {}", operand(&service.name));
+        let finding = Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
+        list.degraded_finding(Kind::Handshakes, finding);
+    }
+}
+
+/// Adds the errors that the components of this director have recorded.
+pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    if let Some((since, what)) = snapshot.kernel_error {
+        list.add(Topic::Other, Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
+    }
+    if let Some((since, error)) = &snapshot.storage_error {
+        let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
+        list.add(Topic::Other, Health::Degraded, "state".into(), what, SHOW_LOG, *since);
+    }
+    if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|entry| !entry.is_local) {
+        let what =
+            "some that were carried over are not in the cluster's document yet, so a failover can end them";
+        list.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
+    }
+
+    if let Some((since, error)) = &snapshot.nat_error {
+        let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
+        let what = format!("packets may {effect}leave with a wrong source: {error}");
+        list.add(Topic::Rules, Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
+    }
+    let is_unenforced =
+        snapshot.cluster.as_ref().is_some_and(|cluster| cluster.report.enforcement_error.is_some());
+    if snapshot.is_realserver && is_unenforced {
+        let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
+        list.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
+    }
+
+    if let Some((since, _)) = snapshot.rejected {
+        let mut what = "the changed file was refused; the previous configuration is still active".to_owned();
+        if !snapshot.needs_restart.is_empty() {
+            what = format!(
+                "{what}: a change of [cluster] {} needs a restart",
+                snapshot.needs_restart.join(", ")
+            );
+        }
+        // Only the daemon can tell that a valid file does not fit its cluster.
+        let command = if snapshot.config.cluster.is_some() { "lvsd plan" } else { "lvsd check" };
+        list.add(Topic::Refused, Health::Degraded, Object::File, what, command, *since);
+    }
+    if let Some((since, what)) = snapshot.page_error {
+        list.add(Topic::Other, Health::Degraded, "status".into(), what.clone(), "lvsd events", *since);
+    }
+    if let Some((since, what, command)) = snapshot.rollout {
+        list.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
+    }
+
+    for (source, since, what) in &snapshot.lookup_problems {
+        list.add(
+            Topic::Other,
+            Health::Degraded,
+            Object::Source(source.to_string()),
+            what.clone(),
+            "lvsd events",
+            *since,
+        );
+    }
+    for (monitor, record) in snapshot.health.failing_monitors() {
+        let result =
+            record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
+        let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
+        list.add(
+            Topic::Other,
+            Health::Degraded,
+            monitor.object(),
+            what,
+            "lvsd events",
+            snapshot.timestamp(record.since),
+        );
+    }
+    list.extend(&snapshot.failed_programs);
+    for problem in snapshot.route_problems {
+        let object = problem.object.clone();
+        let command = "ip route show table all".to_owned();
+        list.add(Topic::Other, Health::Degraded, object, problem.what.clone(), command, problem.since);
+    }
 }

@@ -11,28 +11,26 @@ use crate::support::object::Object;
 
 const RECOVER: &str = "lvsd cluster recover";
 
-impl ProblemList<'_> {
-    pub(super) fn lost_state(&mut self, cluster: &ClusterSnapshot<'_>) {
-        let view = &cluster.report.view;
-        // The advice for a lost key needs a majority.
-        if lacks_majority(cluster) {
-            let stateless = view.nodes.iter().filter(|node| node.awaits_document());
-            let names: Vec<_> = stateless.map(|node| node.name.as_str()).collect();
-            let (help, command) = way_out(cluster);
-            let what = format!(
-                "no majority, since nodes without their stored state do not vote: {}; {help}",
-                names.join(", ")
-            );
-            self.add_detected(Kind::LostState, Health::Critical, "cluster".into(), what, command);
-            return;
-        }
+pub(super) fn lost_state(list: &mut ProblemList<'_>, cluster: &ClusterSnapshot<'_>) {
+    let view = &cluster.report.view;
+    // The advice for a lost key needs a majority.
+    if lacks_majority(cluster) {
+        let stateless = view.nodes.iter().filter(|node| node.awaits_document());
+        let names: Vec<_> = stateless.map(|node| node.name.as_str()).collect();
+        let (help, command) = way_out(cluster);
+        let what = format!(
+            "no majority, since nodes without their stored state do not vote: {}; {help}",
+            names.join(", ")
+        );
+        list.add_detected(Kind::LostState, Health::Critical, "cluster".into(), what, command);
+        return;
+    }
 
-        self.lost_keys(cluster);
-        for node in view.nodes.iter().filter(|node| view.abstains(node)) {
-            let what = "lacks its stored state, and does not vote until it has heard the other voters and stored their document";
-            let command = run_on(cluster, node, "lvsd status");
-            self.degraded(Kind::Voters, Object::Node(node.name.clone()), what, command);
-        }
+    super::keys::lost_keys(list, cluster);
+    for node in view.nodes.iter().filter(|node| view.abstains(node)) {
+        let what = "lacks its stored state, and does not vote until it has heard the other voters and stored their document";
+        let command = run_on(cluster, node, "lvsd status");
+        list.degraded(Kind::Voters, Object::Node(node.name.clone()), what, command);
     }
 }
 

@@ -42,82 +42,74 @@ fn explain_command(vip: &RoutedVip) -> String {
     format!("lvsd explain vip {}", operand(&vip.name))
 }
 
-impl ProblemList<'_> {
-    pub(super) fn routed_vips(&mut self, vips: &[RoutedVip], context: &RoutedVipContext<'_>) {
-        for vip in vips {
-            self.route(context, vip);
-            self.selections(context, vip);
-            self.networks(context, vip);
-        }
+pub(super) fn routed_vips(list: &mut ProblemList<'_>, vips: &[RoutedVip], context: &RoutedVipContext<'_>) {
+    for vip in vips {
+        route(list, context, vip);
+        selections(list, context, vip);
+        networks(list, context, vip);
+    }
+}
+
+fn route(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
+    let object = || Object::Vip(vip.name.clone());
+    let advertisers = vip.directors.iter().filter(|director| director.advertised == Some(true));
+    let served_counts: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
+    let none_serves = !served_counts.is_empty() && served_counts.iter().all(|count| *count == 0);
+    if vip.services > 0 && none_serves {
+        let what = "no director that advertises it has a realserver for it; find out why the checks of its services fail";
+        list.add_detected(Kind::Unserved, Health::Critical, object(), what.to_owned(), explain_command(vip));
+        return;
     }
 
-    fn route(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
-        let object = || Object::Vip(vip.name.clone());
-        let advertisers = vip.directors.iter().filter(|director| director.advertised == Some(true));
-        let served_counts: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
-        let none_serves = !served_counts.is_empty() && served_counts.iter().all(|count| *count == 0);
-        if vip.services > 0 && none_serves {
-            let what = "no director that advertises it has a realserver for it; find out why the checks of its services fail";
-            self.add_detected(
-                Kind::Unserved,
-                Health::Critical,
-                object(),
-                what.to_owned(),
-                explain_command(vip),
+    let local = vip.directors.iter().find(|director| director.node == context.node);
+    let is_active = !context.standby && context.is_online(context.node);
+    let has_finished_checks = local.is_some_and(|director| director.serving.is_some());
+    let should_advertise = is_active && has_finished_checks;
+    if vip.state != RouteState::Advertised && should_advertise {
+        let is_served = vip.advertisers().next().is_some();
+        let severity = if is_served { Health::Degraded } else { Health::Critical };
+        let what = format!("this director does not advertise it: {}", vip.reason);
+        list.add_detected(Kind::NotAdvertised, severity, object(), what, explain_command(vip));
+    }
+}
+
+fn selections(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
+    let limit = SignedDuration::try_from(MAX_MISMATCH).unwrap_or_default();
+    for director in vip.directors.iter().filter(|director| director.selection_match == Some(false)) {
+        let node = &director.node;
+        // A differing configuration file is reported as a separate problem.
+        let has_same_file = context.node(node).is_some_and(|peer| peer.config_match == Some(true));
+        let Some(since) = (context.mismatch)(&vip.name, node) else { continue };
+        let is_lasting = list.now().duration_since(since) >= limit;
+        let both_are_online = context.is_online(node) && context.is_online(context.node);
+        if is_lasting && has_same_file && both_are_online {
+            let what = format!(
+                "{node} selects other realservers than this director, so connections break when routers choose \
+                 another director; compare `lvsd status` on both: checks differ, or an operator drained or disabled \
+                 a realserver on one of them only"
             );
-            return;
-        }
-
-        let local = vip.directors.iter().find(|director| director.node == context.node);
-        let is_active = !context.standby && context.is_online(context.node);
-        let has_finished_checks = local.is_some_and(|director| director.serving.is_some());
-        let should_advertise = is_active && has_finished_checks;
-        if vip.state != RouteState::Advertised && should_advertise {
-            let is_served = vip.advertisers().next().is_some();
-            let severity = if is_served { Health::Degraded } else { Health::Critical };
-            let what = format!("this director does not advertise it: {}", vip.reason);
-            self.add_detected(Kind::NotAdvertised, severity, object(), what, explain_command(vip));
+            let command = format!("ssh {} lvsd status", operand(&node));
+            list.add(Topic::Other, Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
         }
     }
+}
 
-    fn selections(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
-        let limit = SignedDuration::try_from(MAX_MISMATCH).unwrap_or_default();
-        for director in vip.directors.iter().filter(|director| director.selection_match == Some(false)) {
-            let node = &director.node;
-            // A differing configuration file is reported as a separate problem.
-            let has_same_file = context.node(node).is_some_and(|peer| peer.config_match == Some(true));
-            let Some(since) = (context.mismatch)(&vip.name, node) else { continue };
-            let is_lasting = self.now.duration_since(since) >= limit;
-            let both_are_online = context.is_online(node) && context.is_online(context.node);
-            if is_lasting && has_same_file && both_are_online {
-                let what = format!(
-                    "{node} selects other realservers than this director, so connections break when routers choose \
-                     another director; compare `lvsd status` on both: checks differ, or an operator drained or disabled \
-                     a realserver on one of them only"
-                );
-                let command = format!("ssh {} lvsd status", operand(&node));
-                self.add(Topic::Other, Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
-            }
-        }
-    }
-
-    /// Reports routed VIPs in a connected subnet, whose hosts would use ARP or neighbour discovery instead of a router.
-    fn networks(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
-        for address in vip.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
-            let contains = |other: &&InterfaceAddress| {
-                let is_subnet = other.net.prefix_len() < other.net.max_prefix_len();
-                is_subnet && other.net.contains(&address)
-            };
-            if let Some(InterfaceAddress { interface, net }) = context.addresses.iter().find(contains) {
-                let protocol = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
-                let what = format!(
-                    "{address} is in the network {} of {interface}: hosts there look for it by {protocol} instead of \
-                     sending to a router; use an address that is in no network of the directors",
-                    net.trunc()
-                );
-                let command = format!("ip address show {}", shell_word(interface.as_str()));
-                self.degraded(Kind::OnLink(address), Object::Vip(vip.name.clone()), what, command);
-            }
+/// Reports routed VIPs in a connected subnet, whose hosts would use ARP or neighbour discovery instead of a router.
+fn networks(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
+    for address in vip.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
+        let contains = |other: &&InterfaceAddress| {
+            let is_subnet = other.net.prefix_len() < other.net.max_prefix_len();
+            is_subnet && other.net.contains(&address)
+        };
+        if let Some(InterfaceAddress { interface, net }) = context.addresses.iter().find(contains) {
+            let protocol = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
+            let what = format!(
+                "{address} is in the network {} of {interface}: hosts there look for it by {protocol} instead of \
+                 sending to a router; use an address that is in no network of the directors",
+                net.trunc()
+            );
+            let command = format!("ip address show {}", shell_word(interface.as_str()));
+            list.degraded(Kind::OnLink(address), Object::Vip(vip.name.clone()), what, command);
         }
     }
 }

@@ -11,71 +11,69 @@ use crate::status::cluster::{Cluster, NodeState};
 use crate::status::{Health, Status, Topic, Vip};
 use crate::support::object::Object;
 
-impl ProblemList<'_> {
-    pub(super) fn vip_monitors(&mut self, snapshot: &Snapshot<'_>, status: &Status) {
-        for vip in &status.vips {
-            self.failing_monitors(status.cluster.as_ref(), vip);
-        }
-
-        let Some(cluster) = &snapshot.cluster else { return };
-        for (vip, configured) in status.vips.iter().zip(&snapshot.config.vips) {
-            self.several_primaries(vip, configured);
-        }
-        let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
-        if needs_level && !cluster.report.view.format_level.has(Feature::VipMonitors) {
-            let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
-            self.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
-        }
+pub(super) fn vip_monitors(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>, status: &Status) {
+    for vip in &status.vips {
+        failing_monitors(list, status.cluster.as_ref(), vip);
     }
 
-    fn several_primaries(&mut self, vip: &Vip, config: &config::Vip) {
-        for (monitor, configured) in vip.monitors.iter().zip(&config.monitors) {
-            // Several primaries are normal for MySQL with Galera or group replication.
-            if let Check::Postgresql(database) | Check::Redis(database) = &configured.monitor.check
-                && database.role == Some(DatabaseRole::Primary)
-                && monitor.required
-                && monitor.passes_on.len() > 1
-            {
-                let what = format!(
-                    "the monitor {} finds a primary on {}; stop the former one",
-                    monitor.name,
-                    monitor.passes_on.join(" and ")
-                );
-                self.degraded(
-                    Kind::Primaries,
-                    Object::Vip(vip.name.clone()),
-                    what,
-                    format!("lvsd explain vip {}", operand(&vip.name)),
-                );
-            }
+    let Some(cluster) = &snapshot.cluster else { return };
+    for (vip, configured) in status.vips.iter().zip(&snapshot.config.vips) {
+        several_primaries(list, vip, configured);
+    }
+    let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
+    if needs_level && !cluster.report.view.format_level.has(Feature::VipMonitors) {
+        let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
+        list.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
+    }
+}
+
+fn several_primaries(list: &mut ProblemList<'_>, vip: &Vip, config: &config::Vip) {
+    for (monitor, configured) in vip.monitors.iter().zip(&config.monitors) {
+        // Several primaries are normal for MySQL with Galera or group replication.
+        if let Check::Postgresql(database) | Check::Redis(database) = &configured.monitor.check
+            && database.role == Some(DatabaseRole::Primary)
+            && monitor.required
+            && monitor.passes_on.len() > 1
+        {
+            let what = format!(
+                "the monitor {} finds a primary on {}; stop the former one",
+                monitor.name,
+                monitor.passes_on.join(" and ")
+            );
+            list.degraded(
+                Kind::Primaries,
+                Object::Vip(vip.name.clone()),
+                what,
+                format!("lvsd explain vip {}", operand(&vip.name)),
+            );
         }
     }
+}
 
-    fn failing_monitors(&mut self, cluster: Option<&Cluster>, vip: &Vip) {
-        let nodes = cluster.map(|cluster| cluster.nodes.as_slice()).unwrap_or_default();
-        let is_online =
-            |name: &String| nodes.iter().any(|node| node.name == *name && node.state == NodeState::Online);
-        for (position, monitor) in vip.monitors.iter().enumerate() {
-            let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
-                Health::Critical
-            } else if !monitor.required && monitor.fails_on.iter().any(is_online) {
-                Health::Degraded
-            } else {
-                // A required monitor fails on all replicas of a database that works.
-                continue;
-            };
-            let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
-            let command = format!("lvsd explain vip {}", operand(&vip.name));
-            let object = Object::Vip(vip.name.clone());
-            // The problem is as old as the oldest failure that still lasts.
-            let mut starts = Vec::new();
-            for node in &monitor.fails_on {
-                let start = self.record_start(Kind::Monitor(position, node.clone()), &object);
-                starts.push(start);
-            }
-            let since = starts.into_iter().min().unwrap_or(self.now);
-            self.add(Topic::Other, severity, object, what, command, since);
+fn failing_monitors(list: &mut ProblemList<'_>, cluster: Option<&Cluster>, vip: &Vip) {
+    let nodes = cluster.map(|cluster| cluster.nodes.as_slice()).unwrap_or_default();
+    let is_online =
+        |name: &String| nodes.iter().any(|node| node.name == *name && node.state == NodeState::Online);
+    for (position, monitor) in vip.monitors.iter().enumerate() {
+        let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
+            Health::Critical
+        } else if !monitor.required && monitor.fails_on.iter().any(is_online) {
+            Health::Degraded
+        } else {
+            // A required monitor fails on all replicas of a database that works.
+            continue;
+        };
+        let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
+        let command = format!("lvsd explain vip {}", operand(&vip.name));
+        let object = Object::Vip(vip.name.clone());
+        // The problem is as old as the oldest failure that still lasts.
+        let mut starts = Vec::new();
+        for node in &monitor.fails_on {
+            let start = list.record_start(Kind::Monitor(position, node.clone()), &object);
+            starts.push(start);
         }
+        let since = starts.into_iter().min().unwrap_or_else(|| list.now());
+        list.add(Topic::Other, severity, object, what, command, since);
     }
 }
 
@@ -99,9 +97,10 @@ mod tests {
                 last_check: None,
             }];
             let mut list = ProblemList::new(&starts, before(ago));
-            list.failing_monitors(status.cluster.as_ref(), &status.vips[0]);
-            assert_eq!(list.problems[0].since, before(since), "{nodes}");
-            starts = list.starts;
+            failing_monitors(&mut list, status.cluster.as_ref(), &status.vips[0]);
+            let (problems, next_starts) = list.finish();
+            assert_eq!(problems[0].since, before(since), "{nodes}");
+            starts = next_starts;
         }
     }
 }

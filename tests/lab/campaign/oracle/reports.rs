@@ -13,7 +13,7 @@ use crate::campaign::config::DEADTIME;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);
-/// `MIN_PAUSE` in src/cluster/sync/shortfall.rs: the shortest pause between two repairs, which applies to small tables.
+/// `MIN_PAUSE` in crates/cluster/src/sync/shortfall.rs: the shortest pause between two repairs, which applies to small tables.
 const REPAIR: Duration = Duration::from_secs(10);
 /// docs/guides/alerts.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::status::build::ProblemStarts;
+use crate::status::problems::ProblemStarts;
 use crate::status::sample::{before, now, rich};
 use crate::status::{Finding, RoutedVipDirector};
 
@@ -45,9 +45,9 @@ fn problems(vip: RoutedVip, cluster: Option<&Cluster>, mismatch: i64, addresses:
     };
     let none = ProblemStarts::default();
     let mut list = ProblemList::new(&none, now());
-    list.routed_vips(&[vip], &context);
+    routed_vips(&mut list, &[vip], &context);
     let line = |it: &Finding| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
-    list.problems.iter().map(line).collect()
+    list.finish().0.iter().map(line).collect()
 }
 
 #[test]

@@ -1,0 +1,164 @@
+//! Completes the mirror of the VIPs that this director owns or has owned.
+//!
+//! | situation | action |
+//! |---|---|
+//! | the daemon has started, or has lost messages | Lists the table. With a large table, also asks the peers for their mirrors. If the kernel's counters then agree, the mirror counts as complete, but one listing still follows: a connection that has closed unnoticed can stand in for one that has opened |
+//! | the kernel steadily counts more than the mirror | Lists the table in 1 % of the time. The cause is usually half-open connections, but can be UDP flows by NAT in which only the realserver sends |
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use failover::VipId;
+use kernel::connection_table::{self, CONNECTIONS, SMALL_TABLE};
+use tokio::time::{sleep, sleep_until};
+
+use super::listing::{self, Purpose};
+use super::mirror::Tally;
+use super::{Context, RETRY, schedule};
+
+/// A surplus is listed when it has lasted this many times as long as the listing would take, and at least `MIN_PAUSE`.
+const PAUSE_FACTOR: u32 = 100;
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// The connections by which the kernel can be ahead of the mirror on a quiet director: one message of the master daemon.
+const UNSENT: u64 = 4;
+/// The passes for an incomplete mirror before a pause. Under churn, a pass skips up to a quarter of the entries.
+const MAX_PASSES: usize = 10;
+
+pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut unlisted = BTreeSet::new();
+    loop {
+        let result = tokio::select! {
+            biased;
+            doubtful = until_doubtful(&context) => confirm(&context, &doubtful, &mut unlisted).await,
+            result = explain_surpluses(&context, &mut unlisted) => result,
+        };
+        if let Err(error) = result.with_context(|| format!("read {CONNECTIONS}")) {
+            tracing::warn!(error = format!("{error:#}"), "cannot complete the mirror of the connections");
+            sleep(RETRY).await;
+        }
+    }
+}
+
+async fn until_doubtful(context: &Context) -> BTreeSet<VipId> {
+    let mut owned = context.owned.clone();
+    let mut confirmed = context.feed.subscribe();
+    while context.doubtful().is_empty() {
+        tokio::select! {
+            Ok(()) = owned.changed() => {}
+            Ok(()) = confirmed.changed() => {}
+        }
+    }
+    context.doubtful()
+}
+
+/// The longest time that one pass can take, measured on Linux 6.1: 12 s for 100,000 entries.
+fn listing_time(entries: u64) -> Duration {
+    Duration::from_nanos(entries.saturating_mul(entries))
+}
+
+/// Begins with the `unlisted` VIPs, which only the counters have confirmed. Ends only with an error.
+async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) -> anyhow::Result<()> {
+    if !unlisted.is_empty() {
+        list(context, unlisted, Purpose::Explain).await?;
+        unlisted.clear();
+    }
+    let mut surplus_since = Instant::now();
+    // A table with many buckets is slow even with few entries.
+    let mut last_duration = Duration::ZERO;
+    loop {
+        sleep_until(schedule::next_report()).await;
+        let vips = context.owned();
+        let duration = listing_time(context.counters.latest().entries).max(last_duration);
+        if context.surplus(&vips).all == 0 {
+            surplus_since = Instant::now();
+        } else if surplus_since.elapsed() >= (duration * PAUSE_FACTOR).max(MIN_PAUSE) {
+            let start = Instant::now();
+            list(context, &vips, Purpose::Explain).await?;
+            last_duration = start.elapsed();
+            surplus_since = Instant::now();
+        }
+    }
+}
+
+/// Repeats the listing while it finds something, within the limits of [`connection_table::passes`].
+pub(super) async fn list(context: &Context, vips: &BTreeSet<VipId>, purpose: Purpose) -> anyhow::Result<()> {
+    for read_size in connection_table::passes() {
+        let pass = listing::pass(context, vips, read_size, purpose).await?;
+        if !pass.needs_another {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Continues after the VIPs have moved, since their next owner still gets what the listing finds.
+async fn confirm(
+    context: &Context,
+    vips: &BTreeSet<VipId>,
+    unlisted: &mut BTreeSet<VipId>,
+) -> anyhow::Result<()> {
+    // The counters say nothing about half-closed connections, which makes the listing of a small table the better proof.
+    let is_large = context.counters.read().await?.entries > SMALL_TABLE;
+    if is_large {
+        context.recalled.send_replace(vips.clone());
+    }
+    let is_confirmed = tokio::select! {
+        biased;
+        result = until_counts_agree(context, vips), if is_large => {
+            unlisted.extend(vips);
+            result.map(|()| true)
+        }
+        result = list_until_complete(context, vips) => result,
+    };
+    context.recalled.send_replace(BTreeSet::new());
+    if is_confirmed? {
+        context.feed.confirm(&context.settings.addresses(vips));
+    }
+    Ok(())
+}
+
+async fn until_counts_agree(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<()> {
+    loop {
+        if context.surplus(vips) == Tally::default() {
+            // The cached counters can be outdated, so a new reading must agree too.
+            let lacking = context.counters.read().await?.lacks(&context.own_connections(vips));
+            if lacking.all == 0 && context.surplus(vips) == Tally::default() {
+                return Ok(());
+            }
+        }
+        sleep_until(schedule::next_report()).await;
+    }
+}
+
+/// Returns whether the mirror is complete. If all passes fail to prove that, pauses before it returns.
+async fn list_until_complete(context: &Context, vips: &BTreeSet<VipId>) -> anyhow::Result<bool> {
+    let start = Instant::now();
+    let read_sizes: Vec<usize> = connection_table::passes().collect();
+    let mut follows_clean_pass = false;
+    for read_size in read_sizes.into_iter().cycle().take(MAX_PASSES) {
+        // `Feed::doubt` marks this receiver as changed if the mirror misses records during the pass.
+        let losses = context.feed.subscribe();
+        let pass = listing::pass(context, vips, read_size, Purpose::Confirm).await?;
+        if pass.needs_another || losses.has_changed()? {
+            follows_clean_pass = false;
+            continue;
+        }
+
+        let counters = context.counters.read().await?;
+        let vip_filter = context.own_connections(vips);
+        // The sums are compared, because the listing does not tell to which service with a firewall mark a connection belongs.
+        let mirrored = context.feed.mirror().tally(|group| vip_filter.contains(group));
+        let surplus = vip_filter.tally(&counters.listing).saturating_sub(mirrored);
+        // The number of half-open connections varies, and the pass can have skipped some. Flows and templates outlast their lifetime by
+        // seconds, so that only a second pass tells them from skipped entries.
+        let is_explained = follows_clean_pass && surplus.active <= 2 * pass.unmirrored + UNSENT;
+        if surplus == Tally::default() || is_explained {
+            return Ok(true);
+        }
+        follows_clean_pass = true;
+    }
+    sleep(start.elapsed().max(MIN_PAUSE)).await;
+    Ok(false)
+}

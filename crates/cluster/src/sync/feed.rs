@@ -1,0 +1,182 @@
+//! Feeds the mirror with the messages of the master daemon, and knows for which addresses the mirror is complete.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
+
+use failover::BootTime;
+use healthcheck::ProbeMark;
+use ipvs::sync::{append, message_records};
+use support::threads;
+use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::task::yield_now;
+
+use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
+use super::ended::Ended;
+use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
+use super::own_checks::OwnChecks;
+use super::translations::{self, may_be_translated};
+use super::uncounted::Uncounted;
+use super::{Context, Update, schedule};
+
+/// The seconds in which all entries of a large mirror are examined for their expiry. The kernel's timers are up to 16 s late.
+const SWEEP_SECONDS: usize = 10;
+/// The steps of a sweep in each second, besides those for the size of the mirror.
+const MIN_SWEEP_STEPS: usize = 16;
+
+/// The mirror with its source. Both outlast a change of the settings, so that no message is lost at a reload.
+pub(super) struct Feed {
+    /// The index of the sync daemons' interface.
+    pub(super) interface: u32,
+    master: AsyncMutex<MasterSocket>,
+    last_message: Mutex<BootTime>,
+    mirror: Mutex<Mirror>,
+    pub(super) own_checks: OwnChecks,
+    /// The addresses of which the mirror is known to have all connections.
+    confirmed: watch::Sender<BTreeSet<IpAddr>>,
+    pub(super) ended: Ended,
+    pub(super) uncounted: Uncounted,
+    /// The last [`Inputs::tracking_since`](super::Inputs::tracking_since) after which the untracked copies were created again.
+    pub(super) recreated_for: Mutex<Option<Instant>>,
+}
+
+impl Feed {
+    pub(super) fn open(interface: u32) -> io::Result<Self> {
+        let master = AsyncMutex::new(MasterSocket::open(interface)?);
+        Ok(Self {
+            interface,
+            master,
+            last_message: Mutex::default(),
+            mirror: Mutex::default(),
+            own_checks: OwnChecks::default(),
+            confirmed: watch::Sender::default(),
+            ended: Ended::default(),
+            uncounted: Uncounted::default(),
+            recreated_for: Mutex::default(),
+        })
+    }
+
+    pub(super) fn mirror(&self) -> MutexGuard<'_, Mirror> {
+        threads::lock(&self.mirror)
+    }
+
+    /// When the last message of the master daemon has arrived.
+    pub(super) fn last_message(&self) -> BootTime {
+        *threads::lock(&self.last_message)
+    }
+
+    /// Lets other tasks run, and visits the cursor's next step. Returns `false` instead if the cursor is at its end.
+    pub(super) async fn visit(&self, cursor: &mut Cursor, visit: impl FnMut(Entry<'_>)) -> bool {
+        if cursor.is_at_end() {
+            return false;
+        }
+        yield_now().await;
+        self.mirror().visit(cursor, BootTime::now(), visit);
+        true
+    }
+
+    pub(super) fn is_confirmed(&self, addresses: &BTreeSet<IpAddr>) -> bool {
+        addresses.is_subset(&self.confirmed.borrow())
+    }
+
+    pub(super) fn confirm(&self, addresses: &BTreeSet<IpAddr>) {
+        if !self.is_confirmed(addresses) {
+            self.confirmed.send_modify(|confirmed| confirmed.extend(addresses));
+        }
+    }
+
+    /// Notes that the mirror may have missed connections of some addresses. Wakes the subscribers even if that was known.
+    pub(super) fn doubt(&self, is_affected: impl Fn(&IpAddr) -> bool) {
+        self.confirmed.send_modify(|confirmed| confirmed.retain(|address| !is_affected(address)));
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<BTreeSet<IpAddr>> {
+        self.confirmed.subscribe()
+    }
+}
+
+/// Passes the records of the master daemon to the mirror, and those of owned VIPs to the sender tasks of all peers.
+pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
+    let mut master = context.feed.master.lock().await;
+    loop {
+        let mut messages = Vec::new();
+        master.receive(|message| messages.push(message.to_vec())).await?;
+        let now = BootTime::now();
+        process(&context, &messages, context.feed.last_message(), now);
+        if !messages.is_empty() {
+            *threads::lock(&context.feed.last_message) = now;
+        }
+        let lost = master.lost()?;
+        if lost > 0 {
+            let owned = context.settings.addresses(&context.owned());
+            context.feed.doubt(|address| owned.contains(address));
+            let _ = context.updates.send(Update::Lost(lost));
+        }
+    }
+}
+
+/// The records can have waited in the master daemon since its `previous` message.
+fn process(context: &Context, messages: &[Vec<u8>], previous: BootTime, now: BootTime) {
+    let vip_filter = context.own_connections(&context.owned());
+    let inputs = context.inputs.borrow();
+    let mut own_records = Vec::with_capacity(messages.iter().map(Vec::len).sum());
+    let mut flushed_port = None;
+    let mut mirror = context.feed.mirror();
+
+    let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
+    for record in records.flatten() {
+        let fields = record.fields();
+        // Skip the connections of health checks: another director uses the same mark and port for a different realserver.
+        if ProbeMark::MARKS.contains(&fields.mark) {
+            continue;
+        }
+        let group = GroupId::of(&fields);
+        let is_own = vip_filter.contains(&group);
+        if is_own {
+            append(&mut own_records, record);
+        }
+        if is_own || context.is_mirrored(&group) {
+            let translation = mirror.insert(&fields, now, now).translation;
+            if is_own && may_be_translated(&inputs, &fields) {
+                translations::owner::on_record(context, &inputs, &mut mirror, &fields, translation, previous);
+            }
+        } else if FLUSH_ADDRESSES.contains(&group.address) {
+            flushed_port = Some(fields.virtual_.port());
+        }
+    }
+
+    context.broadcast(own_records, Update::Records);
+    // This follows the broadcast, because the end of a flush promises that the records are in the queues of all peers.
+    if let Some(port) = flushed_port {
+        context.flushed.send_replace(port);
+    }
+}
+
+/// Removes expired entries from the mirror, and notices when the mirror is full.
+pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
+    let feed = &context.feed;
+    let mut cursor = Cursor::default();
+    loop {
+        tokio::time::sleep_until(schedule::next_read()).await;
+        feed.ended.expire(BootTime::now());
+        feed.uncounted.expire(BootTime::now());
+        if feed.mirror().take_overflow() {
+            feed.doubt(|_| true);
+        }
+
+        if cursor.is_at_end() {
+            cursor = feed.mirror().cursor(|_| true);
+        }
+        let steps = MIN_SWEEP_STEPS + context.addresses.len() + feed.mirror().len() / STEP / SWEEP_SECONDS;
+        for _ in 0..steps {
+            // `retain` itself removes the expired entries.
+            feed.mirror().retain(&mut cursor, BootTime::now(), |_| true);
+            if cursor.is_at_end() {
+                break;
+            }
+            yield_now().await;
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Compares the connections of a VIP's former owner with the mirror of this director, which has just taken the VIP over.
+//!
+//! The VIP is served meanwhile, so a connection that has changed here since the handover keeps its state. While connections are added,
+//! this director sends no resets, so that TCP clients without a copy retransmit.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::{BootTime, VipId};
+use ipvs::sync::Fields;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::mirror::{Target, Translation};
+use super::report::Moved;
+use super::translations::local::{self, OwnServers};
+use super::{Context, conntrack, delivery};
+use crate::peers::PeerError;
+
+/// How long resets wait for a comparison at most. Clients of closed ports and of dead realservers need them.
+pub const MAX_DELAY: Duration = Duration::from_secs(30);
+/// How often the time without resets is extended, each time to three intervals.
+const RENEWAL: Duration = Duration::from_secs(1);
+
+/// The time at which each address came from the peer. What the peer knows of its connections is not newer than that.
+#[derive(Default)]
+pub(super) struct Arrivals(BTreeMap<IpAddr, BootTime>);
+
+impl Arrivals {
+    pub(super) fn insert(&mut self, context: &Context, vip: VipId) {
+        // After a handover that timed out, the VIP is here before the message.
+        let at = context.owned.borrow().get(&vip).map_or_else(BootTime::now, |ownership| ownership.since);
+        self.0.extend(context.settings.addresses(&[vip].into()).into_iter().map(|address| (address, at)));
+    }
+
+    fn time_of(&self, fields: &Fields<'_>) -> BootTime {
+        self.0.get(&fields.virtual_.ip()).copied().unwrap_or_default()
+    }
+
+    /// Delivers the connections of which the mirror has neither the same nor a later state.
+    pub(super) async fn deliver_news(
+        &self,
+        context: &Context,
+        mut connections: Vec<Fields<'_>>,
+    ) -> Result<(), PeerError> {
+        let now = BootTime::now();
+        connections.retain(|fields| context.feed.mirror().is_news(fields, self.time_of(fields), now));
+        let Some(observed) = connections.iter().map(|fields| self.time_of(fields)).min() else {
+            return Ok(());
+        };
+        delivery::deliver(context, &connections, observed).await.map_err(PeerError::Backup)?;
+        conntrack::add_late(context, &connections).await;
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Survivors {
+    synced: u64,
+    total: u64,
+}
+
+/// The comparison with a former owner's connections, as far as they have arrived.
+#[derive(Default)]
+pub(super) struct Inventory {
+    /// The VIPs that were handed over, each with the time until which its resets are dropped at most.
+    deadlines: BTreeMap<VipId, Instant>,
+    survivors: BTreeMap<IpAddr, Survivors>,
+    /// How many of the mirror's entries the kernel lacked at the handover. Later, a lack is no sign of a lost copy.
+    lacking: BTreeMap<Target, u32>,
+    /// The tasks that extend the time without resets. They end with the inventory.
+    renewals: JoinSet<()>,
+    /// Postpones the tickles for clients without a conntrack entry.
+    tickle_guard: Option<watch::Receiver<()>>,
+}
+
+impl Inventory {
+    /// Drops the resets of a VIP that was just handed over, until its connections are compared.
+    pub(super) fn begin(&mut self, context: &Context, vip: VipId) {
+        // The former owner begins again, with all VIPs that are not compared yet.
+        self.survivors.clear();
+        self.tickle_guard = Some(context.translations.inventories.subscribe());
+
+        let vip_filter = context.own_connections(&[vip].into());
+        let kernel = Arc::clone(&context.inputs.borrow().kernel);
+        let is_lost =
+            |target: &Target| vip_filter.contains(&target.group) && target.destination(&kernel).is_some();
+        self.lacking.extend(context.counters.latest().lacking.iter().filter(|(target, _)| is_lost(target)));
+        let own_servers = OwnServers::new(&context.inputs.borrow());
+        self.lacking.retain(|target, _| !own_servers.withhold(context, &context.inputs.borrow(), target));
+
+        let owned = context.owned.clone();
+        let deadline = Instant::now() + MAX_DELAY;
+        self.deadlines.insert(vip, deadline);
+        self.renewals.spawn(async move {
+            while Instant::now() + RENEWAL * 2 < deadline {
+                tokio::time::sleep(RENEWAL).await;
+                if let Some(ownership) = owned.borrow().get(&vip) {
+                    ownership.lease.drop_resets(BootTime::now() + RENEWAL * 3);
+                }
+            }
+        });
+    }
+
+    pub(super) fn vips(&self) -> impl Iterator<Item = VipId> {
+        self.deadlines.keys().copied()
+    }
+
+    /// Counts a part of the inventory, before its missing connections are added.
+    pub(super) fn count(&mut self, context: &Context, arrivals: &Arrivals, part: &[Fields<'_>]) {
+        let overdue = self.deadlines.iter().filter(|(_, deadline)| **deadline < Instant::now());
+        let overdue_vips = overdue.map(|(vip, _)| *vip).collect();
+        let overdue_addresses = context.settings.addresses(&overdue_vips);
+        let inputs = context.inputs.borrow();
+        let own_servers = OwnServers::new(&inputs);
+        let mirror = context.feed.mirror();
+        let now = BootTime::now();
+        let known_realservers = LazyCell::new(|| {
+            let endpoints = inputs.kernel.table.values().flat_map(|service| service.destinations.keys());
+            endpoints.map(|endpoint| endpoint.address()).collect::<BTreeSet<_>>()
+        });
+        // The data connections of `ip_vs_ftp` have no service, but their realserver has. Other such connections belong to a deleted service.
+        let has_realserver = |target: &Target| {
+            target.destination(&inputs.kernel).is_some()
+                || (!target.lacks_realserver(&inputs.kernel)
+                    && known_realservers.contains(&target.realserver.ip()))
+        };
+
+        for fields in part.iter().filter(|fields| fields.is_open()) {
+            let target = Target::of(fields);
+            let has_local_end = local::is_from_vip(context, &inputs, fields)
+                || own_servers.contain(context, &inputs, &target);
+            let can_continue = match mirror.get(fields, now) {
+                Some(entry) if entry.target().realserver == fields.realserver => {
+                    entry.translation() != Translation::Missing
+                }
+                // The connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
+                Some(entry) if entry.observed() > arrivals.time_of(fields) => false,
+                // The missing copy is added next, which helps only while resets are still dropped.
+                _ => !overdue_addresses.contains(&fields.virtual_.ip()),
+            };
+            let survivors = self.survivors.entry(fields.virtual_.ip()).or_default();
+            if can_continue && !has_local_end && has_realserver(&target) {
+                survivors.synced += 1;
+            }
+            survivors.total += 1;
+        }
+    }
+
+    /// Returns the complete inventory of these VIPs, and leaves an empty one.
+    pub(super) fn take(&mut self, vips: &[VipId]) -> Self {
+        for vip in vips {
+            self.deadlines.entry(*vip).or_insert_with(Instant::now);
+        }
+        std::mem::take(self)
+    }
+
+    /// Restores the copies that the mirror has and the kernel has lost. Returns the result for each VIP.
+    pub(super) async fn finish(mut self, context: &Context) -> anyhow::Result<Vec<Moved>> {
+        delivery::drain(context).await?;
+        self.update_lacking(context).await?;
+        if !self.lacking.is_empty() {
+            let targets = self.lacking.keys().copied().collect();
+            let acquired = self.vips().filter_map(|vip| Some(context.owned.borrow().get(&vip)?.since)).max();
+            delivery::restore(context, &targets, acquired.unwrap_or_else(BootTime::now)).await?;
+        }
+
+        // The copies that the kernel still lacks have not survived.
+        self.update_lacking(context).await?;
+        if let Some((example, _)) = self.lacking.first_key_value() {
+            let count: u32 = self.lacking.values().sum();
+            tracing::info!(count, example = %example.realserver, "the kernel has not accepted copies of connections");
+        }
+        for (target, count) in &self.lacking {
+            let survivors = self.survivors.entry(target.group.address).or_default();
+            survivors.synced = survivors.synced.saturating_sub(target.group.tally((*count).into()).all);
+        }
+
+        let moved = |vip| {
+            let addresses = context.settings.addresses(&[vip].into());
+            let per_address = || addresses.iter().filter_map(|address| self.survivors.get(address));
+            Moved {
+                vip,
+                to: context.settings.me,
+                at: Instant::now(),
+                synced: per_address().map(|survivors| survivors.synced).sum(),
+                total: per_address().map(|survivors| survivors.total).sum(),
+                is_verified: true,
+            }
+        };
+        Ok(self.vips().map(moved).collect())
+    }
+
+    /// Reduces the lack to what the kernel's counters still show.
+    async fn update_lacking(&mut self, context: &Context) -> anyhow::Result<()> {
+        if self.lacking.is_empty() {
+            return Ok(());
+        }
+        context.flush().await?;
+        let counters = context.counters.read().await?;
+        self.lacking.retain(|target, count| {
+            *count = counters.lacking.get(target).copied().unwrap_or_default().min(*count);
+            *count > 0
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! What many entries of the mirror have in common, and the units in which entries are counted.
+
+use std::iter::Sum;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+
+use ipvs::sync::Fields;
+use ipvs::{Endpoint, Protocol, ServiceId};
+use kernel::KernelState;
+use kernel::connection_table::template_mark;
+
+/// Identifies the connections or the templates of one protocol at one virtual address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::sync) struct GroupId {
+    /// `false` for templates.
+    pub is_connection: bool,
+    /// `None` for the templates of a firewall mark, whose address begins with the mark.
+    pub protocol: Option<Protocol>,
+    pub address: IpAddr,
+}
+
+impl GroupId {
+    pub(in crate::sync) const fn of(fields: &Fields<'_>) -> Self {
+        Self {
+            is_connection: !fields.is_template(),
+            protocol: fields.protocol,
+            address: fields.virtual_.ip(),
+        }
+    }
+
+    /// The tally of so many open connections or templates of this group.
+    pub(in crate::sync) const fn tally(&self, count: u64) -> Tally {
+        match self.protocol {
+            _ if !self.is_connection => Tally { all: 0, active: 0, templates: count },
+            Some(Protocol::Udp) => Tally { all: count, active: 0, templates: 0 },
+            _ => Tally { all: count, active: count, templates: 0 },
+        }
+    }
+}
+
+/// The fields by which the kernel binds an entry to a destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::sync) struct Target {
+    pub realserver: SocketAddr,
+    pub port: u16,
+    pub mark: u32,
+    pub group: GroupId,
+}
+
+/// A target as numbers, which are several times cheaper to compare.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::sync) struct TargetKey {
+    realserver: u128,
+    address: u128,
+    rest: u128,
+}
+
+impl Target {
+    #[inline]
+    pub(in crate::sync) fn key(&self) -> TargetKey {
+        let bits = |address| match address {
+            IpAddr::V4(address) => address.to_bits().into(),
+            IpAddr::V6(address) => address.to_bits(),
+        };
+        let GroupId { is_connection, protocol, address } = self.group;
+        let kind = u16::from(is_connection) << 1 | u16::from(address.is_ipv6());
+        let parts = [self.port, self.realserver.port(), protocol.map_or(0, Protocol::number), kind];
+        let rest = parts.into_iter().fold(u128::from(self.mark), |rest, part| rest << 16 | u128::from(part));
+        TargetKey { realserver: bits(self.realserver.ip()), address: bits(address), rest }
+    }
+
+    pub(in crate::sync) const fn of(fields: &Fields<'_>) -> Self {
+        Self {
+            realserver: fields.realserver,
+            port: fields.virtual_.port(),
+            mark: fields.mark,
+            group: GroupId::of(fields),
+        }
+    }
+
+    /// The destinations to which the entries can belong, in the order of the kernel's search (`ip_vs_find_dest`).
+    pub(in crate::sync) fn destinations(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> + use<> {
+        let GroupId { protocol, address, .. } = self.group;
+        let by_mark = match protocol {
+            Some(_) => {
+                NonZeroU32::new(self.mark).map(|mark| ServiceId::Mark { mark, family: address.into() })
+            }
+            None => template_mark(address),
+        };
+        let by_port = |port| {
+            Some(ServiceId::Address { protocol: protocol?, endpoint: Endpoint::new(address, port).ok()? })
+        };
+        let realserver = Endpoint::new(self.realserver.ip(), self.realserver.port()).ok();
+        let any_port = realserver.map(Endpoint::any_port);
+        let candidates = [
+            by_mark.zip(realserver),
+            by_mark.zip(any_port),
+            by_port(self.port).zip(realserver),
+            by_port(0).zip(any_port),
+        ];
+        candidates.into_iter().flatten()
+    }
+
+    pub(in crate::sync) fn destination(&self, kernel: &KernelState) -> Option<(ServiceId, Endpoint)> {
+        self.destinations().find(|destination| kernel.has_destination(*destination))
+    }
+
+    /// Whether the table has a service for the target, but not its realserver. The data connections of `ip_vs_ftp` have no service.
+    pub(in crate::sync) fn lacks_realserver(&self, kernel: &KernelState) -> bool {
+        self.destination(kernel).is_none()
+            && self.destinations().any(|(service, _)| kernel.table.contains_key(&service))
+    }
+}
+
+/// A number of connections and templates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::sync) struct Tally {
+    /// The active connections and the UDP flows.
+    pub all: u64,
+    /// The open connections of TCP and SCTP.
+    pub active: u64,
+    pub templates: u64,
+}
+
+impl Tally {
+    pub(in crate::sync) const fn saturating_sub(self, other: Self) -> Self {
+        Self {
+            all: self.all.saturating_sub(other.all),
+            active: self.active.saturating_sub(other.active),
+            templates: self.templates.saturating_sub(other.templates),
+        }
+    }
+}
+
+impl Sum for Tally {
+    fn sum<I: Iterator<Item = Self>>(tallies: I) -> Self {
+        tallies.fold(Self::default(), |sum, tally| Self {
+            all: sum.all + tally.all,
+            active: sum.active + tally.active,
+            templates: sum.templates + tally.templates,
+        })
+    }
+}

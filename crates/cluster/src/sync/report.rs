@@ -1,0 +1,474 @@
+//! The progress of connection synchronisation with each peer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::keys::KeyRing;
+use failover::{BootTime, NodeId, VipId};
+use support::events::{Events, Kind};
+use support::format::connections;
+use support::object::Object;
+use tokio::sync::watch;
+
+use crate::peers::{Peer, Settings};
+
+const CAUSE: &str = "sync";
+/// The expected gap between two connection count reports of a peer, which are sent every second. Any other gap means that a report was
+/// delayed.
+const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
+/// After this time without counts, what an interrupted copy had reached says nothing about the next copy.
+const OUTDATED: Duration = Duration::from_secs(60);
+/// A failed stream is expected back for this long, which allows for three further attempts.
+const RECONNECTION: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Default)]
+pub struct SyncReport {
+    /// Why connections are not synchronised at all.
+    pub error: Option<String>,
+    /// Whether the kernel's IPVS sync daemons may be running.
+    pub has_daemons: bool,
+    /// The progress of connection synchronisation with each other director.
+    pub peers: BTreeMap<NodeId, PeerProgress>,
+    /// The last planned move of each VIP.
+    pub moved: BTreeMap<VipId, Moved>,
+}
+
+impl SyncReport {
+    /// When a VIP last moved or a stream last changed its state.
+    #[must_use]
+    pub fn last_change(&self) -> Option<Instant> {
+        let streams = self.peers.values().flat_map(|peer| [peer.sending.since, peer.receiving.since]);
+        streams.chain(self.moved.values().map(|moved| moved.at)).max()
+    }
+
+    /// Whether the next owner of a VIP may still need connections from this director.
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
+    }
+
+    /// Whether the first copy of a peer's connections is still on its way to this director.
+    pub(super) fn awaits_copy(&self) -> bool {
+        self.peers.values().any(|peer| match peer.receiving.state {
+            State::Connecting => true,
+            State::Copying => peer.receiving.is_in_first_copy,
+            State::Complete => false,
+            State::Failed(_) => peer.receiving.since.elapsed() < RECONNECTION,
+        })
+    }
+
+    /// When a handover last made progress.
+    #[must_use]
+    pub fn last_inventory(&self) -> Option<Instant> {
+        self.peers.values().filter_map(|peer| peer.sending.last_inventory).max()
+    }
+
+    /// The names of the peers whose connections this director has not copied on a stream that uses only these keys.
+    #[must_use]
+    pub fn uncopied_with(&self, keys: &KeyRing) -> Vec<&str> {
+        let peers = self.peers.values().filter(|peer| !peer.receiving.is_complete_with(keys));
+        peers.map(|peer| peer.node.name.as_str()).collect()
+    }
+
+    /// How many connections of this director each peer lacks in spite of a repair, by node name. Leaves out peers that have all.
+    #[must_use]
+    pub fn missing(&self) -> BTreeMap<String, u64> {
+        let peers = self.peers.values().filter(|peer| peer.sending.missing > 0);
+        peers.map(|peer| (peer.node.name.clone(), peer.sending.missing)).collect()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct PeerProgress {
+    node: Peer,
+    /// The synchronisation of this director's connections to the peer.
+    pub sending: Direction,
+    /// The synchronisation of the peer's connections to this director.
+    pub receiving: Direction,
+}
+
+/// The progress of connection synchronisation with one peer, in one direction.
+#[derive(Clone, Debug)]
+pub struct Direction {
+    pub state: State,
+    pub since: Instant,
+    /// The keys of the latest stream. Only the receiving director records them.
+    keys: Option<KeyRing>,
+    /// Whether the first copy of the latest stream has not reached its end. Only the receiving director knows this, from format level 5 on.
+    pub is_in_first_copy: bool,
+    /// How many connections the receiving director has.
+    pub synced: u64,
+    /// How many connections the sending director has.
+    pub total: u64,
+    /// When the peer last reported its connection count.
+    pub last_message: Option<Instant>,
+    /// When the peer's connection count last arrived on time, that is, after a [`PUNCTUAL`] gap.
+    last_punctual: Option<Instant>,
+    /// Lasts until a copy is complete, so that a stream that keeps failing does not seem to advance with each attempt.
+    minimum: Option<Minimum>,
+    /// The number of connection updates that were lost. After each loss, all connections are sent again.
+    pub lost: u64,
+    /// How many connections the receiving director lacks although they were sent again. Only the sending director knows this.
+    pub missing: u64,
+    /// The VIPs that this director has handed over, and whose connections the peer has not compared with its own yet.
+    pub(super) uncompared: BTreeSet<VipId>,
+    /// When this director last sent a part of their inventory.
+    pub(super) last_inventory: Option<Instant>,
+}
+
+/// The fewest connections that the receiving director has lacked during a copy.
+#[derive(Clone, Copy, Debug)]
+struct Minimum {
+    lacking: u64,
+    at: BootTime,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    Connecting,
+    /// The receiving director is getting a copy of all connections.
+    Copying,
+    /// The receiving director has all connections, and gets every change.
+    Complete,
+    Failed(String),
+}
+
+/// What happened to the connections of a VIP in a planned move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Moved {
+    pub vip: VipId,
+    pub to: NodeId,
+    pub at: Instant,
+    /// How many connections continue at the VIP's new owner.
+    pub synced: u64,
+    pub total: u64,
+    /// If `false`, more than `synced` connections may have survived.
+    pub is_verified: bool,
+}
+
+impl Moved {
+    /// Describes the result of a VIP move, such as `1,204 of 1,204 connections survived`.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let connections = connections(self.synced, self.total);
+        if self.is_verified {
+            format!("{connections} survived")
+        } else if self.total == 0 {
+            "an unknown number of connections survived".to_owned()
+        } else {
+            format!("{connections} are known to have survived")
+        }
+    }
+}
+
+impl PeerProgress {
+    fn new(peer: &Peer) -> Self {
+        Self { node: peer.clone(), sending: Direction::new(), receiving: Direction::new() }
+    }
+
+    /// A peer with a running copy in both directions.
+    #[cfg(any(test, feature = "test-util"))]
+    #[must_use]
+    pub fn copying(id: NodeId, synced: u64, total: u64) -> Self {
+        let member = failover::MemberId::of_slot(id);
+        let node = Peer { id, member, key: None, name: String::new(), links: Vec::new() };
+        let direction = Direction { state: State::Copying, synced, total, ..Direction::new() };
+        Self { node, sending: direction.clone(), receiving: direction }
+    }
+}
+
+impl Direction {
+    fn new() -> Self {
+        let since = Instant::now();
+        Self {
+            state: State::Connecting,
+            since,
+            keys: None,
+            is_in_first_copy: false,
+            synced: 0,
+            total: 0,
+            last_message: None,
+            last_punctual: None,
+            minimum: None,
+            lost: 0,
+            missing: 0,
+            uncompared: BTreeSet::new(),
+            last_inventory: None,
+        }
+    }
+
+    /// Whether the receiving director has all connections, and has heard from the sender within `time`. The messages keep their order, so
+    /// it then also has what was sent before.
+    ///
+    /// The messages that TCP retransmits after an interruption do not count. More of them follow, and the sender has no answer yet, so it
+    /// would release a VIP without a handover.
+    #[must_use]
+    pub fn is_complete_within(&self, time: Duration) -> bool {
+        let latest = self.last_punctual.map_or(self.since, |at| at.max(self.since));
+        self.state == State::Complete && latest.elapsed() < time
+    }
+
+    /// When the number of connections that an unfinished copy lacks last reached a new minimum.
+    #[must_use]
+    pub fn advanced(&self) -> Option<BootTime> {
+        self.minimum.map(|minimum| minimum.at)
+    }
+
+    /// Describes a running copy that lacks connections, such as `300 of 1,204 connections copied`.
+    #[must_use]
+    pub fn progress(&self) -> Option<String> {
+        self.is_behind().then(|| format!("{} copied", connections(self.synced, self.total)))
+    }
+
+    fn is_behind(&self) -> bool {
+        self.state == State::Copying && self.synced < self.total
+    }
+
+    fn is_complete_with(&self, keys: &KeyRing) -> bool {
+        self.state == State::Complete && self.keys.as_ref().is_some_and(|used| keys.includes(used))
+    }
+
+    pub(super) fn begin_stream(&mut self, keys: KeyRing) {
+        self.keys = Some(keys);
+        self.is_in_first_copy = true;
+        self.set_state(State::Copying);
+    }
+
+    pub(super) fn end_copy(&mut self, state: State) {
+        self.is_in_first_copy = false;
+        self.set_state(state);
+    }
+
+    pub(super) fn set_state(&mut self, state: State) {
+        if state == State::Complete {
+            self.minimum = None;
+        }
+        if self.state != state {
+            self.state = state;
+            self.since = Instant::now();
+        }
+    }
+
+    pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
+        self.synced = synced;
+        self.total = total;
+        if self.last_message.is_some_and(|before| now - before > OUTDATED) {
+            self.minimum = None;
+        }
+        let lacking = total.saturating_sub(synced);
+        if self.is_behind() && self.minimum.is_none_or(|minimum| lacking < minimum.lacking) {
+            self.minimum = Some(Minimum { lacking, at: crate::now() });
+        }
+        if self.last_message.is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
+            self.last_punctual = Some(now);
+        }
+        self.last_message = Some(now);
+    }
+}
+
+/// Updates the published progress of connection synchronisation, and records events.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    report: watch::Sender<Arc<SyncReport>>,
+    events: Events,
+}
+
+impl Reporter {
+    pub(super) fn new(events: Events) -> Self {
+        Self { report: watch::Sender::default(), events }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<SyncReport>> {
+        self.report.subscribe()
+    }
+
+    fn modify(&self, change: impl FnOnce(&mut SyncReport)) {
+        self.report.send_modify(|report| change(Arc::make_mut(report)));
+    }
+
+    /// Resets the synchronisation progress for new settings. `peers` is `None` if connections are not synchronised.
+    pub(super) fn reset(&self, peers: Option<&[Peer]>) {
+        self.modify(|report| {
+            report.error = None;
+            report.peers =
+                peers.unwrap_or_default().iter().map(|peer| (peer.id, PeerProgress::new(peer))).collect();
+            report.has_daemons |= peers.is_some();
+        });
+    }
+
+    /// Follows a change of members. The remaining peers keep their progress.
+    pub(super) fn set_peers(&self, peers: &[Peer]) {
+        self.modify(|report| {
+            report.peers.retain(|id, progress| {
+                let stays = peers.iter().any(|peer| peer.is_same(&progress.node));
+                if !stays {
+                    report.moved.retain(|_, moved| moved.to != *id);
+                }
+                stays
+            });
+            for peer in peers {
+                report.peers.entry(peer.id).or_insert_with(|| PeerProgress::new(peer));
+            }
+        });
+    }
+
+    fn name(&self, peer: NodeId) -> Option<String> {
+        self.report.borrow().peers.get(&peer).map(|progress| progress.node.name.clone())
+    }
+
+    pub(super) fn fail(&self, error: String) {
+        if self.report.borrow().error.as_ref() != Some(&error) {
+            let what = format!("are not synchronised: {error}");
+            self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
+            self.modify(|report| report.error = Some(error));
+        }
+    }
+
+    pub(super) fn removed_daemons(&self) {
+        self.modify(|report| {
+            report.has_daemons = false;
+            report.error = None;
+        });
+    }
+
+    pub(super) fn recover(&self) {
+        self.modify(|report| report.error = None);
+    }
+
+    /// Updates the progress of sending connections to a peer. Wakes no subscriber, since the readers of this direction poll it.
+    pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
+        self.report.send_if_modified(|report| {
+            if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {
+                change(&mut peer.sending);
+            }
+            false
+        });
+    }
+
+    pub(super) fn receiving(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
+        let mut event = None;
+        self.modify(|report| {
+            let Some(peer) = report.peers.get_mut(&peer) else { return };
+            let before = peer.receiving.state.clone();
+            change(&mut peer.receiving);
+            event = match (&before, &peer.receiving.state) {
+                (State::Failed(_), State::Failed(_)) => None,
+                (_, State::Failed(why)) => {
+                    let what = format!("this director does not get its connections: {why}");
+                    Some((Kind::SyncFailed, peer.node.name.clone(), what))
+                }
+                (State::Copying, State::Complete) => {
+                    let what = "this director has all its connections".to_owned();
+                    Some((Kind::SyncComplete, peer.node.name.clone(), what))
+                }
+                _ => None,
+            };
+        });
+        if let Some((kind, name, what)) = event {
+            self.events.record(kind, Object::Node(name), what, CAUSE);
+        }
+    }
+
+    /// Records that a VIP moved before its next owner confirmed that it has the connections.
+    pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
+        let vip = settings.vips.iter().find(|configured| configured.id == vip);
+        if let Some((vip, peer)) = vip.zip(self.name(to)) {
+            let what = format!("{peer} did not confirm that it has its connections: {error}");
+            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
+        }
+    }
+
+    /// Records that the stream from a VIP's former owner ended before this director had the list of its connections.
+    pub(super) fn uncompared(&self, settings: &Settings, vip: VipId, from: &str) {
+        if let Some(vip) = settings.vips.iter().find(|configured| configured.id == vip) {
+            let what = format!("its connections were not compared with those of {from}, so some can break");
+            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
+        }
+    }
+
+    /// Records that inherited connections have no conntrack entries.
+    pub(super) fn untracked(&self, error: &std::io::Error) {
+        let what = format!(
+            "some lack their conntrack entry, and a firewall can stall them until the client sends: {error}"
+        );
+        self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
+    }
+
+    pub(super) fn moved(&self, settings: &Settings, moved: Moved) {
+        let vip = settings.vips.iter().find(|vip| vip.id == moved.vip);
+        // A new owner that is not among the peers is this director, which hears of the move from the former owner.
+        let to = self.name(moved.to).unwrap_or_else(|| "this director".to_owned());
+        if let Some(vip) = vip {
+            let what = format!("{} at {to}", moved.text());
+            self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.clone()), what, CAUSE);
+        }
+        self.modify(|report| {
+            report.moved.insert(moved.vip, moved);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_with_the_former_key_does_not_end_a_rotation() {
+        let [former, new] = [[1; 32], [2; 32]].map(KeyRing::generate);
+        let mut direction = Direction::new();
+        direction.begin_stream(former);
+        direction.set_state(State::Complete);
+        assert!(!direction.is_complete_with(&new), "this stream is about to end");
+        direction.begin_stream(new.clone());
+        assert!(!direction.is_complete_with(&new), "copying");
+        direction.set_state(State::Complete);
+        assert!(direction.is_complete_with(&new));
+    }
+
+    #[test]
+    fn a_copy_advances_only_with_a_new_minimum() {
+        let start = Instant::now();
+        let count = |direction: &mut Direction, synced, total, seconds| {
+            direction.set_counts(synced, total, start + Duration::from_secs(seconds));
+            direction.minimum.map(|minimum| minimum.lacking)
+        };
+        let mut direction = Direction::new();
+        direction.set_state(State::Copying);
+        assert_eq!(count(&mut direction, 0, 0, 0), None, "the peer owns nothing yet");
+        assert_eq!(count(&mut direction, 10, 100, 1), Some(90));
+        assert_eq!(count(&mut direction, 40, 100, 2), Some(60));
+        let advanced = direction.advanced();
+        assert_eq!(count(&mut direction, 90, 150, 3), Some(60), "only new connections have arrived");
+        direction.set_state(State::Failed("it was silent".to_owned()));
+        direction.set_state(State::Copying);
+        assert_eq!(count(&mut direction, 90, 160, 9), Some(60), "another attempt");
+        assert_eq!(direction.advanced(), advanced);
+        assert_eq!(count(&mut direction, 0, 500, 100), Some(500), "after a long interruption");
+        direction.set_state(State::Complete);
+        assert_eq!(count(&mut direction, 499, 500, 101), None);
+    }
+
+    #[test]
+    fn connections_are_complete_only_if_the_sender_was_heard_lately() {
+        let mut direction = Direction::new();
+        let minute = Duration::from_secs(60);
+        assert!(!direction.is_complete_within(minute), "connecting");
+        direction.set_state(State::Complete);
+        assert!(direction.is_complete_within(minute), "the copy has just ended");
+        direction.since -= minute;
+        assert!(!direction.is_complete_within(minute));
+        let mut report_after = |seconds| {
+            let now = Instant::now();
+            direction.last_message = now.checked_sub(Duration::from_secs(seconds));
+            direction.set_counts(1, 1, now);
+            direction.is_complete_within(minute)
+        };
+        assert!(!report_after(2), "it was sent during an interruption");
+        assert!(!report_after(0), "so was the next one");
+        assert!(report_after(1));
+        direction.set_state(State::Failed("it was silent".to_owned()));
+        assert!(!direction.is_complete_within(minute));
+    }
+}

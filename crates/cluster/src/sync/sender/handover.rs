@@ -1,0 +1,213 @@
+//! Hands the connections of VIPs over to the peer that owns them next.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use failover::{Feature, VipId};
+use ipvs::sync::records;
+use kernel::mirror::Established;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::Sender;
+use super::translations::Transfer;
+use crate::peers::PeerError;
+use crate::peers::message::{MAX_ENDED, Message};
+use crate::sync::Handover;
+use crate::sync::former_owner::{Expected, FormerOwner};
+use crate::sync::mirror::{Cursor, GroupId};
+use crate::sync::report::Moved;
+use crate::sync::translations::dump::{self, TransferredFlows};
+use crate::sync::translations::{ftp, owner};
+
+/// The moves of VIPs to one peer.
+#[derive(Default)]
+pub(super) struct Moves {
+    /// The handovers that the peer has not acknowledged yet.
+    pub(super) pending: BTreeMap<VipId, Handover>,
+    /// The tasks that find the connections which the master daemon has not reported.
+    pub(super) handshake_searches: JoinSet<anyhow::Result<BTreeMap<VipId, Expected>>>,
+    /// The position in the inventory of `unsent`, which follows the searches.
+    pub(super) inventory: Option<Cursor>,
+    /// The VIPs that were handed over, and whose inventory has not ended.
+    unsent: BTreeSet<VipId>,
+    /// All VIPs that were handed over on this stream.
+    handed_over: BTreeSet<VipId>,
+    expected: BTreeMap<VipId, Expected>,
+    /// The FTP sessions of each handover that has timed out. The next owner may have forwarded them with outdated sequence offsets.
+    late_ftp_sessions: BTreeMap<VipId, u64>,
+    /// The conntrack entries that were sent for the running searches.
+    transferred: TransferredFlows,
+    /// Whether the peer compares the connections of moved VIPs with its own.
+    pub(super) can_compare: bool,
+}
+
+impl Sender<'_> {
+    /// Sends the connections of VIPs that this node does not serve any more.
+    pub(super) async fn hand_over(
+        &mut self,
+        first: Handover,
+        requests: &mut mpsc::Receiver<Handover>,
+    ) -> Result<(), PeerError> {
+        self.moves.can_compare = first.format_level.has(Feature::ComparedMoves);
+        let syn_log = first.syn_log;
+        let mut handovers = Vec::new();
+        let mut closed = Vec::new();
+        let mut is_flushed = true;
+        let mut next = Some(first);
+        // The closed flows of a dump outnumber the others, and only reserve ports. They go last, so that open connections survive a
+        // handover that times out. They also wait for the open flows of VIPs that have begun to move meanwhile.
+        while let Some(handover) = next {
+            let mut batch = vec![handover];
+            while let Ok(queued) = requests.try_recv() {
+                batch.push(queued);
+            }
+            let batch_vips = batch.iter().map(|handover| handover.vip).collect();
+            handovers.extend(batch);
+
+            let context = self.context;
+            let needs_dump = matches!(self.transfer, Transfer::Dump | Transfer::Both);
+            let dumped =
+                async { if needs_dump { dump::list(context, &batch_vips).await } else { Vec::new() } };
+            let (flushed, mut flows) = tokio::join!(context.flush(), dumped);
+            is_flushed &= flushed.map_err(PeerError::Backup)?;
+            closed.extend(flows.extract_if(.., |flow| flow.is_closed));
+            self.send_dump(&flows, &batch_vips).await?;
+            self.moves.transferred.add(&flows);
+            // Without closed flows, nothing slow follows, so the loop ends and leaves further handovers to the next call.
+            next = if closed.is_empty() { None } else { requests.try_recv().ok() };
+        }
+
+        if matches!(self.transfer, Transfer::Continuous | Transfer::Both) {
+            // Each flush only queues updates. Those so far are sent before the flush of FTP, which can wait for a listing of conntrack.
+            owner::flush(self.context, syn_log);
+            self.send_updates().await?;
+            ftp::flush(self.context).await;
+        }
+        self.send_updates().await?;
+        let vips = handovers.iter().map(|handover| handover.vip).collect();
+        self.send_dump(&closed, &vips).await?;
+
+        for handover in handovers {
+            self.writer.send(&Message::HandOver(handover.vip)).await?;
+            self.moves.pending.insert(handover.vip, handover);
+            if self.moves.can_compare {
+                // An empty part announces the inventory, so that the peer drops resets until it has the rest.
+                self.writer.send(&Message::Inventory(Vec::new())).await?;
+            }
+        }
+
+        self.moves.unsent.extend(&vips);
+        self.moves.handed_over.extend(&vips);
+        // A running inventory begins again after the search, and then includes these VIPs.
+        self.moves.inventory = None;
+        self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(&vips));
+        let former_owner = FormerOwner { vips, is_flushed, syn_log };
+        self.moves.handshake_searches.spawn(former_owner.run(Arc::clone(self.context)));
+        Ok(())
+    }
+
+    pub(super) fn on_handed_over(&mut self, vip: VipId) {
+        let Some(handover) = self.moves.pending.remove(&vip) else { return };
+        // A VIP is released after this acknowledgement, or after a timeout.
+        let is_late = !self.context.owned().contains(&vip);
+        self.moves.late_ftp_sessions.insert(vip, if is_late { handover.ftp_sessions } else { 0 });
+    }
+
+    /// Sends connections that the master daemon has not reported. The next owner of their VIP would ignore them as `Records`.
+    pub(super) async fn on_found(&mut self, found: &[u8]) -> Result<(), PeerError> {
+        let owned = self.context.own_connections(&self.context.owned());
+        let handed_over = self.context.own_connections(&self.moves.handed_over);
+        let mut current = Vec::new();
+        let mut remaining = Vec::new();
+        for record in records(found).flatten() {
+            let fields = record.fields();
+            if owned.contains(&GroupId::of(&fields)) {
+                fields.append(&mut current);
+            } else if handed_over.contains(&GroupId::of(&fields)) {
+                self.moves.transferred.pin(fields).append(&mut remaining);
+            }
+        }
+        self.send_copies(current).await?;
+        self.send_late(remaining, Message::Remaining).await
+    }
+
+    pub(super) async fn send_ended(&mut self, connections: &[Established]) -> Result<(), PeerError> {
+        if self.context.inputs.borrow().format_level.has(Feature::Mirror) {
+            for part in connections.chunks(MAX_ENDED) {
+                self.writer.send(&Message::Ended(part.to_vec())).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn on_searched(
+        &mut self,
+        result: anyhow::Result<BTreeMap<VipId, Expected>>,
+    ) -> Result<(), PeerError> {
+        match result {
+            Ok(expected) => self.moves.expected.extend(expected),
+            Err(error) => tracing::warn!(%error, "cannot find the last connections of a VIP that has moved"),
+        }
+        self.send_updates().await?;
+        if !self.moves.handshake_searches.is_empty() {
+            return Ok(());
+        }
+        self.moves.transferred = TransferredFlows::default();
+        if self.moves.can_compare {
+            self.moves.inventory = Some(self.cursor(&self.moves.unsent));
+        } else {
+            self.moves.unsent.clear();
+            self.context.reporter.sending(self.peer, |direction| direction.uncompared.clear());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn continue_inventory(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
+        let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
+        let records = self.read(&mut cursor, |target| !target.lacks_realserver(&kernel));
+        self.send_late(records, Message::Inventory).await?;
+        self.context.reporter.sending(self.peer, |direction| direction.last_inventory = Some(Instant::now()));
+        if cursor.is_at_end() {
+            let vips = std::mem::take(&mut self.moves.unsent).into_iter().collect();
+            return self.writer.send(&Message::Compare(vips)).await;
+        }
+        self.moves.inventory = Some(cursor);
+        Ok(())
+    }
+
+    /// Reports a move after the peer has continued `synced` of the `total` open connections in the inventory.
+    pub(super) fn on_compared(&mut self, vip: VipId, synced: u64, total: u64) {
+        let mut moved = match self.moves.expected.remove(&vip) {
+            Some(expected) => expected.result(self.context, vip, self.peer, total.saturating_sub(synced)),
+            None => Moved { vip, to: self.peer, at: Instant::now(), synced, total, is_verified: false },
+        };
+        let doubtful = self.moves.late_ftp_sessions.remove(&vip).unwrap_or_default();
+        moved.synced = moved.synced.saturating_sub(doubtful);
+        if doubtful > 0 {
+            moved.is_verified = false;
+        }
+        self.context.report_moved(moved);
+        self.context
+            .reporter
+            .sending(self.peer, |direction| direction.uncompared.retain(|other| *other != vip));
+    }
+
+    /// Reports a move to a peer that only counts its connections.
+    pub(super) fn on_received(&self, vip: VipId, connections: u64) {
+        if !self.moves.can_compare {
+            let total = self.context.total(&[vip].into()).all;
+            let untranslated = self.context.untranslated(&[vip].into()).all;
+            let synced = connections.min(total.saturating_sub(untranslated));
+            self.context.report_moved(Moved {
+                vip,
+                to: self.peer,
+                at: Instant::now(),
+                synced,
+                total,
+                is_verified: true,
+            });
+        }
+    }
+}

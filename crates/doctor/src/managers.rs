@@ -1,0 +1,291 @@
+//! Other programs that manage the network of this machine.
+//!
+//! firewalld and Docker are asked only about services that `transit` cannot trace, as on a standby director.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use config::text::{decode, shell_word};
+use healthcheck::interface_index;
+use status::{Code, Finding, Service, Status};
+use support::events::{Event, Subkind};
+use support::object::Object;
+
+type Test = fn(&Status, &[Event]) -> Vec<Finding>;
+
+/// The test for each program that can interfere with lvsd, by process name (`comm`), which the kernel truncates to 15 bytes.
+const MANAGERS: [(&str, Test); 7] = [
+    ("keepalived", |_, _| vec![balancer("keepalived")]),
+    ("ldirectord", |_, _| vec![balancer("ldirectord")]),
+    ("kube-proxy", |_, _| kube_proxy().into_iter().collect()),
+    ("systemd-network", |status, _| interfaces(status).into_iter().filter_map(networkd).collect()),
+    ("NetworkManager", |status, events| {
+        interfaces(status).into_iter().filter_map(|interface| network_manager(interface, events)).collect()
+    }),
+    ("firewalld", |status, _| firewalld(status)),
+    ("dockerd", |status, _| docker(status).into_iter().collect()),
+];
+
+/// Where systemd-networkd looks for drop-ins, in order of precedence. `/lib` differs from `/usr/lib` on systems without a merged `/usr`.
+const NETWORKD_PREFIXES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
+
+/// Finds programs in this network namespace that interfere with lvsd, by querying them and reading their files.
+#[must_use]
+pub fn findings(status: &Status, events: &[Event]) -> Vec<Finding> {
+    let mut nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+    if nodes.any(|node| node.name == status.node && node.role == "witness") {
+        return Vec::new();
+    }
+    let processes = process_names();
+    let running = MANAGERS.iter().filter(|(name, _)| processes.contains(*name));
+    running.flat_map(|(_, test)| test(status, events)).collect()
+}
+
+/// The names of the processes in this network namespace.
+fn process_names() -> BTreeSet<String> {
+    let own_namespace = fs::read_link("/proc/thread-self/ns/net").ok();
+    let mut names = BTreeSet::new();
+    for process in directory_entries("/proc") {
+        if fs::read_link(process.join("ns/net")).ok() == own_namespace
+            && let Ok(comm) = fs::read_to_string(process.join("comm"))
+            && let Some(name) = comm.strip_suffix('\n')
+        {
+            names.insert(name.to_owned());
+        }
+    }
+    names
+}
+
+/// The paths in a directory, as far as it can be read.
+fn directory_entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    entries.filter_map(Result::ok).map(|entry| entry.path())
+}
+
+fn interfaces(status: &Status) -> BTreeSet<&str> {
+    status.vips.iter().map(|vip| vip.interface.as_str()).collect()
+}
+
+/// Runs a program for at most 10 s, and returns its standard output if it succeeds.
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output =
+        Command::new("timeout").args(["10", program]).args(arguments).stdin(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Reads a setting from a text: the rest of the last line that starts with `key`.
+fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    text.lines().rev().find_map(|line| line.trim().strip_prefix(key)).map(str::trim)
+}
+
+fn balancer(name: &str) -> Finding {
+    let what = "it runs beside lvsd, and may manage the same services and addresses";
+    Code::OtherBalancer.finding(format!("program {name}"), what, format!("systemctl disable --now {name}"))
+}
+
+fn kube_proxy() -> Option<Finding> {
+    // kube-proxy creates `kube-ipvs0` only in IPVS mode.
+    interface_index("kube-ipvs0").ok()?;
+    let what = "in its mode ipvs, it deletes the services of others; change the mode, or add the vips to excludeCIDRs";
+    Some(Code::OtherBalancer.finding(
+        "program kube-proxy",
+        what,
+        "kubectl -n kube-system edit configmap kube-proxy",
+    ))
+}
+
+/// Reports an interface from which systemd-networkd would remove the VIPs. Source: systemd.network(5), `KeepConfiguration=`.
+fn networkd(interface: &str) -> Option<Finding> {
+    let index = interface_index(interface).ok()?;
+    let link = fs::read_to_string(format!("/run/systemd/netif/links/{index}")).ok()?;
+    let network_file = Path::new(value(&link, "NETWORK_FILE=")?);
+    if keeps_addresses(Path::new("/"), network_file) {
+        return None;
+    }
+
+    let etc_directory = Path::new("/etc").join(drop_in_directory(network_file));
+    let command = format!(
+        "mkdir -p {0} && printf '[Network]\\nKeepConfiguration=static\\n' > {0}/lvsd.conf && networkctl reload",
+        shell_word(&etc_directory.to_string_lossy())
+    );
+    let what =
+        "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
+    Some(Code::NetworkdRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
+}
+
+/// The directory with the drop-ins of a `.network` file, relative to each of [`NETWORKD_PREFIXES`].
+fn drop_in_directory(network_file: &Path) -> String {
+    format!("systemd/network/{}.d", network_file.file_name().unwrap_or_default().display())
+}
+
+/// Whether a `.network` file and its drop-ins below `root` make systemd-networkd keep the addresses of other programs.
+fn keeps_addresses(root: &Path, network_file: &Path) -> bool {
+    // Drop-ins apply in the order of their names. Of several with one name, networkd reads only the first.
+    let mut drop_ins = BTreeMap::new();
+    for prefix in NETWORKD_PREFIXES {
+        for path in directory_entries(root.join(prefix).join(drop_in_directory(network_file))) {
+            if path.extension().is_some_and(|extension| extension == "conf") {
+                let name = path.file_name().unwrap_or_default().to_owned();
+                drop_ins.entry(name).or_insert(path);
+            }
+        }
+    }
+
+    // The last setting counts, so the drop-ins follow the main file.
+    let files = [network_file].into_iter().chain(drop_ins.values().map(PathBuf::as_path));
+    let contents = files.filter_map(|file| fs::read(file).ok());
+    let texts: Vec<_> = contents.map(|bytes| decode(&bytes).into_owned()).collect();
+    let text = texts.join("\n").replace(' ', "");
+    matches!(value(&text, "KeepConfiguration="), Some("static" | "yes" | "true" | "on" | "1"))
+}
+
+/// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
+fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
+    let index = interface_index(interface).ok()?;
+    let device = fs::read_to_string(format!("/run/NetworkManager/devices/{index}")).ok()?;
+    if value(&device, "managed=") != Some("true") {
+        return None;
+    }
+
+    let is_here = |event: &Event| matches!(&event.object, Object::Address(_, on) if on == interface);
+    let removal =
+        events.iter().rfind(|event| event.subkind == Some(Subkind::AddressRestored) && is_here(event))?;
+    let what = format!(
+        "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
+        removal.object, removal.at
+    );
+    let command = format!("nmcli device set {} managed no", shell_word(interface));
+    Some(Code::NetworkManagerRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
+}
+
+/// Finds service ports that firewalld blocks. Reports nothing if rich rules or source-based zones might open the ports.
+fn firewalld(status: &Status) -> Vec<Finding> {
+    let Some(active_zones) = firewall_cmd(&["--get-active-zones"]) else { return Vec::new() };
+    if value(&active_zones, "sources:").is_some() {
+        return Vec::new();
+    }
+
+    let mut findings = Vec::new();
+    for interface in interfaces(status) {
+        let zone = firewall_cmd(&[&format!("--get-zone-of-interface={interface}")])
+            .or_else(|| firewall_cmd(&["--get-default-zone"]));
+        let zone_option = format!("--zone={}", shell_word(zone.unwrap_or_default().trim()));
+        let Some(open_ports) = open_ports(&zone_option) else { continue };
+
+        for service in services_on(status, interface) {
+            let ports: BTreeSet<_> =
+                service.endpoints().map(|endpoint| endpoint.port()).filter(|port| *port != 0).collect();
+            for port in ports {
+                for protocol in service.protocols() {
+                    if open_ports.iter().any(|specification| includes(specification, port, protocol)) {
+                        continue;
+                    }
+                    let object = Object::Service(service.name.clone());
+                    let what = format!("firewalld does not open port {port} on {interface}");
+                    let command = firewalld_command(&zone_option, port, protocol);
+                    findings.push(Code::FirewalldBlocksPort.finding(object, what, command));
+                }
+            }
+        }
+    }
+    findings
+}
+
+fn firewall_cmd(arguments: &[&str]) -> Option<String> {
+    output("firewall-cmd", arguments)
+}
+
+/// The port specifications of a firewalld zone and of its services. `None` if the zone cannot be read, or may open further ports.
+fn open_ports(zone_option: &str) -> Option<Vec<String>> {
+    let zone = firewall_cmd(&[zone_option, "--list-all"])?;
+    if value(&zone, "target:") == Some("ACCEPT") || value(&zone, "rule ").is_some() {
+        return None;
+    }
+
+    let services = value(&zone, "services:").unwrap_or_default().split_whitespace();
+    let mut listings: Vec<_> =
+        services.filter_map(|name| firewall_cmd(&[&format!("--info-service={name}")])).collect();
+    listings.push(zone);
+    let port_lists = listings.iter().filter_map(|listing| value(listing, "ports:"));
+    Some(port_lists.flat_map(str::split_whitespace).map(str::to_owned).collect())
+}
+
+/// The services whose VIP is on this interface.
+fn services_on<'a>(status: &'a Status, interface: &str) -> impl Iterator<Item = &'a Service> {
+    let vips: BTreeSet<_> =
+        status.vips.iter().filter(|vip| vip.interface == interface).map(|vip| &vip.name).collect();
+    status.services.iter().filter(move |service| service.vip.as_ref().is_some_and(|vip| vips.contains(vip)))
+}
+
+/// Whether a firewalld port specification, such as `80/tcp` or `5060-5080/udp`, covers the port.
+fn includes(specification: &str, port: u16, protocol: &str) -> bool {
+    let range = specification.strip_suffix(protocol).and_then(|rest| rest.strip_suffix('/'));
+    range.is_some_and(|range| is_in_range(range, port))
+}
+
+/// Whether a port or a range of ports, such as `80` or `5060-5080`, covers the port.
+pub(super) fn is_in_range(range: &str, port: u16) -> bool {
+    let (first, last) = range.split_once('-').unwrap_or((range, range));
+    first.parse().is_ok_and(|first: u16| first <= port) && last.parse().is_ok_and(|last: u16| port <= last)
+}
+
+/// The command that opens a port in firewalld, now and permanently. `zone` is the option `--zone=NAME`.
+pub(super) fn firewalld_command(zone: &str, port: u16, protocol: &str) -> String {
+    let add = format!("{zone} --add-port={port}/{protocol}");
+    format!("firewall-cmd {add} && firewall-cmd --permanent {add}")
+}
+
+/// Reports that Docker's policy for the chain FORWARD drops the answers of NAT realservers.
+fn docker(status: &Status) -> Option<Finding> {
+    let mut addresses = BTreeSet::new();
+    for realserver in status.services.iter().flat_map(|service| &service.realservers) {
+        if realserver.forward == "nat"
+            && let Ok(SocketAddr::V4(address)) = realserver.address.parse()
+        {
+            addresses.insert(address.ip().to_string());
+        }
+    }
+    if addresses.is_empty() {
+        return None;
+    }
+
+    let rules = output("iptables", &["-S"])?;
+    // Look for an ACCEPT rule other than Docker's own rules, which name its bridges.
+    let is_exception = |rule: &str| {
+        (rule.starts_with("-A FORWARD ") || rule.starts_with("-A DOCKER-USER "))
+            && rule.ends_with("-j ACCEPT")
+            && !rule.contains(" docker")
+            && !rule.contains(" br-")
+    };
+    if value(&rules, "-P FORWARD") != Some("DROP") || rules.lines().any(is_exception) {
+        return None;
+    }
+
+    let what = "it has set the policy of FORWARD to DROP";
+    let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", Vec::from_iter(addresses).join(","));
+    Some(Code::DockerDropsForwarding.finding("program dockerd", what, command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn networkd_drop_ins_apply_by_name_and_hide_each_other() {
+        let root = tempfile::tempdir().unwrap();
+        let network_file = root.path().join("eth0.network");
+        let keeps_after_adding = |prefix: &str, name: &str, setting: &str| {
+            let directory = root.path().join(prefix).join("systemd/network/eth0.network.d");
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join(name), format!("[Network]\n{setting}\n")).unwrap();
+            keeps_addresses(root.path(), &network_file)
+        };
+        assert!(keeps_after_adding("usr/lib", "20.conf", "KeepConfiguration=static"));
+        assert!(keeps_after_adding("etc", "10.conf", "KeepConfiguration=no"), "the later name wins");
+        assert!(!keeps_after_adding("run", "20.conf", ""), "the drop-in in /usr/lib is hidden");
+        assert!(keeps_after_adding("usr/local/lib", "30.conf", "KeepConfiguration=yes"));
+    }
+}

@@ -1,0 +1,302 @@
+//! Finds the problems of a cluster that an operator has to resolve.
+
+use config::text::{operand, shell_word};
+use failover::NoQuorumPolicy;
+use support::format::listed;
+use support::object::Object;
+
+use super::{Kind, ProblemList, SHOW_LOG};
+use crate::cluster::{Cluster, LinkState, Node, NodeState};
+use crate::{Health, Topic, Vip};
+
+/// How old the cluster thread's last report may get before the thread is considered hung, in seconds.
+const MAX_REPORT_AGE: f64 = 2.0;
+
+/// The command that shows whether a node is reachable, and its daemon runs.
+fn show_daemon(node: &str) -> String {
+    format!("ssh {} systemctl status lvsd", operand(&node))
+}
+
+/// The command that shows why a node is silent. A director that is cut off cannot ask the node.
+fn explain_silence(cluster: &Cluster, node: &Node) -> String {
+    if cluster.cut_off.is_some() { "ip -brief address".to_owned() } else { show_daemon(&node.name) }
+}
+
+impl ProblemList<'_> {
+    /// Adds the problems of the cluster, its nodes and its VIPs. `file` is the path of the configuration.
+    pub fn cluster(&mut self, cluster: &Cluster, vips: &[Vip], is_witness: bool, file: &str) {
+        let has_vips = !is_witness && !vips.is_empty();
+        self.membership(cluster, has_vips);
+        self.voters(cluster);
+        for node in &cluster.nodes {
+            self.node(cluster, node, vips, file);
+        }
+        for vip in vips {
+            self.vip(cluster, vip);
+        }
+    }
+
+    /// Adds the problems that impair this node's part in the cluster, such as a lost quorum.
+    fn membership(&mut self, cluster: &Cluster, has_vips: bool) {
+        if cluster.age_seconds > MAX_REPORT_AGE {
+            let what = "the cluster thread does not respond; see the log".to_owned();
+            self.add_detected(Kind::Hung, Health::Critical, "cluster".into(), what, SHOW_LOG);
+        }
+        if let Some(what) = &cluster.storage_error {
+            let what = format!("cannot be written, so this director keeps the old state: {what}");
+            self.degraded(Kind::Storage, "state".into(), what, SHOW_LOG);
+        }
+        if let Some(seconds) = cluster.slow_write_seconds.filter(|_| cluster.storage_error.is_none()) {
+            let what = format!(
+                "is on a slow disk: writing a vote takes {seconds:.1} s, and a failover can wait that long"
+            );
+            self.degraded(Kind::SlowDisk, "state".into(), what, "cat /proc/pressure/io");
+        }
+        if let Some(error) = &cluster.sync_error {
+            let what = format!("are not synchronised, and break when a vip moves: {error}");
+            self.degraded(Kind::Sync, Object::Connections, what, SHOW_LOG);
+        }
+        if let Some(error) = &cluster.enforcement_error {
+            self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
+        }
+        if !cluster.quorate {
+            self.no_quorum(cluster, has_vips);
+        }
+    }
+
+    fn no_quorum(&mut self, cluster: &Cluster, has_vips: bool) {
+        let consequence = if cluster.voters == Some(0) {
+            "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
+        } else if !has_vips {
+            ""
+        } else if cluster.quorum_rule().policy != NoQuorumPolicy::Stop {
+            "; this director keeps its vips and acquires no others"
+        } else {
+            "; this director releases its vips"
+        };
+        let why = if cluster.votes < cluster.votes_needed { "" } else { ", but they have no DC yet" };
+        let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
+
+        let silent_voter = cluster.nodes.iter().find(|node| node.voter && !node.state.is_heard());
+        let silent_node = cluster.nodes.iter().find(|node| !node.state.is_heard());
+        let command = match silent_voter.or(silent_node) {
+            Some(node) => explain_silence(cluster, node),
+            None => "lvsd events".to_owned(),
+        };
+        self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
+    }
+
+    fn node(&mut self, cluster: &Cluster, node: &Node, vips: &[Vip], file: &str) {
+        let object = || Object::Node(node.name.clone());
+        let silence = match node.state {
+            NodeState::Dead => Some("dead: silent on all links"),
+            NodeState::Suspect => Some("suspect: silent for longer than warntime"),
+            NodeState::Unknown => Some("unknown: not heard since this director started"),
+            _ => None,
+        };
+        if let Some(what) = silence {
+            let topic = if node.is_lost() { Topic::SilentNode } else { Topic::LateNode };
+            self.add(
+                topic,
+                Health::Degraded,
+                object(),
+                what.to_owned(),
+                explain_silence(cluster, node),
+                node.since,
+            );
+        }
+        if !node.state.is_heard() {
+            return;
+        }
+
+        for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Down) {
+            let what = format!("down: {} is not heard on {}", node.name, link.address);
+            let object = Object::Link(number, node.name.clone());
+            let command = format!("ping -c 3 {}", link.address);
+            self.add(Topic::Link, Health::Degraded, object, what, command, link.since);
+        }
+        self.differences(node, file);
+        self.synchronisation(node);
+        if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
+            self.takeover_obstacles(node, vips);
+        }
+    }
+
+    /// Adds the differences between a node's configuration and this director's.
+    fn differences(&mut self, node: &Node, path: &str) {
+        let object = || Object::Node(node.name.clone());
+        let path = shell_word(path);
+        // Quote the path twice, because the remote shell parses it again.
+        let compare_files =
+            || format!("ssh {} cat {} | diff {path} -", operand(&node.name), shell_word(&path));
+
+        if node.config_match == Some(false) {
+            let what = "its file differs from this director's".to_owned();
+            self.degraded(Kind::OtherFile, object(), what, compare_files());
+        } else if node.realservers_match == Some(false) {
+            let what = "has found other realservers by host name or in a file than this director".to_owned();
+            let command = format!("ssh {} lvsd status", operand(&node.name));
+            self.degraded(Kind::OtherRealservers, object(), what, command);
+        }
+        if node.cib_match == Some(false)
+            && let Some(cib) = &node.cib
+        {
+            let what = format!("its document is {}, which differs from this director's", cib.version);
+            let command = format!("ssh {} lvsd cib query | lvsd cib diff -", operand(&node.name));
+            self.degraded(Kind::OtherDocument, object(), what, command);
+        }
+        if node.deadtime_match == Some(false) {
+            let what = "its deadtime differs from this director's; use the same file on both".to_owned();
+            self.degraded(Kind::OtherDeadtime, object(), what, compare_files());
+        }
+    }
+
+    fn synchronisation(&mut self, node: &Node) {
+        let object = || Object::Node(node.name.clone());
+        if let Some(why) = node.sync.as_ref().and_then(|sync| sync.received.reason.as_ref()) {
+            let what = format!("connections are not synchronised with it, and break when a vip moves: {why}");
+            self.degraded(Kind::Sync, object(), what, show_daemon(&node.name));
+        } else if node.missing_connections > 0 {
+            let what = format!(
+                "lacks {} connections or their realservers even after a repair; they can break when a vip moves there",
+                node.missing_connections
+            );
+            let command = format!("ssh {} lvsd status", operand(&node.name));
+            self.degraded(Kind::Sync, object(), what, command);
+        }
+    }
+
+    /// Adds the problems that keep an active director from taking over VIPs.
+    fn takeover_obstacles(&mut self, node: &Node, vips: &[Vip]) {
+        let object = || Object::Node(node.name.clone());
+        let command = || format!("lvsd explain node {}", operand(&node.name));
+        if let Some(why) = &node.not_ready {
+            let what = format!("is not ready to take over vips: {why}");
+            self.degraded(Kind::NotReady, object(), what, command());
+        }
+
+        // Failures only lower the node's rank, and are a problem of their VIP.
+        let has_failed =
+            |name: &str| vips.iter().any(|vip| vip.name == name && vip.failed_on.contains(&node.name));
+        let faults = || node.faults.iter().filter(|(vip, _)| !has_failed(vip));
+
+        // VIPs with the same fault share one problem.
+        let mut reasons: Vec<&String> = faults().map(|(_, why)| why).collect();
+        reasons.sort();
+        reasons.dedup();
+        for reason in reasons {
+            let vips = faults().filter(|(_, why)| *why == reason).map(|(vip, _)| vip.as_str());
+            let vips = vips.collect::<Vec<_>>().join(", ");
+            let what = format!("cannot take over vip {vips}: {reason}");
+            self.degraded(Kind::Fault(reason.clone()), object(), what, command());
+        }
+    }
+
+    fn vip(&mut self, cluster: &Cluster, vip: &Vip) {
+        let object = || Object::Vip(vip.name.clone());
+        if let Some(owner) = &vip.unmanaged_at {
+            let is_heard = cluster.nodes.iter().any(|node| node.name == *owner && node.state.is_heard());
+            let manage = format!("lvsd vip manage {}", operand(&vip.name));
+            let (severity, what, command) = if is_heard {
+                let what = format!("is unmanaged and stays on {owner} until `{manage}`");
+                (Health::Degraded, what, manage)
+            } else {
+                let command = format!("{manage} --force");
+                let help = format!("if that host is down, run `{command}`");
+                (Health::Critical, format!("is unmanaged, and lvsd on {owner} is not heard; {help}"), command)
+            };
+            self.add_detected(Kind::Unmanaged, severity, object(), what, command);
+        } else if let Some(node) = &vip.reserved_for {
+            let what = format!(
+                "reserved for {node}: `lvsd vip unmanage` or `lvsd vip manage` has not finished; if neither is running, run the command again"
+            );
+            self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", operand(&vip.name)));
+        }
+
+        if vip.owner.is_none() && cluster.quorate {
+            let directors = cluster.nodes.iter().filter(|node| node.role == "director");
+            let obstacles = directors.map(|node| match vip.obstacles.get(&node.name) {
+                Some(why) => format!("{}: {why}", node.name),
+                None => format!("{} can own it", node.name),
+            });
+            let what = format!("no owner: {}", obstacles.collect::<Vec<_>>().join("; "));
+            self.add(
+                Topic::Unowned,
+                Health::Critical,
+                object(),
+                what,
+                format!("lvsd vip explain {}", operand(&vip.name)),
+                vip.since,
+            );
+        }
+        self.addresses(vip);
+        self.reachability(vip);
+        self.conflicts(vip);
+    }
+
+    /// Adds the problems of directors that cannot add the addresses of a VIP.
+    fn addresses(&mut self, vip: &Vip) {
+        let object = || Object::Vip(vip.name.clone());
+        if let Some(owner) = &vip.owner
+            && (vip.lacks_all_addresses() || vip.is_incomplete())
+        {
+            let what = if vip.lacks_all_addresses() {
+                format!("is not served: its owner {owner} has added no address")
+            } else if vip.missing_addresses.is_empty() {
+                format!("is served only in part: its owner {owner} cannot add all addresses")
+            } else {
+                format!(
+                    "is served only in part: its owner {owner} cannot add {}",
+                    listed(&vip.missing_addresses, 3)
+                )
+            };
+            let command = format!("ssh {} lvsd events", operand(owner));
+            self.add_detected(Kind::MissingAddresses, Health::Critical, object(), what, command);
+        }
+
+        let is_other = |node: &&String| vip.owner.as_ref() != Some(*node);
+        for node in vip.incomplete_on.iter().filter(is_other) {
+            let what = format!("avoids {node}, where IPv6 is turned off on its interface");
+            let command = format!("ssh {} sysctl --all --pattern disable_ipv6", operand(node));
+            self.degraded(Kind::Avoided(node.clone()), object(), what, command);
+        }
+        for node in vip.failed_on.iter().filter(is_other).filter(|node| !vip.incomplete_on.contains(node)) {
+            let what = format!("avoids {node}, which has failed too often to add its addresses");
+            let command = format!("lvsd vip cleanup {}", operand(&vip.name));
+            self.degraded(Kind::Avoided(node.clone()), object(), what, command);
+        }
+    }
+
+    fn reachability(&mut self, vip: &Vip) {
+        let object = || Object::Vip(vip.name.clone());
+        for node in &vip.isolated {
+            // The texts do not name the interface, since it can have another name on that node.
+            let (severity, what) = if vip.owner.as_ref() == Some(node) {
+                (Health::Critical, format!("is cut off: no host answers its owner {node} in its network"))
+            } else {
+                (
+                    Health::Degraded,
+                    format!("would be cut off on {node}: no host answers there in its network"),
+                )
+            };
+            let what = format!("{what}; check the VLAN of the switch port");
+            let command = format!("ssh {} ip neighbour show", operand(node));
+            self.add_detected(Kind::Isolated(node.clone()), severity, object(), what, command);
+        }
+        if vip.pending
+            && let Some(owner) = &vip.owner
+        {
+            let what = format!("is pending: `on_acquire` has not got the assignment for {owner} yet");
+            let command = format!("ssh {} lvsd events", operand(owner));
+            self.add_detected(Kind::Pending, Health::Critical, object(), what, command);
+        }
+        for node in vip.assignment_failed.iter().filter(|node| vip.owner.as_ref() != Some(*node)) {
+            let what = format!("avoids {node}, where `on_acquire` has failed too often");
+            let command = format!("lvsd vip cleanup {}", operand(&vip.name));
+            self.degraded(Kind::AssignmentFailed(node.clone()), object(), what, command);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
