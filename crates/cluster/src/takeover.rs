@@ -517,6 +517,9 @@ impl<I: Interfaces> Takeover<I> {
             // The core usually releases a VIP whose lease has ended, which cancels the retry. With the policy `freeze`, it extends the lease.
             Acquisition::Refused | Acquisition::WithoutLease => return self.retries.schedule(vip, now),
         }
+        // Packets that this node has forwarded to the VIP have left conntrack entries without a realserver, and their
+        // flows would get no answers.
+        self.rules.check_flows();
         self.confirm_addresses(vip, now);
     }
 

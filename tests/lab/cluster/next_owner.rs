@@ -140,6 +140,42 @@ fn datagrams_of_a_realserver_pass_the_firewall_of_the_next_owner() {
 }
 
 #[test]
+fn udp_flows_continue_after_a_datagram_has_passed_the_next_owner() {
+    let mut cluster = network();
+    let udp = |name, keys| service(name, &format!("protocol = 'udp'\n{keys}"));
+    let services = udp("plain", "port = 80") + &udp("translated", "port = 81\nsource_nat = true");
+    cluster.start_with(&format!("{CLUSTER}[host]\nconntrack = true\n{VIPS}{services}"));
+    cluster.until_settled();
+    let clients = [80, 81].map(|port| {
+        let socket = cluster.client.enter(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+        socket.connect((VIP, port)).unwrap();
+        socket
+    });
+    let is_answered = |client: &UdpSocket| client.send(b"?").is_ok() && client.recv(&mut [0; 64]).is_ok();
+
+    // In a move, the former owner forwards the datagrams that it still gets, and the next owner may not have the address yet.
+    cluster.router.run(["ip", "route", "add", VIP, "via", "192.168.71.22"]);
+    until("the next owner tracks both flows", || {
+        for client in &clients {
+            let _ = client.send(b"?");
+        }
+        let entries = cluster.nodes[1].run(["cat", "/proc/net/nf_conntrack"]);
+        entries.matches(&format!("[UNREPLIED] src={VIP} ")).count() == clients.len()
+    });
+    cluster.router.run(["ip", "route", "delete", VIP]);
+    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
+    cluster.until_owner(1);
+
+    for client in &clients {
+        client.set_nonblocking(true).unwrap();
+        while client.recv(&mut [0; 64]).is_ok() {}
+        client.set_nonblocking(false).unwrap();
+        until("the next owner answers the flow", || is_answered(client));
+    }
+}
+
+#[test]
 fn persistent_clients_keep_a_realserver_that_was_enabled_during_a_reboot() {
     let mut cluster = network();
     let services = service("plain", "port = 80\npersistent = '1h'")

@@ -55,6 +55,9 @@ const CTA_PROTO_DST_PORT: u16 = 3;
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 const IPS_DST_NAT: u32 = 1 << 5;
 
+/// The number of entries after which a pass through the table can give way to urgent work.
+const BATCH: usize = 1024;
+
 /// The size of `struct nfgenmsg`: address family, version and resource ID.
 const HEADER: usize = 4;
 /// `NLA_F_NESTED`
@@ -198,8 +201,12 @@ impl Match {
     }
 }
 
-/// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number.
-pub(crate) fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
+/// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number. Returns `None` without deleting
+/// any if `is_urgent` becomes true while it reads the table, which takes seconds with a million entries.
+pub(crate) fn delete_flows(
+    stale: &StaleFlows,
+    is_urgent: &dyn Fn() -> bool,
+) -> Result<Option<usize>, KernelError> {
     let during = KernelError::during::<io::Error>;
     let address_error = KernelError::during("find the flows");
     let mut addresses = Addresses::open().map_err(address_error)?;
@@ -217,6 +224,8 @@ pub(crate) fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     let may_be_stale =
         |flow: &Flow| interfaces.iter().any(|interface| stale.contains(flow, interface.as_ref()));
     let mut candidates: Vec<(Flow, Vec<u8>)> = Vec::new();
+    let mut read = 0_usize;
+    let mut must_stop = false;
     for family in [libc::AF_INET, libc::AF_INET6] {
         let header = [u8::try_from(family).unwrap_or_default(), 0, 0, 0];
         let mut add = |body: Vec<u8>| {
@@ -227,9 +236,14 @@ pub(crate) fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
             {
                 candidates.push((flow, body));
             }
-            ControlFlow::Continue(())
+            read += 1;
+            must_stop = read.is_multiple_of(BATCH) && is_urgent();
+            if must_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         requests.dump(GET, &header, &mut add).map_err(during("list the flows"))?;
+        if must_stop {
+            return Ok(None);
+        }
     }
 
     let destinations: Vec<IpAddr> =
@@ -258,7 +272,7 @@ pub(crate) fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
             Err(error) => return Err(during("delete a flow")(error)),
         }
     }
-    Ok(deleted)
+    Ok(Some(deleted))
 }
 
 /// Only an entry that a helper has expected has a master.

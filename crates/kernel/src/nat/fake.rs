@@ -62,9 +62,16 @@ impl Table for Fake {
         Ok(())
     }
 
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
+    fn delete_flows(
+        &mut self,
+        stale: &StaleFlows,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<Option<usize>, KernelError> {
+        if is_urgent() {
+            return Ok(None);
+        }
         self.kernel().stale.push(stale.clone());
-        Ok(1)
+        Ok(Some(1))
     }
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {

@@ -79,7 +79,7 @@ struct State {
     is_configured: bool,
     /// The addresses of released VIPs whose conntrack entries are not liberal yet.
     released: BTreeSet<IpAddr>,
-    /// Whether IPVS has changed in a way that can outdate conntrack entries.
+    /// Whether a change of IPVS or a new VIP can have outdated conntrack entries.
     check_flows: bool,
     is_stopping: bool,
 }
@@ -151,7 +151,8 @@ impl Rules {
         self.request(state, is_first, |requested| requested.rule_set = rule_set)
     }
 
-    /// Requests a search for outdated conntrack entries after a change of IPVS. The search after new rules can precede that change.
+    /// Requests a search for outdated conntrack entries after a change of IPVS, or after a VIP has arrived. The search after new rules
+    /// can precede both.
     pub fn check_flows(&self) {
         let mut state = self.0.lock();
         if state.requested.rule_set.tracked.is_tracked {
@@ -320,6 +321,12 @@ impl Shared {
 
     pub(super) fn take_flow_check(&self) -> bool {
         std::mem::take(&mut self.lock().check_flows)
+    }
+
+    /// Whether a move of a VIP waits for the `rules` thread.
+    pub(super) fn has_work_for_vips(&self) -> bool {
+        let state = self.lock();
+        state.is_new() || !state.released.is_empty()
     }
 
     /// Whether new rules or a stop wait for the `rules` thread.

@@ -95,8 +95,12 @@ pub trait Table: Send {
     /// Replaces all rules of lvsd's nftables table in one transaction.
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error>;
 
-    /// Deletes stale flows from conntrack, and returns their number.
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError>;
+    /// Deletes stale flows from conntrack, and returns their number. Returns `None` if it has stopped early, because other work is urgent.
+    fn delete_flows(
+        &mut self,
+        stale: &StaleFlows,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<Option<usize>, KernelError>;
 
     /// Makes the conntrack entries of connections to these addresses accept any sequence number. Returns `false` if it has
     /// stopped early, because other work is urgent.
@@ -256,8 +260,12 @@ impl Table for Nft {
         self.follows_host().then(|| Instant::now() + HOST_INTERVAL)
     }
 
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
-        conntrack::delete_flows(stale)
+    fn delete_flows(
+        &mut self,
+        stale: &StaleFlows,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<Option<usize>, KernelError> {
+        conntrack::delete_flows(stale, is_urgent)
     }
 
     fn make_liberal(
@@ -304,8 +312,8 @@ impl Table for NullKernel {
         Ok(())
     }
 
-    fn delete_flows(&mut self, _: &StaleFlows) -> Result<usize, KernelError> {
-        Ok(0)
+    fn delete_flows(&mut self, _: &StaleFlows, _: &dyn Fn() -> bool) -> Result<Option<usize>, KernelError> {
+        Ok(Some(0))
     }
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {

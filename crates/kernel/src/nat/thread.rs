@@ -204,7 +204,7 @@ impl<'a, T: Table> Worker<'a, T> {
             if must_check_flows && is_installed {
                 self.delete_flows(rules, services);
             }
-            return is_stopping;
+            return is_stopping && !self.check_flows;
         }
 
         self.next_read = now + READ_INTERVAL;
@@ -287,14 +287,13 @@ impl<'a, T: Table> Worker<'a, T> {
         }
     }
 
+    /// Searches for stale conntrack entries. The search gives way to the move of a VIP, and then begins again.
     fn delete_flows(&mut self, rules: Vec<Rule>, services: Arc<Services>) {
-        let former_services = self.former_services.replace(Arc::clone(&services)).unwrap_or_default();
         let vips = rules.iter().filter_map(|rule| rule.matches.service_address());
         let local = vips.chain(self.former_sources.iter().copied()).collect();
         let present_primary_vips: BTreeSet<_> = rules.iter().filter_map(Rule::primary_vip).collect();
         let demoted_vips = &self.recent_primary_vips - &present_primary_vips;
         self.former_primary_vips.extend(&demoted_vips);
-        self.recent_primary_vips = present_primary_vips;
         let stale = StaleFlows {
             former_primary_vips: self.former_primary_vips.clone(),
             demoted_vips,
@@ -302,14 +301,20 @@ impl<'a, T: Table> Worker<'a, T> {
             local,
             rules,
             services,
-            former_services,
+            former_services: self.former_services.clone().unwrap_or_default(),
         };
         self.pause_watchdog();
-        match self.table.delete_flows(&stale) {
-            Ok(0) => {}
-            Ok(count) => self.send(NatEvent::FlowsDeleted(count)),
+        match self.table.delete_flows(&stale, &|| self.shared.has_work_for_vips()) {
+            Ok(None) => {
+                self.check_flows = true;
+                return;
+            }
+            Ok(Some(0)) => {}
+            Ok(Some(count)) => self.send(NatEvent::FlowsDeleted(count)),
             Err(error) => self.send(NatEvent::Failed(error.to_string())),
         }
+        self.recent_primary_vips = present_primary_vips;
+        self.former_services = Some(stale.services);
     }
 
     /// The time for a pass through conntrack grows with its table, and each answer of the kernel has a timeout of its own.

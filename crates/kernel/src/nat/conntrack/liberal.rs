@@ -14,12 +14,9 @@ use nix::libc;
 
 use super::service_flow::liberal_tcp;
 use super::transfer::{ACKNOWLEDGE, NEW};
-use super::{GET, flow_identifier, header, parse_flow};
+use super::{BATCH, GET, flow_identifier, header, parse_flow};
 use crate::ctnetlink;
 use crate::netlink::is;
-
-/// The number of conntrack entries that are read between two updates.
-const BATCH: usize = 1024;
 
 /// Makes the entries of all TCP connections to these addresses liberal. Returns `false` if it has stopped early because of `is_urgent`.
 pub(in crate::nat) fn make_liberal(

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 use failover::VipId;
@@ -9,7 +10,7 @@ use super::{KernelError, NatEvent, READ_INTERVAL, RulesThread, Shared, Worker};
 use crate::nat::fake::Fake;
 use crate::nat::nft::TableChange;
 use crate::nat::rules::tests::rule_set;
-use crate::nat::{InstalledRule, Outcome, RuleSet};
+use crate::nat::{InstalledRule, Outcome, RuleSet, Rules};
 
 fn installed(fake: &Fake) -> Vec<InstalledRule> {
     fake.kernel().rules.clone()
@@ -63,6 +64,26 @@ async fn a_rule_for_a_primary_vip_ends_no_flows_of_the_host() {
     assert_eq!(stale.former_sources, BTreeSet::new());
     assert_eq!(stale.demoted_vips, BTreeSet::from([[192, 0, 2, 9].into()]));
     assert_eq!(stale.former_primary_vips, stale.demoted_vips);
+}
+
+#[test]
+fn a_search_for_stale_flows_gives_way_to_a_move_and_forgets_nothing() {
+    let fake = Fake::default();
+    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9".into();
+    fake.kernel().rules = vec![InstalledRule { tag: "service gone 00000000".into(), text, branch: None }];
+    let rules = Rules(Arc::new(Shared::new().unwrap()));
+    let mut worker = Worker::new(&rules.0, fake.clone(), mpsc::channel(8).0, Watchdog::default());
+    let revision = rules.configure(rule_set());
+    worker.update();
+    assert_eq!(rules.outcome(revision), Outcome::Done);
+
+    rules.remove_vip(VipId::of("web"));
+    worker.update();
+    assert!(fake.kernel().stale.is_empty(), "the entries of the released VIP come first");
+
+    assert!(!rules.0.take_released().is_empty());
+    worker.update();
+    assert_eq!(fake.kernel().stale[0].demoted_vips, BTreeSet::from([[192, 0, 2, 9].into()]));
 }
 
 #[tokio::test]

@@ -159,11 +159,11 @@ fn only_stale_flows_are_deleted() {
     let mut table = Nft::default();
     let four = to("192.168.71.205", traffic(Family::V4, vec![161..=161]));
     let six = to("fd00:71::205", traffic(Family::V6, vec![161..=161]));
-    assert_eq!(table.delete_flows(&stale(vec![four.clone()], &[])), Ok(1));
-    assert_eq!(table.delete_flows(&stale(vec![four.clone()], &[])), Ok(0), "it was deleted");
-    assert_eq!(table.delete_flows(&stale(vec![four.clone(), six], &[])), Ok(1));
-    assert_eq!(table.delete_flows(&stale(vec![four], &["192.168.71.99"])), Ok(1));
+    assert_eq!(table.delete_flows(&stale(vec![four.clone()], &[]), &|| false), Ok(Some(1)));
+    assert_eq!(table.delete_flows(&stale(vec![four.clone()], &[]), &|| false), Ok(Some(0)), "it was deleted");
+    assert_eq!(table.delete_flows(&stale(vec![four.clone(), six], &[]), &|| false), Ok(Some(1)));
+    assert_eq!(table.delete_flows(&stale(vec![four], &["192.168.71.99"]), &|| false), Ok(Some(1)));
     // Only the flow to port 162 is left.
     let rest = to("192.168.71.205", traffic(Family::V4, vec![1..=65535]));
-    assert_eq!(table.delete_flows(&stale(vec![rest], &[])), Ok(1));
+    assert_eq!(table.delete_flows(&stale(vec![rest], &[]), &|| false), Ok(Some(1)));
 }
