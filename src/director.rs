@@ -11,6 +11,7 @@
 //! | [`Reconciler`] | the desired and the observed state of the kernel |
 //! | `ClusterMember` | the queues to the cluster thread and to the peers |
 //! | [`RoutedVips`], `VipPrograms`, [`Alerts`] | what is advertised, which programs have run, and who was notified |
+//! | [`Faults`] | the lasting faults that the components state |
 //! | `StatusPublisher` | the latest status, which no decision about traffic reads |
 
 mod address_transfers;
@@ -61,6 +62,8 @@ use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::Store;
 use crate::status::{Diagnosis, Status};
 use crate::support::events::{Cause, Events};
+use crate::support::faults::{FaultKind, Faults};
+use crate::support::object::Object;
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL, Watchdog};
 
 pub use candidate::{ActiveFile, Admit, Candidate, Running};
@@ -138,6 +141,7 @@ pub struct Director {
     page: page::Page,
     storage: Storage,
     events: Events,
+    faults: Faults,
     watchdog: Watchdog,
     node: String,
 }
@@ -150,10 +154,18 @@ impl Director {
             if cluster.as_ref().is_some_and(|handle| handle.witness) { config.for_witness() } else { config };
         let store = Arc::new(store);
         let calls = cluster.as_ref().map(|handle| handle.sync.calls.clone()).unwrap_or_default();
-        let reconciler = Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone())?;
+        let faults = Faults::new(events.clone());
+        let reconciler =
+            Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone(), faults.clone())?;
         let mut director = Self {
             config: Config::default(),
-            loader: ConfigLoader::new(node.clone(), store.directory().to_owned(), adopt, events.clone()),
+            loader: ConfigLoader::new(
+                node.clone(),
+                store.directory().to_owned(),
+                adopt,
+                events.clone(),
+                faults.clone(),
+            ),
             realservers: Realservers::new(&config, checks, &store, reconciler.state(), events.clone()),
             watches: Watches::default(),
             examination: None,
@@ -161,12 +173,13 @@ impl Director {
             routed_vips: RoutedVips::default(),
             alerts: alerts::new(&node, events.clone(), calls, Arc::clone(&store)),
             cluster: cluster.map(|handle| ClusterMember::new(handle, &node, events.clone())),
-            vip_programs: VipPrograms::new(events.clone()),
+            vip_programs: VipPrograms::new(faults.clone()),
             nat,
             status: StatusPublisher::new(node.clone()),
             page: page::Page::default(),
             storage: Storage::new(store),
             events,
+            faults,
             watchdog,
             node,
         };
@@ -230,7 +243,7 @@ impl Director {
                         .take()
                         .map_or_else(|| anyhow!("there is no cluster"), ClusterMember::failure));
                 }
-                Wakeup::Nat(event) => event.record(&self.events),
+                Wakeup::Nat(event) => event.record(&self.events, &self.faults),
                 Wakeup::Drift => {
                     self.reconciler.on_change(&self.config, self.realservers.health().decisions())
                 }
@@ -272,8 +285,19 @@ impl Director {
         self.realservers.compare_checks(&self.config, &mut self.reconciler, peers).await;
         self.update_routes();
         self.report_to_cluster();
-        self.storage.report_failures(&self.events);
+        self.collect_faults();
         self.schedule_status();
+    }
+
+    /// States the faults of the components that run in other threads. The components of this thread state their own.
+    fn collect_faults(&self) {
+        let failures = self.storage.store.failures().map(|(name, error)| (name.into(), error.to_string()));
+        self.faults.replace(FaultKind::Storage, failures, "disk");
+        self.nat.report_fault(&self.faults);
+        let sync_error =
+            self.cluster.as_ref().and_then(|member| member.handle.sync.report.borrow().error.clone());
+        let reason = sync_error.map(|error| format!("are not synchronised: {error}"));
+        self.faults.set(FaultKind::Sync, Object::Connections, reason, "sync");
     }
 
     async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wakeup {
@@ -342,7 +366,7 @@ impl Director {
         let health = self.realservers.health();
         let (connectivity, unchecked) = health.connectivity(self.config.cluster.as_ref());
         let outdated = self.loader.rollout.is_behind.then_some(NotReady::Config);
-        let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked).or(outdated);
+        let not_ready = self.reconciler.has_error().then_some(NotReady::Ipvs).or(unchecked).or(outdated);
         let missing_drains = member.missing_drains(&self.config, &self.reconciler);
         let mut coverage = self.realservers.peers().coverage(&self.config, health, &missing_drains);
         coverage.retain(|of_vip| *of_vip != Coverage::without_deficits(of_vip.vip, connectivity.realservers));

@@ -229,6 +229,7 @@ mod tests {
             former_kind: None,
             subkind: None,
             earlier_start: None,
+            is_of_fault: false,
             object: "web/rs1".into(),
             what: "\u{1b}[2J bad\nworse".into(),
             cause: "http".into(),

@@ -18,6 +18,7 @@ use lvsd::reconcile::Reconciler;
 use lvsd::reconcile::state::Store;
 use lvsd::status::Status;
 use lvsd::support::events::Events;
+use lvsd::support::faults::Faults;
 use lvsd::support::format::printable;
 use serde::Serialize;
 
@@ -241,7 +242,8 @@ pub(super) async fn release_without_daemon() -> anyhow::Result<String> {
     let store = Arc::new(Store::open(&Store::default_directory())?);
     let kernel = kernel::Handle::new(Linux::open()?);
     let nat = RulesThread::start(Nft::default())?;
-    let mut reconciler = Reconciler::new(kernel, nat.rules.clone(), store, Events::default())?;
+    let mut reconciler =
+        Reconciler::new(kernel, nat.rules.clone(), store, Events::default(), Faults::default())?;
     Ok(reconciler.release().await?)
 }
 

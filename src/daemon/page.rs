@@ -36,7 +36,7 @@ impl PageServer {
             let settings = self.settings.borrow_and_update().clone();
             let Some(settings) = settings else {
                 if reported.take().is_some() {
-                    self.set_problem(None).await;
+                    self.set_problem(None, cause).await;
                 }
                 self.until_reload().await;
                 cause = Cause::Reload;
@@ -45,7 +45,7 @@ impl PageServer {
             match self.open(&settings.page).await {
                 Ok((listener, access)) => {
                     if reported.take().is_some() {
-                        self.set_problem(None).await;
+                        self.set_problem(None, cause).await;
                     }
                     self.serve(&settings.page, listener, access).await;
                     cause = Cause::Reload;
@@ -56,13 +56,12 @@ impl PageServer {
                         let is_elsewhere = error
                             .downcast_ref::<io::Error>()
                             .is_some_and(|it| settings.is_served_elsewhere(it));
-                        self.set_problem(if is_elsewhere || settings.is_optional {
-                            None
+                        if is_elsewhere || settings.is_optional {
+                            self.set_problem(None, cause).await;
+                            self.events.record(Kind::Warned, "status", what.clone(), cause);
                         } else {
-                            Some(what.clone())
-                        })
-                        .await;
-                        self.events.record(Kind::Warned, "status", what.clone(), cause);
+                            self.set_problem(Some(what.clone()), cause).await;
+                        }
                         reported = Some(what);
                     }
                     if tokio::time::timeout(RETRY, self.until_reload()).await.is_ok() {
@@ -100,7 +99,7 @@ impl PageServer {
         drop(self.settings.changed().await);
     }
 
-    async fn set_problem(&self, what: Option<String>) {
-        drop(self.director.send(Request::SetPageError(what)).await);
+    async fn set_problem(&self, what: Option<String>, cause: Cause) {
+        drop(self.director.send(Request::SetPageError(what, cause)).await);
     }
 }

@@ -58,11 +58,11 @@ impl Director {
         self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
     }
 
-    /// The present errors of the kernel, and the present problems for which a new daemon records no event.
+    /// The lasting faults, the failing monitors of VIPs, and the present problems for which a new daemon records no event.
     pub(super) fn lasting_problems(&self) -> Vec<(Kind, Object)> {
         let mut problems = Vec::new();
-        for object in self.reconciler.failing_objects() {
-            problems.push((Kind::KernelError, object));
+        for fault in self.faults.all() {
+            problems.push((fault.kind.start(), fault.object));
         }
         for (key, _) in self.config.vips.iter().flat_map(vip_monitors) {
             if self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up) {
@@ -72,6 +72,9 @@ impl Director {
         if let Some(member) = &self.cluster {
             let report = member.handle.report.borrow();
             problems.extend(silences(&report.view));
+            for monitor in member.expired_monitors() {
+                problems.push((Kind::VipMonitorFailed, monitor.clone()));
+            }
             for node in &report.view.document.cib().standby {
                 problems.push((Kind::NodeStandby, Object::Node(node.clone())));
             }

@@ -208,6 +208,10 @@ impl ClusterMember {
         self.connectivity_checks = ConnectivityChecks::of(config);
     }
 
+    pub(super) const fn expired_monitors(&self) -> &BTreeSet<Object> {
+        &self.expired_monitors
+    }
+
     /// Reports the results of the monitors of VIPs if they have changed, and records their expiries.
     pub(super) fn report_monitors(&mut self, results: MonitorResults) {
         let mut expired = BTreeSet::new();

@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
-
 use crate::config::{Discovered, Server, Source};
 use crate::realservers::discovery::{Discovery, Lookup};
-use crate::support::events::{Cause, Events, Kind};
+use crate::support::events::Cause;
+use crate::support::faults::{FaultKind, Faults};
 
 /// The result of a DNS or file lookup that was not applied, so that the realservers of its source stay as they are.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct RejectedLookup {
     why: String,
-    since: Timestamp,
     /// The realservers that the rejected lookup found, if `lvsd reload` would accept them.
     servers: Option<Vec<Server>>,
 }
@@ -21,9 +19,9 @@ struct RejectedLookup {
 pub(super) struct Lookups {
     discovery: Discovery,
     rejected: BTreeMap<Source, RejectedLookup>,
-    /// The DNS names and realserver files whose latest lookup has a warning, with the time when the warning began.
-    warnings: BTreeMap<Source, (Timestamp, String)>,
-    events: Events,
+    /// The DNS names and realserver files whose latest lookup has a warning.
+    warnings: BTreeMap<Source, String>,
+    faults: Faults,
 }
 
 /// Refuses a lookup result that leaves fewer than half as many IPv4 or IPv6 realservers as before.
@@ -44,8 +42,8 @@ fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
 }
 
 impl Lookups {
-    pub(super) fn new(events: Events) -> Self {
-        Self { discovery: Discovery::default(), rejected: BTreeMap::new(), warnings: BTreeMap::new(), events }
+    pub(super) fn new(faults: Faults) -> Self {
+        Self { discovery: Discovery::default(), rejected: BTreeMap::new(), warnings: BTreeMap::new(), faults }
     }
 
     /// Watches the DNS names and realserver files of a new configuration, and forgets the rejected lookups that it has accepted.
@@ -55,6 +53,7 @@ impl Lookups {
         self.rejected.retain(|source, lookup| {
             active.get(source).is_some_and(|servers| lookup.servers.as_ref() != Some(servers))
         });
+        self.report_faults();
     }
 
     pub(super) async fn next(&mut self) -> Lookup {
@@ -85,46 +84,37 @@ impl Lookups {
     }
 
     fn set_warning(&mut self, active: &Discovered, source: &Source, warning: Option<String>) {
-        let (since, before) = self.warnings.remove(source).unzip();
-        let Some(warning) = warning else { return };
-        if !active.contains_key(source) {
+        let warning = warning.filter(|_| active.contains_key(source));
+        if self.warnings.get(source) == warning.as_ref() {
             return;
         }
-        if before.as_ref() != Some(&warning) {
-            self.events.record(Kind::LookupFailed, source.to_string(), warning.clone(), Cause::Discovery);
-        }
-        self.warnings.insert(source.clone(), (since.unwrap_or_else(Timestamp::now), warning));
+        match warning {
+            Some(warning) => self.warnings.insert(source.clone(), warning),
+            None => self.warnings.remove(source),
+        };
+        self.report_faults();
     }
 
-    /// The rejected lookups and the warnings of all DNS names and realserver files, for the status.
-    pub(super) fn problems(&self) -> Vec<(&Source, Timestamp, String)> {
-        let mut problems = Vec::new();
-        for (source, lookup) in &self.rejected {
-            problems.push((
-                source,
-                lookup.since,
-                format!("{}; its realservers stay as they are", lookup.why),
-            ));
-        }
-        for (source, (since, warning)) in &self.warnings {
-            problems.push((source, *since, warning.clone()));
-        }
-        problems
+    fn report_faults(&self) {
+        let fault = |source: &Source, reason: &String| (source.to_string().into(), reason.clone());
+        let warnings = self.warnings.iter().map(|(source, warning)| fault(source, warning));
+        self.faults.replace(FaultKind::IncompleteLookup, warnings, Cause::Discovery);
+        let rejections = self.rejected.iter().map(|(source, lookup)| fault(source, &lookup.why));
+        self.faults.replace(FaultKind::RejectedLookup, rejections, Cause::Discovery);
     }
 
     /// Notes why the latest lookup of a DNS name or realserver file is not used, with the realservers if a reload accepts them.
     /// `None` ends an earlier rejection.
     pub(super) fn set_rejection(&mut self, source: Source, rejection: Option<(String, Option<Vec<Server>>)>) {
-        let Some((why, servers)) = rejection else {
-            self.rejected.remove(&source);
+        let rejection = rejection.map(|(why, servers)| RejectedLookup { why, servers });
+        if self.rejected.get(&source) == rejection.as_ref() {
             return;
-        };
-        let before = self.rejected.get(&source);
-        if before.is_none_or(|before| before.why != why) {
-            self.events.record(Kind::LookupFailed, source.to_string(), why.clone(), Cause::Discovery);
         }
-        let since = before.map_or_else(Timestamp::now, |before| before.since);
-        self.rejected.insert(source, RejectedLookup { why, since, servers });
+        match rejection {
+            Some(rejection) => self.rejected.insert(source, rejection),
+            None => self.rejected.remove(&source),
+        };
+        self.report_faults();
     }
 
     /// The discovered realservers that a reload uses: the active ones, or those of a rejected lookup that a reload accepts.

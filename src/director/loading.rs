@@ -22,6 +22,7 @@ use crate::reconcile::state::{Store, StoreError};
 use crate::status::ActiveConfig;
 use crate::support::background::{MAX_DISK_TIMEOUT, Pending};
 use crate::support::events::{Cause, Events, Kind};
+use crate::support::faults::Faults;
 use crate::support::time_limit::TimeLimit;
 
 /// How long it may take to read a configuration file, with all files, users and hosts that it names. Slow reading raises the limit.
@@ -138,13 +139,19 @@ pub(super) struct ConfigLoader {
 }
 
 impl ConfigLoader {
-    pub(super) fn new(node: String, state_directory: PathBuf, adopt: bool, events: Events) -> Self {
+    pub(super) fn new(
+        node: String,
+        state_directory: PathBuf,
+        adopt: bool,
+        events: Events,
+        faults: Faults,
+    ) -> Self {
         Self {
             waiting: VecDeque::new(),
             running: JoinSet::new(),
             read_limit: TimeLimit::new(READ_TIMEOUT, MAX_READ_TIMEOUT),
             disk_limit: TimeLimit::new(RELOAD_TIMEOUT, MAX_DISK_TIMEOUT),
-            lookups: Lookups::new(events.clone()),
+            lookups: Lookups::new(faults),
             new_interfaces: Vec::new(),
             next_interface_retry: Instant::now(),
             file: ActiveConfig::of(&Config::default(), Timestamp::now()),

@@ -1,9 +1,8 @@
-//! Tells the main thread where to serve the status page, and remembers why that fails.
+//! Tells the main thread where to serve the status page.
 
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 
-use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::config::{Config, StatusPage};
@@ -36,8 +35,6 @@ impl PageSettings {
 #[derive(Default)]
 pub(super) struct Page {
     settings: watch::Sender<Option<PageSettings>>,
-    /// Since when and why the page is not served.
-    error: Option<(Timestamp, String)>,
 }
 
 impl Page {
@@ -48,14 +45,6 @@ impl Page {
     /// Unchanged settings are sent too, so that a reload makes a failed listener try again.
     pub(super) fn configure(&self, config: &Config) {
         self.settings.send_replace(PageSettings::of(config));
-    }
-
-    pub(super) fn error(&self) -> Option<&(Timestamp, String)> {
-        self.error.as_ref()
-    }
-
-    pub(super) fn set_error(&mut self, error: Option<String>) {
-        self.error = error.map(|error| (Timestamp::now(), error));
     }
 
     /// Returns a note if this machine cannot listen at the new address of `config`.

@@ -19,6 +19,8 @@ use super::{
 };
 use crate::status::Diagnosis;
 use crate::status::usage::Usage;
+use crate::support::events::Cause;
+use crate::support::faults::FaultKind;
 use crate::support::object::Object;
 
 /// What `rollout`, which owns `lvsd.toml` and its versions, requests. The director only answers.
@@ -54,7 +56,7 @@ pub enum ConfigRequest {
 pub enum Request {
     Config(ConfigRequest),
     /// Tells why the status page is not served, or that this fault has ended.
-    SetPageError(Option<String>),
+    SetPageError(Option<String>, Cause),
     /// Runs `lvsd doctor` on this director, for one service or for all.
     Examine {
         service: Option<String>,
@@ -147,8 +149,8 @@ impl Director {
         let cluster = self.cluster.as_ref();
         match request {
             Request::Config(request) => self.on_config_request(request).await,
-            Request::SetPageError(error) => {
-                self.page.set_error(error);
+            Request::SetPageError(error, cause) => {
+                self.faults.set(FaultKind::Page, "status", error, cause);
                 self.status.invalidate();
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,

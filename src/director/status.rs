@@ -192,6 +192,7 @@ impl Director {
         }
         self.status.is_outdated = false;
 
+        self.collect_faults();
         // The changes up to here need no further build.
         self.schedule_status();
         let start = Instant::now();
@@ -276,13 +277,11 @@ impl Director {
             file: loader.file(),
             rejected: loader.rejected(),
             needs_restart: loader.needs_restart(),
-            page_error: self.page.error(),
             rollout: loader
                 .rollout
                 .problem
                 .as_ref()
                 .map(|problem| (loader.rollout_changed_at, problem.what.as_str(), problem.command.as_str())),
-            lookup_problems: loader.lookups.problems(),
             path_limits: realservers.path_limits(),
             overrides: realservers.overrides(),
             health: realservers.health(),
@@ -293,13 +292,7 @@ impl Director {
             overflows: realservers.checks().local_drops.record(&host.tables),
             host,
             expires_quiescent_templates: expires_quiescent_templates(),
-            kernel_error: reconciler.error(),
-            storage_error: self
-                .storage
-                .store
-                .failures()
-                .next()
-                .map(|(_, since, error)| (since, error.to_string())),
+            faults: self.faults.all(),
             counters,
             counters_at,
             handshakes: &self.status.handshakes,
@@ -316,9 +309,6 @@ impl Director {
                 .iter()
                 .map(|vip| nat.rules.vip_rules(VipId::of(vip.name.as_str())))
                 .collect(),
-            nat_error: nat.rules.error(),
-            failed_programs: self.vip_programs.problems().collect(),
-            route_problems: reconciler.route_problems(),
             routes: &self.routed_vips,
             route_inputs: config.routed_vips.iter().map(|vip| routing.inputs(vip)).collect(),
             standby: routing.is_standby(),

@@ -1,35 +1,21 @@
-//! Tells operators when state files cannot be written.
+//! Tells operators when the effect of their command cannot be saved.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::Reply;
 use crate::reconcile::state::Store;
-use crate::support::events::{Events, Kind};
 
 /// How long the answer to an operator's command waits for the state file to be saved.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Storage {
     pub(super) store: Arc<Store>,
-    /// The state files whose write failure already has an event.
-    failing_files: Vec<&'static str>,
 }
 
 impl Storage {
     pub(super) fn new(store: Arc<Store>) -> Self {
-        Self { store, failing_files: Vec::new() }
-    }
-
-    /// Records an event when writing a state file begins to fail.
-    pub(super) fn report_failures(&mut self, events: &Events) {
-        let before = std::mem::take(&mut self.failing_files);
-        for (name, _, error) in self.store.failures() {
-            if !before.contains(&name) {
-                events.record(Kind::StateError, name, error.to_string(), "disk");
-            }
-            self.failing_files.push(name);
-        }
+        Self { store }
     }
 
     /// Answers an operator's command that has already taken effect, as soon as saving the state file has succeeded or failed.

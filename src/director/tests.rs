@@ -1,6 +1,7 @@
 //! The director with a fake kernel.
 
 mod alerts;
+mod faults;
 mod golden;
 mod health;
 mod limits;
@@ -393,17 +394,17 @@ async fn realservers_of_a_file_are_followed() {
     director.use_lookup((Source::Host("other".to_owned()), Ok(servers(&[4])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));
     assert_eq!(machine.events.latest(1)[0].kind, Kind::LookupFailed);
-    assert_eq!(director.loader.lookups.problems().len(), 1);
+    assert_eq!(director.faults.all().len(), 1);
     director.reload_file(true).await.unwrap();
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
-    assert!(director.loader.lookups.problems().is_empty());
+    assert!(director.faults.all().is_empty());
 
     director
         .use_lookup((source.clone(), Err(crate::realservers::discovery::Error::Failed("unreadable".into()))))
         .await;
-    assert_eq!(director.loader.lookups.problems().len(), 1);
+    assert_eq!(director.faults.all().len(), 1);
     director.use_lookup((source, Ok(servers(&[1])))).await;
-    assert!(director.loader.lookups.problems().is_empty());
+    assert!(director.faults.all().is_empty());
 
     // A reload looks up new sources, and is refused without a result.
     write(&[5, 6]);
@@ -592,7 +593,8 @@ async fn a_release_without_a_daemon_removes_cluster_addresses() {
     let left = "192.0.2.200/32 on eth0".parse().unwrap();
     machine.kernel.world().actual.addresses = BTreeSet::from([foreign.clone(), left]);
     let DirectorParts { kernel, store, events, nat, .. } = machine.parts();
-    let mut reconciler = Reconciler::new(kernel, nat.rules.clone(), Arc::new(store), events).unwrap();
+    let mut reconciler =
+        Reconciler::new(kernel, nat.rules.clone(), Arc::new(store), events, Faults::default()).unwrap();
     let summary = reconciler.release().await.unwrap();
     assert!(summary.contains("1 address removed"), "{summary}");
     drop(reconciler);
@@ -654,14 +656,14 @@ async fn an_address_that_the_kernel_refuses_prevents_neither_a_start_nor_a_reloa
     machine.kernel.world().refused_addresses.insert(refused.clone());
     let mut director = machine.start(&[(1, &[1])]).await.unwrap();
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
-    assert!(director.reconciler.error().is_some());
+    assert!(director.reconciler.has_error());
     machine.reload(&mut director, &[(1, &[1, 2])], false).await.unwrap();
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2])]));
 
     machine.kernel.world().refused_addresses.clear();
     director.on_timeout(Instant::now() + RETRY).await;
     assert!(machine.kernel.world().actual.has_address(&refused));
-    assert!(director.reconciler.error().is_none());
+    assert!(!director.reconciler.has_error());
 }
 
 #[tokio::test]

@@ -13,14 +13,12 @@ use std::time::Instant;
 use failover::{Reachabilities, Reachability, VipId};
 use healthcheck::child::{self, End, Program};
 use healthcheck::passwords::redact_arguments;
-use jiff::Timestamp;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
-use crate::status::problems::SHOW_LOG;
-use crate::status::{Code, Finding, Health};
-use crate::support::events::{Events, Kind};
+use crate::support::events::{Cause, Kind};
+use crate::support::faults::{FaultKind, Faults};
 use crate::support::object::Object;
 
 use assignment::{AssignmentState, Step, Verdict};
@@ -32,7 +30,7 @@ pub(super) struct VipPrograms {
     vips: BTreeMap<Name, VipState>,
     /// Each result is `None` if its program was cancelled.
     running: JoinSet<(Name, Option<Result<(), Failure>>)>,
-    events: Events,
+    faults: Faults,
 }
 
 struct VipState {
@@ -44,7 +42,7 @@ struct VipState {
     job: Option<Job>,
     assignment: AssignmentState,
     /// Why the VIP's last program failed.
-    failure: Option<Finding>,
+    failure: Option<String>,
 }
 
 /// The running program of a VIP.
@@ -64,8 +62,8 @@ struct Failure {
 }
 
 impl VipPrograms {
-    pub(super) fn new(events: Events) -> Self {
-        Self { vips: BTreeMap::new(), running: JoinSet::new(), events }
+    pub(super) fn new(faults: Faults) -> Self {
+        Self { vips: BTreeMap::new(), running: JoinSet::new(), faults }
     }
 
     /// Starts the `on_acquire` or `on_release` programs of VIPs whose ownership has changed, and of all VIPs at start-up. Each VIP runs one
@@ -126,6 +124,7 @@ impl VipPrograms {
                 || state.is_owned == Some(true)
                 || configured.iter().any(|vip| vip.name == *name)
         });
+        self.report_faults();
     }
 
     /// Starts the due programs of assignments, for the VIPs whose lease this director is known to have.
@@ -193,24 +192,13 @@ impl VipPrograms {
         let Some(state) = self.vips.get_mut(&name) else { return };
         let Some(job) = state.job.take() else { return };
         let Some(result) = result else { return };
-        let failure = match job {
+        state.failure = match job {
             Job::Hook(key) => result.err().map(|failure| format!("`{key}` failed: {}", failure.why)),
             Job::Assignment { step, cancel: Some(_) } => state.on_step(step, result),
             // The program was cancelled after it had ended.
             Job::Assignment { cancel: None, .. } => return,
         };
-
-        let Some(what) = failure else {
-            state.failure = None;
-            return;
-        };
-        if state.failure.as_ref().is_some_and(|previous| previous.what == what) {
-            return;
-        }
-        let object = Object::Vip(name.to_string());
-        self.events.record(Kind::VipProgramFailed, object.clone(), what.clone(), "cluster");
-        let finding = Code::StatusProblem.finding(object, what, SHOW_LOG);
-        state.failure = Some(finding.into_problem(Health::Degraded, Timestamp::now()));
+        self.report_faults();
     }
 
     #[must_use]
@@ -218,9 +206,13 @@ impl VipPrograms {
         self.running.is_empty()
     }
 
-    /// The VIPs whose last program failed.
-    pub(super) fn problems(&self) -> impl Iterator<Item = Finding> {
-        self.vips.values().filter_map(|state| state.failure.clone())
+    /// States the VIPs whose last program has failed.
+    fn report_faults(&self) {
+        let failures = self.vips.iter().filter_map(|(name, state)| {
+            let reason = state.failure.clone()?;
+            Some((Object::Vip(name.to_string()), reason))
+        });
+        self.faults.replace(FaultKind::VipProgram, failures, Cause::Cluster);
     }
 }
 

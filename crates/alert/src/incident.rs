@@ -6,36 +6,42 @@ use support::object::Object;
 
 use super::message::Message;
 
+/// Whether lvsd notices the end of a problem. Only a problem with a certain end is repeated; any other might stay open for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    Certain,
+    Possible,
+    Never,
+}
+
 /// The alert triggers that start and end a problem.
-#[derive(PartialEq, Eq)]
 struct Pair {
     start: Occasion,
     end: Occasion,
-    /// Whether lvsd always notices the end.
-    always_ends: bool,
+    /// Applies unless the problem is one of the lasting faults, whose end is certain.
+    ending: Ending,
 }
 
 impl Pair {
-    /// A pair of events whose end lvsd always notices.
-    const fn events(start: Kind, end: Kind) -> Self {
-        Self { start: Occasion::Event(start), end: Occasion::Event(end), always_ends: true }
+    const fn events(start: Kind, end: Kind, ending: Ending) -> Self {
+        Self { start: Occasion::Event(start), end: Occasion::Event(end), ending }
     }
 }
 
 const PAIRS: [Pair; 13] = [
-    Pair { start: Occasion::Down, end: Occasion::Up, always_ends: true },
-    Pair { start: Occasion::ServiceDown, end: Occasion::ServiceUp, always_ends: true },
-    Pair::events(Kind::NodeDead, Kind::NodeUp),
-    Pair { always_ends: false, ..Pair::events(Kind::NodeStandby, Kind::NodeOnline) },
-    Pair::events(Kind::QuorumLost, Kind::QuorumGained),
-    Pair::events(Kind::LinkDown, Kind::LinkUp),
-    Pair::events(Kind::KernelError, Kind::KernelRecovered),
-    Pair::events(Kind::RulesError, Kind::RulesChanged),
-    Pair::events(Kind::RealserverDown, Kind::RealserverUp),
-    Pair::events(Kind::VipFault, Kind::VipFault),
-    Pair { always_ends: false, ..Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed) },
-    Pair { always_ends: false, ..Pair::events(Kind::PathBroken, Kind::PathRestored) },
-    Pair { always_ends: false, ..Pair::events(Kind::SyncFailed, Kind::SyncComplete) },
+    Pair { start: Occasion::Down, end: Occasion::Up, ending: Ending::Certain },
+    Pair { start: Occasion::ServiceDown, end: Occasion::ServiceUp, ending: Ending::Certain },
+    Pair::events(Kind::NodeDead, Kind::NodeUp, Ending::Certain),
+    Pair::events(Kind::NodeStandby, Kind::NodeOnline, Ending::Possible),
+    Pair::events(Kind::QuorumLost, Kind::QuorumGained, Ending::Certain),
+    Pair::events(Kind::LinkDown, Kind::LinkUp, Ending::Certain),
+    Pair::events(Kind::KernelError, Kind::KernelRecovered, Ending::Never),
+    Pair::events(Kind::RulesError, Kind::RulesChanged, Ending::Possible),
+    Pair::events(Kind::RealserverDown, Kind::RealserverUp, Ending::Certain),
+    Pair::events(Kind::VipFault, Kind::VipFault, Ending::Certain),
+    Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, Ending::Possible),
+    Pair::events(Kind::PathBroken, Kind::PathRestored, Ending::Possible),
+    Pair::events(Kind::SyncFailed, Kind::SyncComplete, Ending::Possible),
 ];
 
 /// The problems whose recovery is notified only if their start was seen, and reaches alert programs as a mon upalert. Existing alert
@@ -57,20 +63,32 @@ impl Incident {
         Self { problem: problem(message.occasion), object: Object::from(&message.service) }
     }
 
-    /// The alert trigger that resolves the incident, if any.
-    pub(super) fn end(&self) -> Option<Occasion> {
-        // Failures to end connections or to announce an address have no recovery, and neither has a summary of many events.
-        match (self.problem, &self.object) {
-            (Occasion::Event(Kind::KernelError), Object::Connections | Object::Address(..))
-            | (_, Object::More(_)) => None,
-            _ => PAIRS.iter().find(|pair| pair.start == self.problem).map(|pair| pair.end),
-        }
+    /// The alert trigger that resolves the incident. For a fault that ends without an event, this is the trigger that opens it.
+    pub(super) fn end(&self) -> Occasion {
+        self.pair().map_or(self.problem, |pair| pair.end)
     }
 
-    /// Whether lvsd always notices the end of this incident. If not, the incident must not be repeated, or it might stay open for ever.
-    pub(super) fn always_ends(&self) -> bool {
-        self.end().is_some_and(|end| PAIRS.contains(&Pair { start: self.problem, end, always_ends: true }))
+    fn pair(&self) -> Option<&'static Pair> {
+        PAIRS.iter().find(|pair| pair.start == self.problem)
     }
+}
+
+/// Whether lvsd notices the end of the problem that a message starts or ends.
+pub(super) fn ending(message: &Message) -> Ending {
+    let incident = Incident::of(message);
+    // A summary of many events has no recovery.
+    if matches!(incident.object, Object::More(_)) {
+        return Ending::Never;
+    }
+    // Following this incident would write the very file that fails, and on a slow disk each write would open the incident again.
+    if incident.problem == Occasion::Event(Kind::StateError) && message.service == "incidents" {
+        return Ending::Never;
+    }
+    // `rules_changed` also occurs without a fault, and must not count as a possible end each time.
+    if message.is_of_fault || message.occasion == Occasion::Event(Kind::RulesChanged) {
+        return Ending::Certain;
+    }
+    incident.pair().map_or(Ending::Never, |pair| pair.ending)
 }
 
 /// Maps the alert trigger that ends a problem to the trigger that starts it. Any other trigger is returned unchanged.
@@ -84,7 +102,8 @@ pub(super) fn is_end(message: &Message) -> bool {
 
 /// The problem that an event ends, if that problem is one of [`WITH_UPALERT`].
 pub(super) fn ended_problem(end: Kind) -> Option<Kind> {
-    WITH_UPALERT.into_iter().find(|start| PAIRS.contains(&Pair::events(*start, end)))
+    let pair = PAIRS.iter().find(|pair| pair.end == Occasion::Event(end))?;
+    WITH_UPALERT.into_iter().find(|start| pair.start == Occasion::Event(*start))
 }
 
 /// Whether an alert's `on` setting selects this trigger. An alert that opens an incident also resolves it.

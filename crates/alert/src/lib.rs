@@ -56,7 +56,7 @@ use support::object::Object;
 
 use downtime_log::DowntimeLog;
 use event_filter::{EventFilter, NewEvent};
-use incident::{Incident, is_follow_up, is_selected};
+use incident::{Ending, Incident, ending, is_follow_up, is_selected};
 use message::{Message, OwnedOrigin};
 use open_incidents::OpenIncidents;
 use outage::{Downtime, Extent, OutageTracker};
@@ -219,8 +219,8 @@ impl Alerts {
         self.incidents.confirm(&self.events.since(0));
     }
 
-    /// Keeps the incidents of these problems open: those of `kernel_error`, and the inherited ones. A problem is named by the kind and the
-    /// object of its event.
+    /// Keeps the incidents of these problems open: lasting faults, failing monitors of VIPs, and inherited problems. A problem is named
+    /// by the kind and the object of its event.
     pub fn set_lasting_problems(&mut self, problems: &[(Kind, Object)]) {
         // The object of an incident is parsed from a message, which can yield another variant.
         let incident = |(kind, object): &(Kind, Object)| Incident {
@@ -370,7 +370,7 @@ impl Alerts {
                 let message = Message::event(event);
                 // An incident receiver such as Alertmanager needs every start and end of a problem, or it shows the wrong state.
                 let is_needed =
-                    *is_news || (alert.action.has_incidents() && Incident::of(&message).end().is_some());
+                    *is_news || (alert.action.has_incidents() && ending(&message) != Ending::Never);
                 if is_needed && (is_in_period || is_follow_up(alert, &message)) {
                     messages.push(message);
                 }

@@ -64,6 +64,9 @@ pub(super) struct Message {
     /// Whether the message ends a problem. Its event kind may not show this: `vip_fault` is the kind of both a fault and its end.
     #[serde(default)]
     pub(super) ends_problem: bool,
+    /// Whether the message is about one of the lasting faults, whose end this director always notices.
+    #[serde(skip)]
+    pub(super) is_of_fault: bool,
     /// The names with which the incident was opened, if the director or its cluster has another name now.
     #[serde(skip)]
     pub(super) former_origin: Option<OwnedOrigin>,
@@ -103,6 +106,7 @@ impl Message {
             history: tracker.history,
             is_repetition: false,
             ends_problem: false,
+            is_of_fault: false,
             former_origin: None,
         }
     }
@@ -114,7 +118,11 @@ impl Message {
         let text = FailureText { summary: summary.to_owned(), detail: detail.to_owned() };
         let message =
             Self::without_service(Occasion::Event(event.kind), event.object.to_string(), text, event.at);
-        Self { ends_problem: event.subkind == Some(Subkind::FaultEnded), ..message }
+        Self {
+            ends_problem: event.subkind == Some(Subkind::FaultEnded),
+            is_of_fault: event.is_of_fault,
+            ..message
+        }
     }
 
     pub(super) fn test(at: Timestamp) -> Self {
@@ -140,6 +148,7 @@ impl Message {
             history: History::default(),
             is_repetition: false,
             ends_problem: false,
+            is_of_fault: false,
             former_origin: None,
         }
     }

@@ -14,7 +14,7 @@ use config::{Alert, Name, Occasion};
 use support::events::{Event, Kind};
 use support::object::Object;
 
-use super::incident::{Incident, is_end, is_selected};
+use super::incident::{Ending, Incident, ending, is_end, is_selected};
 use super::message::{Message, OwnedOrigin};
 use super::outage::{Moment, ServiceSample};
 use super::queue::Delivery;
@@ -28,6 +28,9 @@ pub use saved::SavedIncident;
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a new daemon has for reporting a problem again, if it would not notice that the problem has ended before its start.
 const REDETECTION: Duration = Duration::from_secs(300);
+/// How long a fault without an event for its end must stay away before its incident is resolved. A name service that fails now and then
+/// thus causes one incident.
+const HOLD_DOWN: Duration = Duration::from_secs(300);
 
 type Key = (RecipientId, Incident);
 
@@ -45,7 +48,7 @@ pub(super) struct OpenIncidents {
     /// The names of the VIPs in the file, once a file is loaded.
     pub(super) vips: Option<BTreeSet<String>>,
     pub(super) origin: OwnedOrigin,
-    /// The present errors of the kernel, and the present problems for which a new daemon records no event.
+    /// The lasting faults, the failing monitors of VIPs, and the present problems for which a new daemon records no event.
     pub(super) lasting: BTreeSet<Incident>,
     has_unsaved_changes: bool,
 }
@@ -56,6 +59,8 @@ struct Entry {
     delivery: Delivery,
     /// When the incident was last opened, restored, repeated or resolved.
     updated_at: Instant,
+    /// When the problem was last reported or among the lasting problems.
+    seen_at: Instant,
     /// Whether this director has sent the notification, rather than left it to another.
     is_reported: bool,
     /// Whether only an earlier daemon has found the problem.
@@ -113,7 +118,7 @@ impl OpenIncidents {
             self.note(delivery, now.instant) == Sending::Needed
         });
         for entry in mem::take(&mut self.renamed) {
-            due.extend(entry.resolution(now));
+            due.push(entry.resolution(now));
             self.close(entry, now.instant);
         }
         if self.open.is_empty() {
@@ -123,6 +128,9 @@ impl OpenIncidents {
         let services: HashMap<_, _> =
             samples.iter().map(|sample| (sample.service.as_str(), sample)).collect();
         for ((recipient, incident), mut entry) in mem::take(&mut self.open) {
+            if self.lasting.contains(&incident) {
+                entry.seen_at = now.instant;
+            }
             let problem = if entry.is_inherited && !has_settled {
                 Problem::Unknown
             } else {
@@ -130,7 +138,7 @@ impl OpenIncidents {
             };
             match problem {
                 Problem::Ended => {
-                    due.extend(entry.resolution(now));
+                    due.push(entry.resolution(now));
                     self.close(entry, now.instant);
                     continue;
                 }
@@ -174,12 +182,16 @@ impl OpenIncidents {
         let former = self.open.remove(&key);
         if !is_end(&delivery.message) {
             self.has_unsaved_changes |= former.is_none();
+            let mut delivery = delivery.clone();
+            // A single event can have the kind and the object of a lasting fault.
+            delivery.message.is_of_fault |=
+                former.as_ref().is_some_and(|entry| entry.delivery.message.is_of_fault);
             let is_reported = former.is_some_and(|entry| entry.is_reported);
             // `None` selects the present origin. An incident under a former name must still be resolved.
             self.closing.remove(&(key.clone(), None));
             self.open.insert(
                 key,
-                Entry { delivery: delivery.clone(), updated_at: now, is_reported, is_inherited: false },
+                Entry { delivery, updated_at: now, seen_at: now, is_reported, is_inherited: false },
             );
             return Sending::Needed;
         }
@@ -189,8 +201,7 @@ impl OpenIncidents {
             self.close(entry, now);
         }
         // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
-        let (_, incident) = &key;
-        if is_common(delivery.message.occasion) || !incident.always_ends() {
+        if is_common(delivery.message.occasion) || ending(&delivery.message) != Ending::Certain {
             return Sending::Needed;
         }
         // If the receiver needs no periodic resends, unsaved incidents from before a restart never expire there, so resolve each once.
@@ -252,8 +263,15 @@ impl OpenIncidents {
             (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
                 judge_service(service, &|sample| sample.down.contains(realserver))
             }
-            // The event of a recovery can be missing, since one event summarises many objects.
-            (Occasion::Event(Kind::KernelError), _) if !self.lasting.contains(incident) => Problem::Ended,
+            // No event tells that a monitor was removed, or that certain faults have ended. One event can also summarise many objects.
+            _ if entry.is_listed_while_it_lasts() && !self.lasting.contains(incident) => {
+                let has_end_event = incident.end() != incident.problem;
+                if has_end_event || now >= entry.seen_at + HOLD_DOWN {
+                    Problem::Ended
+                } else {
+                    Problem::Unknown
+                }
+            }
             (_, Object::Member(service, name)) if is_removed_realserver(service, name) => Problem::Ended,
             (_, Object::Vip(vip)) if is_removed_vip(vip) => Problem::Ended,
             (_, Object::Node(node)) if is_removed(node, 1) => Problem::Ended,
@@ -268,12 +286,22 @@ impl OpenIncidents {
 }
 
 impl Entry {
-    fn resolution(&self, now: &Moment) -> Option<Delivery> {
+    /// Whether [`OpenIncidents::lasting`] has the problem until it ends.
+    fn is_listed_while_it_lasts(&self) -> bool {
+        let message = &self.delivery.message;
+        if self.is_inherited {
+            // A new daemon knows the errors of the kernel from its start, but finds other problems only later.
+            return message.occasion == Occasion::Event(Kind::KernelError);
+        }
+        message.is_of_fault || message.occasion == Occasion::Event(Kind::VipMonitorFailed)
+    }
+
+    fn resolution(&self, now: &Moment) -> Delivery {
         let Delivery { alert, message } = self.delivery.clone();
-        let occasion = Incident::of(&message).end()?;
+        let occasion = Incident::of(&message).end();
         let message =
             Message { occasion, ends_problem: true, at: now.timestamp(), failing: Vec::new(), ..message };
-        Some(Delivery { alert, message })
+        Delivery { alert, message }
     }
 
     fn take_repetition(&mut self, now: Instant) -> Option<Delivery> {
@@ -289,14 +317,13 @@ impl Entry {
 
 /// `None` if lvsd does not follow the incident, which then expires, or waits for an operator.
 fn key(Delivery { alert, message }: &Delivery) -> Option<Key> {
-    let incident = Incident::of(message);
-    let is_followed = if alert.action.needs_repetition() {
-        incident.always_ends()
-    } else {
-        alert.action.has_incidents() && incident.end().is_some()
+    let is_followed = match ending(message) {
+        Ending::Certain => alert.action.has_incidents(),
+        Ending::Possible => alert.action.has_incidents() && !alert.action.needs_repetition(),
+        Ending::Never => false,
     };
     let recipient = Recipient::all(alert).next()?;
-    is_followed.then_some((*recipient.id(), incident))
+    is_followed.then_some((*recipient.id(), Incident::of(message)))
 }
 
 /// Whether the alert's configuration still covers an open incident. If not, the alert would never resolve it.

@@ -10,7 +10,7 @@ use failover::{NodeId, NodeState};
 
 use super::CHECK_INTERVAL;
 use super::cut_off::{CutOff, Reach};
-use super::incident::{Incident, is_end, is_follow_up};
+use super::incident::{Ending, Incident, ending, is_end, is_follow_up};
 use super::queue::Delivery;
 use super::scope::{is_of_checks, is_of_outage, is_of_total_outage};
 use super::send::MAX_AGE;
@@ -303,7 +303,7 @@ impl SharedMessages {
                 self.reported.remove(&incident);
                 self.resolved.insert(incident, now);
             } else if message.occasion == Occasion::Down
-                || (alert.action.has_incidents() && incident.end().is_some())
+                || (alert.action.has_incidents() && ending(message) != Ending::Never)
             {
                 self.reported.insert(incident);
             }

@@ -51,10 +51,9 @@ use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use config::{Config, Interface, Name, VirtualService};
+use config::{Config, Name, VirtualService};
 use failover::{BootTime, FormatLevel};
 use ipvs::{Endpoint, ServiceId};
-use jiff::Timestamp;
 use kernel::nat::{RuleSet, Rules};
 use kernel::neighbour::conflicts::Conflicts;
 use kernel::neighbour::watch::AddressWatch;
@@ -62,6 +61,7 @@ use kernel::{
     ADVERTISED_LIFETIME, Counters, Failure, Host, KernelChange, KernelError, KernelState, Routes, Sysctl,
 };
 use support::events::{Cause, Events, Kind};
+use support::faults::{FaultKind, Faults};
 use support::watchdog::Watchdog;
 
 use crate::realservers::health::{Decisions, PathMonitors};
@@ -81,7 +81,6 @@ pub use describe::summary;
 pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
 pub use sources::plan_rules;
-pub use vip_routes::RouteProblem;
 
 /// How often the connections of draining realservers are counted.
 pub const DRAIN_CHECK: Duration = Duration::from_millis(500);
@@ -98,6 +97,7 @@ pub struct Reconciler {
     nat: Rules,
     store: Arc<Store>,
     events: Events,
+    faults: Faults,
     /// The kernel objects that lvsd owns, as listed in the state file.
     state: State,
     /// The owned kernel objects as already saved for a pending reload. `state` applies until that reload succeeds.
@@ -118,8 +118,6 @@ pub struct Reconciler {
     observed: Arc<KernelState>,
     /// The IPVS services that lvsd does not own.
     foreign: BTreeSet<ServiceId>,
-    /// The interfaces of VIPs that do not exist.
-    missing: BTreeSet<Interface>,
     conflicts: Conflicts,
     address_watch: AddressWatch,
     expiry: Box<Expiry>,
@@ -130,8 +128,6 @@ pub struct Reconciler {
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
     next_retry: Option<Instant>,
-    /// Why the kernel cannot be read or changed, and since when.
-    error: Option<(Timestamp, String)>,
 }
 
 /// The kernel state and routes that a configuration depends on.
@@ -180,6 +176,7 @@ impl Reconciler {
         nat: Rules,
         store: Arc<Store>,
         events: Events,
+        faults: Faults,
     ) -> Result<Self, StoreError> {
         let state = match store.load()? {
             Found::State(state) => state,
@@ -198,6 +195,7 @@ impl Reconciler {
             nat,
             store,
             events,
+            faults,
             state,
             planned: None,
             desired: Desired::default(),
@@ -210,7 +208,6 @@ impl Reconciler {
             directors: BTreeSet::new(),
             observed: Arc::default(),
             foreign: BTreeSet::new(),
-            missing: BTreeSet::new(),
             conflicts: Conflicts::default(),
             address_watch: AddressWatch::default(),
             expiry: Box::default(),
@@ -220,7 +217,6 @@ impl Reconciler {
             next_renewal: None,
             next_retry: None,
             tracking_since: None,
-            error: None,
         })
     }
 
@@ -333,10 +329,10 @@ impl Reconciler {
         kernel::sample_connections(&observed, timeouts, || between(self))
     }
 
-    /// Why the kernel cannot be read or changed, and since when.
+    /// Whether the kernel has refused the last change, or cannot be read.
     #[must_use]
-    pub fn error(&self) -> Option<&(Timestamp, String)> {
-        self.error.as_ref()
+    pub fn has_error(&self) -> bool {
+        self.faults.has(FaultKind::Kernel)
     }
 
     /// Reads the kernel state and routes that a configuration depends on.
@@ -380,7 +376,7 @@ impl Reconciler {
         }
         let mut observed = Arc::clone(&self.observed);
         // After a failure, the services may depend on changes that are still missing, such as sysctls.
-        let has_failed = self.error.is_some() || self.next_retry.is_some();
+        let has_failed = self.has_error() || self.next_retry.is_some();
         if has_failed || !ids.iter().all(|id| plan::is_self_contained(&self.desired, &self.state, *id)) {
             self.converge(observed, cause);
             return;
@@ -433,7 +429,7 @@ impl Reconciler {
             self.desired.serves(*id)
                 || plan::retiring_of(&self.desired, &self.state, &self.observed, *id).next().is_some()
         };
-        self.error.is_none() && service.ids.iter().all(is_served)
+        !self.has_error() && service.ids.iter().all(is_served)
     }
 
     /// The retiring realservers: they have left the configuration, but serve until enough configured realservers do.

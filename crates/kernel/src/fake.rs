@@ -3,6 +3,7 @@
 #![expect(clippy::missing_panics_doc, clippy::unwrap_used, reason = "only tests use this module")]
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -12,8 +13,8 @@ use ipvs::{Op, ServiceId, Statistics, Table};
 
 use super::neighbour::watch::Transmit;
 use super::{
-    Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange, KernelError,
-    KernelState, Link, Route, ServiceCounters, Sysctl, TablePoll, advertised,
+    Addition, Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange,
+    KernelError, KernelState, Link, Route, RoutingEntry, ServiceCounters, Sysctl, TablePoll, advertised,
 };
 
 /// The state of the fake kernel, and which operations fail.
@@ -24,6 +25,7 @@ pub struct World {
     pub missing_schedulers: BTreeSet<String>,
     /// The addresses that the fake kernel refuses to add.
     pub refused_addresses: BTreeSet<InterfaceAddress>,
+    pub refuses_routes: bool,
     /// The interface that leads to all addresses. `None` if routes cannot be looked up.
     pub egress: Option<Interface>,
     /// How many of the next reads of the fake kernel fail.
@@ -164,6 +166,14 @@ impl Kernel for Fake {
             });
         }
         self.read()
+    }
+
+    fn add_routing_entry(&mut self, _: &RoutingEntry) -> io::Result<Addition> {
+        if self.world().refuses_routes {
+            Err(io::ErrorKind::NetworkUnreachable.into())
+        } else {
+            Ok(Addition::Foreign)
+        }
     }
 
     fn refresh(&mut self, _: &[ServiceId]) -> Result<Arc<KernelState>, KernelError> {

@@ -124,11 +124,6 @@ impl<'a> ProblemList<'a> {
         (self.problems, self.starts)
     }
 
-    /// Adds problems that a component has described itself.
-    pub fn extend(&mut self, problems: &[Finding]) {
-        self.problems.extend_from_slice(problems);
-    }
-
     /// Adds a problem, and the command that shows its cause or resolves it.
     pub fn add(
         &mut self,

@@ -69,9 +69,28 @@ pub struct Event {
     /// Only for an event from before the last start: when the daemon that recorded it had started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_start: Option<Timestamp>,
+    /// Whether [`Faults`](crate::faults::Faults) has recorded the event, and thus knows when its fault ends.
+    #[serde(skip)]
+    pub is_of_fault: bool,
 }
 
 impl Event {
+    /// An event that has neither its ID nor its time yet.
+    fn new(kind: Kind, object: Object, what: String, cause: &str) -> Self {
+        Self {
+            id: 0,
+            at: Timestamp::UNIX_EPOCH,
+            kind,
+            former_kind: kind.former_name().map(ToOwned::to_owned),
+            object,
+            what,
+            cause: cause.to_owned(),
+            subkind: None,
+            earlier_start: None,
+            is_of_fault: false,
+        }
+    }
+
     /// Whether the event is a fault, the end of one, a move, or what an operator did. Ends that also occur without a fault, such as
     /// `sync_complete`, do not count.
     #[must_use]
@@ -184,6 +203,16 @@ impl Events {
         what: String,
         cause: &'static str,
     ) {
+        self.add(Event { subkind, ..Event::new(kind, object, what, cause) });
+    }
+
+    pub(crate) fn record_fault(&self, kind: Kind, object: Object, what: String, cause: &'static str) {
+        self.add(Event { is_of_fault: true, ..Event::new(kind, object, what, cause) });
+    }
+
+    /// Logs an event, and stores it with the next ID.
+    fn add(&self, event: Event) {
+        let Event { kind, object, what, cause, .. } = &event;
         match kind.level() {
             Level::ERROR => {
                 tracing::error!(kind = kind.into_str(), object = object.to_string(), cause, "{what}")
@@ -196,21 +225,9 @@ impl Events {
 
         let mut log = self.log();
         let id = self.last_id() + 1;
-        *log.totals.entry(kind).or_default() += 1;
-        let former_kind = kind.former_name().map(ToOwned::to_owned);
-        let at = Timestamp::now();
-        let cause = cause.to_owned();
-        log.recent.push_back(Event {
-            id,
-            at,
-            kind,
-            former_kind,
-            object,
-            what,
-            cause,
-            subkind,
-            earlier_start: None,
-        });
+        *log.totals.entry(event.kind).or_default() += 1;
+        // The time is read under the lock, so that times and IDs have the same order.
+        log.recent.push_back(Event { id, at: Timestamp::now(), ..event });
         log.discard_excess();
         self.last_id.send_replace(id);
     }

@@ -8,6 +8,7 @@
 //! ```
 //!
 //! - `events` records what changed and why. `Events` logs each event and keeps the latest events in memory.
+//! - `faults` has the lasting faults, from which events, problems and incidents follow.
 //! - `object` names what an event or a finding is about.
 //! - `log` sends `tracing` output to the systemd journal, or to standard error through the `log` thread.
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
@@ -20,6 +21,7 @@
 
 pub mod background;
 pub mod events;
+pub mod faults;
 pub mod files;
 pub mod format;
 pub mod heap;

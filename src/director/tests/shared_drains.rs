@@ -47,9 +47,9 @@ async fn failing_counts_at_the_end_of_a_report_do_not_postpone_the_repair() {
     reconciler.on_timeout(Instant::now() + DRAIN_CHECK, config, decisions);
     let retry = Instant::now() + RETRY;
     reconciler.follow_shared_drains([].iter());
-    assert!(reconciler.error().is_some());
+    assert!(reconciler.has_error());
 
     machine.kernel.world().failing_reads = 0;
     reconciler.on_timeout(retry, config, decisions);
-    assert!(reconciler.error().is_none());
+    assert!(!reconciler.has_error());
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::*;
 use crate::config::Config;
+use crate::support::events::Events;
 
 /// Both programs write a line. The one for the release fails.
 fn vips(results: &Path) -> Vec<Vip> {
@@ -43,20 +44,20 @@ async fn programs_follow_the_owner_of_a_vip() {
     let vips = vips(&results);
     let web = [VipId::of("web")];
     let events = Events::default();
-    let mut programs = VipPrograms::new(events.clone());
+    let mut programs = VipPrograms::new(Faults::new(events.clone()));
 
     programs.update(&vips, &web);
     // The VIP is lost while the first program runs.
     programs.update(&vips, &[]);
     programs.next_end().await;
     assert_eq!(lines(), ["vip_acquired web 192.0.2.80/24 192.0.2.81/24"]);
-    assert_eq!(programs.problems().count(), 0);
+    assert_eq!(programs.faults.all(), []);
     programs.update(&vips, &[]);
     programs.next_end().await;
     assert_eq!(lines()[1..], ["vip_released web 192.0.2.80/24 192.0.2.81/24"]);
-    let problem = programs.problems().next().unwrap();
+    let problem = programs.faults.all().remove(0);
     assert_eq!(
-        (problem.object.to_string().as_str(), problem.what.as_str()),
+        (problem.object.to_string().as_str(), problem.reason.as_str()),
         ("vip web", "`on_release` failed: exit status 3")
     );
     assert_eq!(events.latest(1)[0].kind, Kind::VipProgramFailed);

@@ -62,6 +62,7 @@ pub(super) fn find(
             list.paths(service);
         }
     }
+    local::faults(&mut list, snapshot);
     local::components(&mut list, snapshot);
 
     list.finish()

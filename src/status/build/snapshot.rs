@@ -9,19 +9,19 @@ use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 
 use super::cluster::ClusterSnapshot;
-use crate::config::{Config, Diagnostic, Name, Source};
+use crate::config::{Config, Diagnostic, Name};
 use crate::kernel::neighbour::conflicts::Conflicts;
 use crate::kernel::tables::Overflows;
 use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
-use crate::reconcile::RouteProblem;
 use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::handshakes::Handshakes;
 use crate::status::source_ports::SourcePorts;
-use crate::status::{ActiveConfig, Finding, Status};
+use crate::status::{ActiveConfig, Status};
+use crate::support::faults::Fault;
 
 /// The state of a director's components at one moment, from which the status is built.
 pub(crate) struct Snapshot<'a> {
@@ -37,11 +37,8 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
     /// The keys of `[cluster]` in the rejected file that only a restart can change.
     pub(crate) needs_restart: &'a [&'static str],
-    /// Since when and why the status page is not served.
-    pub(crate) page_error: Option<&'a (Timestamp, String)>,
     /// Since when and why a change of the configuration is not complete, and the command that helps.
     pub(crate) rollout: Option<(Timestamp, &'a str, &'a str)>,
-    pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
     /// The warnings about health checks through VIPs for which no firewall mark was left.
     pub(crate) path_limits: &'a [Diagnostic],
 
@@ -56,9 +53,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) host: kernel::Host,
     pub(crate) expires_quiescent_templates: bool,
     pub(crate) overflows: Overflows,
-    pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
-    /// Since when and why a state file cannot be written.
-    pub(crate) storage_error: Option<(Timestamp, String)>,
+    pub(crate) faults: Vec<Fault>,
     pub(crate) counters: &'a kernel::Counters,
     pub(crate) counters_at: Timestamp,
     pub(crate) handshakes: &'a Handshakes,
@@ -71,9 +66,6 @@ pub(crate) struct Snapshot<'a> {
 
     /// For each VIP of `config`: its source NAT rules, and whether they are installed.
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
-    pub(crate) nat_error: Option<(Timestamp, String)>,
-    pub(crate) failed_programs: Vec<Finding>,
-    pub(crate) route_problems: &'a [RouteProblem],
     pub(crate) routes: &'a RoutedVips,
     /// For each routed VIP of `config`: the inputs that decide whether it is advertised.
     pub(crate) route_inputs: Vec<RouteInputs>,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use config::Occasion;
 use serde::{Deserialize, Serialize};
+use support::events::Kind;
 
 use super::{Entry, OpenIncidents, is_wanted, key};
 use crate::incident::Incident;
@@ -20,12 +22,21 @@ pub struct SavedIncident {
     origin: OwnedOrigin,
     message: Message,
     is_reported: bool,
+    /// See [`Message::is_of_fault`]. Releases up to 0.4.0 do not write this field.
+    #[serde(default)]
+    is_of_fault: Option<bool>,
 }
 
 impl SavedIncident {
     /// The incident, if this director has reported it.
     pub(crate) fn reported(&self) -> Option<Incident> {
         self.is_reported.then(|| Incident::of(&self.message))
+    }
+
+    fn is_of_fault(&self) -> bool {
+        let is_released_fault =
+            matches!(self.message.occasion, Occasion::Event(Kind::KernelError | Kind::RulesError));
+        self.is_of_fault.unwrap_or(is_released_fault)
     }
 
     /// Whether messages from `origin` belong to another incident at the receiver.
@@ -54,6 +65,7 @@ impl OpenIncidents {
                 // Receivers with incidents get neither list.
                 message: Message { realservers: Vec::new(), failing: Vec::new(), ..message.clone() },
                 is_reported: entry.is_reported,
+                is_of_fault: Some(message.is_of_fault),
             })
         };
         Some(self.open.values().chain(self.closing.values()).filter_map(save).collect())
@@ -72,13 +84,20 @@ impl OpenIncidents {
                 alerts_by_id.iter().filter(|(id, _)| *id == saved.recipient).map(|(_, alert)| *alert);
             let is_wanted_by_any = alerts.clone().any(|alert| is_wanted(alert, &incident));
             let is_renamed = saved.is_renamed(&self.origin);
-            let message = Message { former_origin: is_renamed.then_some(saved.origin), ..saved.message };
+            let is_of_fault = saved.is_of_fault();
+            let message =
+                Message { former_origin: is_renamed.then_some(saved.origin), is_of_fault, ..saved.message };
 
             // If no alert wants the incident any more, all alerts of its receiver get it, and resolve it.
             for alert in alerts.filter(|alert| !is_wanted_by_any || is_wanted(alert, &incident)) {
                 let delivery = Delivery { alert: Arc::clone(alert), message: message.clone() };
-                let entry =
-                    Entry { delivery, updated_at: now, is_reported: saved.is_reported, is_inherited: true };
+                let entry = Entry {
+                    delivery,
+                    updated_at: now,
+                    seen_at: now,
+                    is_reported: saved.is_reported,
+                    is_inherited: true,
+                };
                 if !is_renamed {
                     if let Some(key) = key(&entry.delivery) {
                         self.open.insert(key, entry);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use config::{Alert, Occasion, WebhookFormat};
 use failover::NodeState;
 use support::events::{Kind, Subkind};
+use support::faults::{FaultKind, Faults};
 
 use super::cluster::Cluster;
 use super::delivery::message;
@@ -78,10 +79,9 @@ fn each_of_many_outages_is_an_incident() {
 fn only_events_with_an_end_are_repeated() {
     let table = [
         (Kind::NodeDead, "node b", Some(Kind::NodeUp)),
-        (Kind::RulesError, "rules", Some(Kind::RulesChanged)),
+        (Kind::RulesError, "rules", None),
         (Kind::RealserverDown, "http/web1", Some(Kind::RealserverUp)),
         (Kind::RealserverDown, "5 more", None),
-        (Kind::KernelError, "eth0", Some(Kind::KernelRecovered)),
         (Kind::KernelError, "connections", None),
         (Kind::KernelError, "192.0.2.1/24 on eth0", None),
         (Kind::VipMoved, "vip web", None),
@@ -90,7 +90,6 @@ fn only_events_with_an_end_are_repeated() {
     for (start, object, end) in table {
         let mut director = Director::new(&format!("on = ['{start}']"));
         director.0.events.record(start, object, "starts", "check");
-        director.0.set_lasting_problems(&[(start, object.into())]);
         assert_eq!(director.due(0, &samples), [start.into_str()]);
         if let Some(end) = end {
             assert_eq!(director.due(60, &samples), [start.into_str()]);
@@ -392,7 +391,12 @@ fn a_director_that_returns_reopens_what_it_has_resolved_if_its_checks_still_fail
 #[test]
 fn a_kernel_error_is_resolved_although_a_summary_replaces_its_recovery() {
     let mut director = Director::new("on = ['kernel_error']");
-    director.0.events.record(Kind::KernelError, "eth0", "is missing", "drift");
+    Faults::new(director.0.events.clone()).set(
+        FaultKind::Interface,
+        "eth0",
+        Some("is missing".into()),
+        "drift",
+    );
     director.0.set_lasting_problems(&[(Kind::KernelError, "eth0".into())]);
     assert_eq!(director.due(0, &[]), ["kernel_error"]);
     assert_eq!(director.due(60, &[]), ["kernel_error"]);

@@ -7,6 +7,7 @@ use balancer::reconcile::state::Store;
 use config::{Config, WebhookFormat};
 use failover::{NodeId, NodeState};
 use support::events::{Events, Kind};
+use support::faults::{FaultKind, Faults};
 use support::object::Object;
 use tempfile::{TempDir, tempdir};
 
@@ -52,6 +53,16 @@ impl Machine {
 }
 
 impl Daemon {
+    fn begin(&mut self, kinds: &[FaultKind]) {
+        let faults = Faults::new(self.alerts.events.clone());
+        for kind in kinds {
+            faults.set(*kind, "part", Some("fails".into()), "test");
+        }
+        let problems: Vec<_> =
+            faults.all().into_iter().map(|fault| (fault.kind.start(), fault.object)).collect();
+        self.alerts.set_lasting_problems(&problems);
+    }
+
     fn deliveries(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<Delivery> {
         let now = self.clock.after(seconds(second));
         self.alerts.track_outages(&now, samples);
@@ -134,13 +145,11 @@ fn an_inherited_fault_is_resolved_unless_it_is_found_again() {
     let machine = Machine::new();
     let keys = format!("{PAGERDUTY}\non = ['kernel_error', 'rules_error', 'sync_failed']");
     let mut daemon = machine.start(&keys);
-    for kind in [Kind::KernelError, Kind::RulesError, Kind::SyncFailed] {
-        daemon.alerts.events.record(kind, "node b", "fails", "test");
-    }
-    daemon.alerts.set_lasting_problems(&[(Kind::KernelError, "node b".into())]);
+    daemon.begin(&[FaultKind::Kernel, FaultKind::Rules]);
+    daemon.alerts.events.record(Kind::SyncFailed, "node b", "fails", "test");
     daemon.due(0, &[]);
     daemon = machine.start(&keys);
-    daemon.alerts.events.record(Kind::RulesError, "node b", "fails", "test");
+    daemon.begin(&[FaultKind::Rules]);
     assert_eq!(daemon.due(0, &[]), ["rules_error", "kernel_recovered"]);
     assert_eq!(daemon.due(300, &[]), ["sync_complete"]);
 }
@@ -254,4 +263,59 @@ fn an_inherited_fault_that_is_found_during_the_start_stays_open() {
     let events = Events::default();
     events.record(Kind::RulesError, "rules", "cannot be written", "test");
     assert!(machine.start_after(events, &keys).due(300, &[]).is_empty());
+}
+
+#[test]
+fn a_kernel_error_that_a_release_has_saved_is_resolved() {
+    let machine = Machine::new();
+    let keys = format!("{PAGERDUTY}\non = ['kernel_error']");
+    let mut daemon = machine.start(&keys);
+    daemon.begin(&[FaultKind::Kernel]);
+    assert_eq!(daemon.due(0, &[]), ["kernel_error"]);
+
+    machine.store.flush(seconds(60)).unwrap();
+    let mut saved: Vec<serde_json::Value> = machine.store.incidents();
+    saved[0].as_object_mut().unwrap().remove("is_of_fault").unwrap();
+    machine.store.save_incidents(&saved);
+    assert_eq!(machine.start(&keys).due(0, &[]), ["kernel_recovered"]);
+}
+
+#[test]
+fn the_incident_of_a_removed_monitor_is_resolved() {
+    let mut daemon = Machine::new().start(&format!("{PAGERDUTY}\non = ['vip_monitor_failed']"));
+    let monitor = Object::from("monitor /bin/primary of vip db");
+    daemon.alerts.events.record(Kind::VipMonitorFailed, monitor.clone(), "down", "exec");
+    daemon.alerts.set_lasting_problems(&[(Kind::VipMonitorFailed, monitor)]);
+    assert_eq!(daemon.due(0, &[]), ["vip_monitor_failed"]);
+    assert!(daemon.due(1, &[]).is_empty());
+    daemon.alerts.set_lasting_problems(&[]);
+    assert_eq!(daemon.due(2, &[]), ["vip_monitor_passed"]);
+}
+
+#[test]
+fn a_lookup_that_fails_now_and_then_is_one_incident() {
+    let mut daemon = Machine::new().start(&format!("{PAGERDUTY}\non = ['lookup_failed']"));
+    for second in [0, 200] {
+        daemon.begin(&[FaultKind::RejectedLookup]);
+        assert_eq!(daemon.due(second, &[]), ["lookup_failed"]);
+        daemon.begin(&[]);
+        assert!(daemon.due(second + 199, &[]).is_empty());
+    }
+    assert_eq!(daemon.due(500, &[]), ["lookup_failed"], "the resolution");
+    assert!(daemon.due(1000, &[]).is_empty());
+}
+
+#[test]
+fn an_error_of_the_file_of_incidents_does_not_write_that_file() {
+    let machine = Machine::new();
+    let mut daemon = machine.start(&format!("{PAGERDUTY}\non = ['state_error']"));
+    Faults::new(daemon.alerts.events.clone()).set(
+        FaultKind::Storage,
+        "incidents",
+        Some("hangs".into()),
+        "disk",
+    );
+    assert_eq!(daemon.due(0, &[]), ["state_error"]);
+    machine.store.flush(seconds(60)).unwrap();
+    assert!(machine.store.incidents::<serde_json::Value>().is_empty());
 }

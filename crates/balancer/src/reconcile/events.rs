@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use config::Interface;
 use ipvs::{Endpoint, Op, ServiceId};
-use jiff::Timestamp;
 use kernel::{Failure, KernelChange, KernelError, KernelState, expires_quiescent_templates, is_path_check};
 use support::events::{Cause, Kind, MAX_EVENTS, Subkind};
+use support::faults::FaultKind;
 use support::format::listed;
 use support::object::Object;
 
@@ -18,22 +18,8 @@ use super::state::{OwnedService, State};
 
 /// How many realservers are named in one event.
 const MAX_NAMES: usize = 10;
-/// The object of the events about failed reads and writes.
-const KERNEL: &str = "kernel";
 
 impl Reconciler {
-    /// The objects whose `kernel_error` has not ended.
-    #[must_use]
-    pub fn failing_objects(&self) -> BTreeSet<Object> {
-        let mut objects: BTreeSet<_> =
-            self.missing.iter().map(|interface| Object::from(interface.to_string())).collect();
-        objects.extend(self.route_problems().iter().map(|problem| problem.object.clone()));
-        if self.error.is_some() {
-            objects.insert(KERNEL.into());
-        }
-        objects
-    }
-
     /// Records events for the changes by other programs that are about to be undone.
     pub(super) fn report_drift(&self, changes: &[KernelChange], observed: &KernelState) {
         let is_drift = |op: &Op| !ends_drain(op, &self.desired, &self.state);
@@ -126,22 +112,14 @@ impl Reconciler {
         self.foreign = foreign;
     }
 
-    /// Records events for interfaces of VIPs that disappear or appear. Ordinary reconciliation restores their addresses.
-    pub(super) fn report_interfaces(&mut self, observed: &KernelState, cause: Cause) {
+    /// Reports the interfaces of VIPs that do not exist. Ordinary reconciliation restores their addresses when they appear.
+    pub(super) fn report_interfaces(&self, observed: &KernelState, cause: Cause) {
         let interfaces = self.desired.addresses.iter().map(|address| &address.interface);
-        let missing: BTreeSet<Interface> =
-            interfaces.filter(|interface| !observed.links.contains_key(interface)).cloned().collect();
-
-        let record = |kind, names: BTreeSet<Interface>, what: &str| {
-            self.events.record_all(kind, names, |name| (name.to_string(), what.to_owned()), what, cause);
-        };
-        record(
-            Kind::KernelError,
-            &missing - &self.missing,
-            "does not exist; lvsd adds its vips when it appears",
-        );
-        record(Kind::KernelRecovered, &self.missing - &missing, "exists again, or is not needed any more");
-        self.missing = missing;
+        let missing: BTreeSet<&Interface> =
+            interfaces.filter(|interface| !observed.links.contains_key(interface)).collect();
+        let reason = "does not exist; lvsd adds its vips when it appears";
+        let faults = missing.into_iter().map(|name| (name.as_str().into(), reason.to_owned()));
+        self.faults.replace(FaultKind::Interface, faults, cause);
     }
 
     /// Records new failures to change the kernel, and schedules the next attempt.
@@ -160,16 +138,8 @@ impl Reconciler {
         self.set_error(Some(error.to_string()), cause);
     }
 
-    fn set_error(&mut self, error: Option<String>, cause: Cause) {
-        if error.as_ref() == self.error.as_ref().map(|(_, text)| text) {
-            return;
-        }
-        let (kind, what) = match &error {
-            Some(error) => (Kind::KernelError, error.clone()),
-            None => (Kind::KernelRecovered, "reads and writes succeed again".to_owned()),
-        };
-        self.events.record(kind, KERNEL, what, cause);
-        self.error = error.map(|error| (Timestamp::now(), error));
+    fn set_error(&self, error: Option<String>, cause: Cause) {
+        self.faults.set(FaultKind::Kernel, "kernel", error, cause);
     }
 
     pub(super) fn service_name(&self, id: ServiceId) -> Object {

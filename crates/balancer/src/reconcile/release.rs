@@ -8,6 +8,7 @@ use failover::BootTime;
 use kernel::KernelError;
 use kernel::nat::RuleSet;
 use support::events::{Cause, Kind};
+use support::faults::FaultKind;
 
 use super::desired::Desired;
 use super::{Reconciler, plan, summary};
@@ -36,7 +37,8 @@ impl Reconciler {
         let changes = plan::changes(&nothing, &self.state, &observed, now);
         let failures = self.apply_each(&changes, &mut observed)?;
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
-        failures.extend(self.route_problems().iter().map(|problem| problem.what.clone()));
+        let routes = self.faults.all().into_iter().filter(|fault| fault.kind == FaultKind::Route);
+        failures.extend(routes.map(|fault| fault.reason));
         if let Err(error) = self.install_rules(&RuleSet::default()).await {
             failures.push(error.to_string());
         }

@@ -127,7 +127,7 @@ impl Reconciler {
         reported: impl Iterator<Item = &'a SharedDrain>,
     ) -> BTreeMap<(ServiceId, Endpoint), &'a SharedDrain> {
         // After an error or during a flush, the kernel may not get the destination. `adopt` would not start that drain again.
-        let can_start = self.error.is_none() && !self.expiry.is_flushing();
+        let can_start = !self.has_error() && !self.expiry.is_flushing();
         let own_addresses = LazyCell::new(|| self.observed.own_addresses());
         let mut drains = BTreeMap::new();
         for drain in reported {

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::Name;
-use jiff::Timestamp;
 use kernel::{Addition, InterfaceAddress, RoutingEntry};
 use support::events::{Cause, Kind};
+use support::faults::FaultKind;
 use support::object::Object;
 
 use super::state::State;
@@ -23,21 +23,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The kernel walks all routes for a poll. With a large table, polls take at most 1/20 of the time.
 const PAUSE_FACTOR: u32 = 20;
 
-/// An entry that lvsd cannot add or remove.
-#[derive(Clone, Debug)]
-pub struct RouteProblem {
-    pub object: Object,
-    pub what: String,
-    pub since: Timestamp,
-}
-
 #[derive(Default)]
 pub(super) struct VipRoutes {
     /// The entries that the last comparison wanted, each with the first of its VIPs.
     wanted: BTreeMap<RoutingEntry, Name>,
     /// The entries that were in the kernel after the last comparison.
     installed: BTreeSet<RoutingEntry>,
-    problems: Vec<RouteProblem>,
     pub(super) next_poll: Option<Instant>,
 }
 
@@ -93,11 +84,6 @@ impl Plan {
 }
 
 impl Reconciler {
-    #[must_use]
-    pub fn route_problems(&self) -> &[RouteProblem] {
-        &self.vip_routes.problems
-    }
-
     /// Whether any VIP has routes or rules, which must follow a move at once.
     #[must_use]
     pub fn has_vip_routes(&self) -> bool {
@@ -137,7 +123,7 @@ impl Reconciler {
     /// Makes `wanted` the only entries of lvsd.
     pub(super) fn set_vip_routes(&mut self, wanted: BTreeMap<RoutingEntry, Name>) {
         if wanted.is_empty() && self.state.vip_routes.is_empty() {
-            self.report_route_failures(Vec::new());
+            self.faults.replace(FaultKind::Route, [], Cause::Retry);
             *self.vip_routes = VipRoutes::default();
             return;
         }
@@ -164,7 +150,7 @@ impl Reconciler {
             Err(error) => failures.push(("routes".into(), format!("cannot be listed: {error}"))),
         }
 
-        self.report_route_failures(failures);
+        self.faults.replace(FaultKind::Route, failures, Cause::Retry);
         self.vip_routes.wanted = wanted;
         let pause = POLL_INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
         self.vip_routes.next_poll = Some(Instant::now() + pause);
@@ -241,33 +227,5 @@ impl Reconciler {
                 Err(error) => failures.push((object, format!("lacks the {entry}: {error}"))),
             }
         }
-    }
-
-    /// Records an event for each failure that the last comparison did not have, and for each object whose last failure has ended.
-    fn report_route_failures(&mut self, failures: Vec<(Object, String)>) {
-        let mut former = BTreeMap::new();
-        let mut recovered = BTreeSet::new();
-        for RouteProblem { object, what, since } in std::mem::take(&mut self.vip_routes.problems) {
-            recovered.insert(object.clone());
-            former.insert((object, what), since);
-        }
-        for failure in failures {
-            let since = former.get(&failure).copied();
-            let (object, what) = failure;
-            recovered.remove(&object);
-            if since.is_none() {
-                self.events.record(Kind::KernelError, object.clone(), what.clone(), Cause::Retry);
-            }
-            let since = since.unwrap_or_else(Timestamp::now);
-            self.vip_routes.problems.push(RouteProblem { object, what, since });
-        }
-        let what = "the routes and rules are correct again, or not needed any more";
-        self.events.record_all(
-            Kind::KernelRecovered,
-            recovered,
-            |object| (object, what.to_owned()),
-            what,
-            Cause::Retry,
-        );
     }
 }

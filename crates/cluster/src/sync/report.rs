@@ -320,8 +320,6 @@ impl Reporter {
 
     pub(super) fn fail(&self, error: String) {
         if self.report.borrow().error.as_ref() != Some(&error) {
-            let what = format!("are not synchronised: {error}");
-            self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
             self.modify(|report| report.error = Some(error));
         }
     }

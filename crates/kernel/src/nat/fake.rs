@@ -23,7 +23,7 @@ pub struct Fake {
 pub struct Kernel {
     pub rules: Vec<InstalledRule>,
     /// If set, every write to the fake nftables table fails with this error.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
     pub(crate) not_installed: bool,
     pub(crate) writes: usize,
     /// The recorded requests to delete stale conntrack entries.

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use failover::VipId;
-use jiff::Timestamp;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use support::threads;
 use tokio::sync::watch;
@@ -94,8 +93,6 @@ pub(super) struct Requested {
 #[derive(Debug)]
 struct Failure {
     revision: Revision,
-    /// The time of the first attempt to install NAT rules that failed with this error.
-    since: Timestamp,
     error: KernelError,
     /// Whether `nft` was killed. The next attempt has more time.
     is_timeout: bool,
@@ -272,10 +269,9 @@ impl Rules {
         (rules.iter().map(ToString::to_string).collect(), is_current && !rules.is_empty())
     }
 
-    /// Why the NAT rules cannot be read or installed at present, and since when.
-    #[must_use]
-    pub fn error(&self) -> Option<(Timestamp, String)> {
-        self.0.lock().failure.as_ref().map(|failure| (failure.since, failure.error.to_string()))
+    /// Why the NAT rules cannot be read or installed at present.
+    pub(super) fn error(&self) -> Option<String> {
+        self.0.lock().failure.as_ref().map(|failure| failure.error.to_string())
     }
 
     /// Clears the eventfd that signals the end of an attempt to install NAT rules.
@@ -356,13 +352,7 @@ impl Shared {
         let is_different = previous.as_ref().map(|failure| &failure.error) != error.as_ref();
         match error {
             None => state.installed = revision,
-            Some(error) => {
-                let since = match previous {
-                    Some(failure) if !is_different => failure.since,
-                    _ => Timestamp::now(),
-                };
-                state.failure = Some(Failure { revision, since, error, is_timeout });
-            }
+            Some(error) => state.failure = Some(Failure { revision, error, is_timeout }),
         }
         if revision == state.revision && !is_timeout {
             state.open_since = None;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use support::events::{Cause, Events, Kind};
+use support::faults::{FaultKind, Faults};
 use support::format::error_text;
 use support::threads;
 use support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
@@ -36,21 +37,24 @@ pub enum NatEvent {
     Changed(String),
     /// Changes to the NAT rules by another program were undone.
     Repaired(String),
-    /// NAT rules or conntrack entries cannot be read or written. Reported once for each error.
+    /// The NAT rules cannot be read or written. Reported once for each error.
     Failed(String),
     /// The NAT rules can be read and written again.
     Recovered,
+    /// A step that is not repeated has failed: an update of conntrack entries, or the return to the rules of the last daemon.
+    StepFailed(String),
     /// The number of conntrack entries that were deleted, since their translation is obsolete.
     FlowsDeleted(usize),
 }
 
 impl NatEvent {
-    pub fn record(self, events: &Events) {
+    pub fn record(self, events: &Events, faults: &Faults) {
         let (kind, text, cause) = match self {
+            Self::Failed(error) => return set_fault(faults, Some(error)),
+            Self::Recovered => return set_fault(faults, None),
             Self::Changed(changes) => (Kind::RulesChanged, changes, "rules"),
             Self::Repaired(changes) => (Kind::DriftRepaired, changes, Cause::Drift.into()),
-            Self::Failed(error) => (Kind::RulesError, error, "rules"),
-            Self::Recovered => (Kind::RulesChanged, "can be read and written again".to_owned(), "rules"),
+            Self::StepFailed(error) => (Kind::RulesError, error, "rules"),
             Self::FlowsDeleted(count) => {
                 let flows = if count == 1 { "flow" } else { "flows" };
                 let text = format!(
@@ -63,6 +67,10 @@ impl NatEvent {
     }
 }
 
+fn set_fault(faults: &Faults, error: Option<String>) {
+    faults.set(FaultKind::Rules, "rules", error, "rules");
+}
+
 /// The `rules` thread with its handle and events. Dropping this value stops and joins the thread.
 #[derive(Debug)]
 pub struct RulesThread {
@@ -73,6 +81,13 @@ pub struct RulesThread {
 }
 
 impl RulesThread {
+    /// States the present error of the rules once all events are read, since a full queue loses events.
+    pub fn report_fault(&self, faults: &Faults) {
+        if self.events.is_empty() {
+            set_fault(faults, self.rules.error());
+        }
+    }
+
     /// Starts a thread that no watchdog observes.
     pub fn start(table: impl Table + 'static) -> io::Result<Self> {
         Self::start_watched(table, Watchdog::default())
@@ -270,7 +285,7 @@ impl<'a, T: Table> Worker<'a, T> {
         let Some(initial) = self.initial.take() else { return };
         self.installed = None;
         if let Err(error) = self.table.replace(&initial) {
-            self.send(NatEvent::Failed(error_text(&error)));
+            self.send(NatEvent::StepFailed(error_text(&error)));
         }
     }
 
@@ -281,7 +296,7 @@ impl<'a, T: Table> Worker<'a, T> {
         match result {
             Ok(is_finished) => is_finished,
             Err(error) => {
-                self.send(NatEvent::Failed(error.to_string()));
+                self.send(NatEvent::StepFailed(error.to_string()));
                 true
             }
         }
@@ -311,7 +326,7 @@ impl<'a, T: Table> Worker<'a, T> {
             }
             Ok(Some(0)) => {}
             Ok(Some(count)) => self.send(NatEvent::FlowsDeleted(count)),
-            Err(error) => self.send(NatEvent::Failed(error.to_string())),
+            Err(error) => self.send(NatEvent::StepFailed(error.to_string())),
         }
         self.recent_primary_vips = present_primary_vips;
         self.former_services = Some(stale.services);

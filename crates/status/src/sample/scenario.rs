@@ -133,6 +133,7 @@ impl Scenario {
             cause: cause.into(),
             subkind: None,
             earlier_start: None,
+            is_of_fault: false,
         });
         let mut events: Vec<_> = events.collect();
         events.reverse();

@@ -12,6 +12,7 @@ use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::build::snapshot::Snapshot;
 use crate::status::{Code, Health, Service, Topic, Vip};
+use crate::support::faults::{Fault, FaultKind};
 use crate::support::object::Object;
 
 /// How long a kernel table stays a problem after it has last dropped packets, unless its limit is raised.
@@ -133,26 +134,47 @@ pub(super) fn handshakes(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// Adds the errors that the components of this director have recorded.
+/// Adds a problem for each lasting fault.
+pub(super) fn faults(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
+    let mut has_storage_problem = false;
+    for Fault { kind, object, reason, since } in snapshot.faults.iter().cloned() {
+        let source = || Object::Source(object.to_string());
+        let (object, what, command) = match kind {
+            FaultKind::Kernel | FaultKind::VipProgram => (object, reason, SHOW_LOG),
+            // All files of the state are on one disk.
+            FaultKind::Storage if has_storage_problem => continue,
+            FaultKind::Storage => {
+                has_storage_problem = true;
+                let what =
+                    format!("{reason}; reloads may be refused, and a reboot would undo recent commands");
+                ("state".into(), what, SHOW_LOG)
+            }
+            FaultKind::Rules => {
+                let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
+                (object, format!("packets may {effect}leave with a wrong source: {reason}"), SHOW_LOG)
+            }
+            FaultKind::Page => (object, reason, "lvsd events"),
+            FaultKind::RejectedLookup => {
+                (source(), format!("{reason}; its realservers stay as they are"), "lvsd events")
+            }
+            FaultKind::IncompleteLookup => (source(), reason, "lvsd events"),
+            FaultKind::Route => (object, reason, "ip route show table all"),
+            // These problems follow from the VIPs and the cluster of the status.
+            FaultKind::Interface | FaultKind::Sync => continue,
+        };
+        let topic = if kind == FaultKind::Rules { Topic::Rules } else { Topic::Other };
+        list.add(topic, Health::Degraded, object, what, command, since);
+    }
+}
+
+/// Adds the problems of this director's overrides, file and monitors.
 pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
-    if let Some((since, what)) = snapshot.kernel_error {
-        list.add(Topic::Other, Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
-    }
-    if let Some((since, error)) = &snapshot.storage_error {
-        let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
-        list.add(Topic::Other, Health::Degraded, "state".into(), what, SHOW_LOG, *since);
-    }
     if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|entry| !entry.is_local) {
         let what =
             "some that were carried over are not in the cluster's document yet, so a failover can end them";
         list.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
     }
 
-    if let Some((since, error)) = &snapshot.nat_error {
-        let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
-        let what = format!("packets may {effect}leave with a wrong source: {error}");
-        list.add(Topic::Rules, Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
-    }
     let is_unenforced =
         snapshot.cluster.as_ref().is_some_and(|cluster| cluster.report.enforcement_error.is_some());
     if snapshot.is_realserver && is_unenforced {
@@ -172,23 +194,10 @@ pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
         let command = if snapshot.config.cluster.is_some() { "lvsd plan" } else { "lvsd check" };
         list.add(Topic::Refused, Health::Degraded, Object::File, what, command, *since);
     }
-    if let Some((since, what)) = snapshot.page_error {
-        list.add(Topic::Other, Health::Degraded, "status".into(), what.clone(), "lvsd events", *since);
-    }
     if let Some((since, what, command)) = snapshot.rollout {
         list.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
     }
 
-    for (source, since, what) in &snapshot.lookup_problems {
-        list.add(
-            Topic::Other,
-            Health::Degraded,
-            Object::Source(source.to_string()),
-            what.clone(),
-            "lvsd events",
-            *since,
-        );
-    }
     for (monitor, record) in snapshot.health.failing_monitors() {
         let result =
             record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
@@ -201,11 +210,5 @@ pub(super) fn components(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
             "lvsd events",
             snapshot.timestamp(record.since),
         );
-    }
-    list.extend(&snapshot.failed_programs);
-    for problem in snapshot.route_problems {
-        let object = problem.object.clone();
-        let command = "ip route show table all".to_owned();
-        list.add(Topic::Other, Health::Degraded, object, problem.what.clone(), command, problem.since);
     }
 }

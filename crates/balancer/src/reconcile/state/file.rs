@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use sha2::{Digest, Sha256};
 use support::background::LatestWriter;
@@ -51,7 +50,7 @@ struct Progress {
     /// The error of the latest write to disk, if it failed.
     error: Option<io::Error>,
     /// Since when content has been waiting without any successful write. `None` if the disk is up to date.
-    behind_since: Option<(Instant, Timestamp)>,
+    behind_since: Option<Instant>,
 }
 
 impl StateFile {
@@ -85,7 +84,7 @@ impl StateFile {
             drop(fs::remove_file(copy));
         }
         progress.requested += 1;
-        progress.behind_since.get_or_insert_with(now);
+        progress.behind_since.get_or_insert_with(Instant::now);
         self.writer.write((progress.requested, content));
     }
 
@@ -99,12 +98,12 @@ impl StateFile {
         self.error(&progress, wait.timed_out()).map_or(Ok(()), Err)
     }
 
-    /// Since when and why the file on disk is outdated, if a write has failed or hangs.
-    pub(super) fn failure(&self) -> Option<(Timestamp, StoreError)> {
+    /// Why the file on disk is outdated, if a write has failed or hangs.
+    pub(super) fn failure(&self) -> Option<StoreError> {
         let progress = self.shared.progress();
-        let (since, timestamp) = progress.behind_since?;
+        let since = progress.behind_since?;
         let is_hung = progress.error.is_none() && since.elapsed() >= HANG;
-        Some((timestamp, self.error(&progress, is_hung)?))
+        self.error(&progress, is_hung)
     }
 
     fn error(&self, progress: &Progress, is_hung: bool) -> Option<StoreError> {
@@ -128,7 +127,7 @@ impl Shared {
         progress.attempted = number;
         progress.error = result.err();
         if progress.error.is_none() {
-            progress.behind_since = (number < progress.requested).then(now);
+            progress.behind_since = (number < progress.requested).then(Instant::now);
         }
         if progress.behind_since.is_none()
             && let Some(copy) = &self.copy
@@ -138,10 +137,6 @@ impl Shared {
         self.attempted.notify_all();
         progress.error.is_none()
     }
-}
-
-fn now() -> (Instant, Timestamp) {
-    (Instant::now(), Timestamp::now())
 }
 
 /// Reads a file's latest content: its copy on tmpfs if there is one, otherwise the file on disk.

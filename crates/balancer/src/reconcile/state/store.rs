@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use config::Discovered;
 use failover::BootTime;
-use jiff::Timestamp;
 use nix::fcntl::Flock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -159,9 +158,9 @@ impl Store {
         result
     }
 
-    /// The files whose writes fail or hang: each file's name, the start of the failure, and the error.
-    pub fn failures(&self) -> impl Iterator<Item = (&'static str, Timestamp, StoreError)> {
-        self.files().filter_map(|(name, file)| file.failure().map(|(since, error)| (name, since, error)))
+    /// The files whose writes fail or hang: each file's name and error.
+    pub fn failures(&self) -> impl Iterator<Item = (&'static str, StoreError)> {
+        self.files().filter_map(|(name, file)| Some((name, file.failure()?)))
     }
 
     fn files(&self) -> impl Iterator<Item = (&'static str, &StateFile)> {

@@ -144,7 +144,7 @@ async fn a_failed_change_is_reported_once_and_retried() {
     assert_eq!(thread.rules.installed(revision).await, Err(KernelError::other("nft: no")));
     assert_eq!(thread.rules.outcome(revision), Outcome::Failed(KernelError::other("nft: no")));
     assert_eq!(installed(&fake), before);
-    assert_eq!(thread.rules.error().unwrap().1, "nft: no");
+    assert_eq!(thread.rules.error().unwrap(), "nft: no");
     fake.kernel().error = None;
     let mut events = Vec::new();
     while !matches!(events.last(), Some(NatEvent::Recovered)) {
