@@ -469,7 +469,7 @@ impl<I: Interfaces> Takeover<I> {
                     self.addresses.leave_former_interface(vip, now);
                     self.forget_removed_addresses();
                     if self.addresses.retry_refused(vip, address, now) == Acquisition::Added {
-                        self.confirm_addresses(vip, now);
+                        self.on_added(vip, now);
                     }
                 }
             }
@@ -517,6 +517,10 @@ impl<I: Interfaces> Takeover<I> {
             // The core usually releases a VIP whose lease has ended, which cancels the retry. With the policy `freeze`, it extends the lease.
             Acquisition::Refused | Acquisition::WithoutLease => return self.retries.schedule(vip, now),
         }
+        self.on_added(vip, now);
+    }
+
+    fn on_added(&mut self, vip: VipId, now: BootTime) {
         // Packets that this node has forwarded to the VIP have left conntrack entries without a realserver, and their
         // flows would get no answers.
         self.rules.check_flows();

@@ -201,8 +201,8 @@ impl Match {
     }
 }
 
-/// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number. Returns `None` without deleting
-/// any if `is_urgent` becomes true while it reads the table, which takes seconds with a million entries.
+/// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number. Returns `None` if it has
+/// stopped early because of `is_urgent`: a pass takes seconds with a million entries.
 pub(crate) fn delete_flows(
     stale: &StaleFlows,
     is_urgent: &dyn Fn() -> bool,
@@ -250,7 +250,10 @@ pub(crate) fn delete_flows(
         candidates.iter().map(|(flow, _)| flow.original.destination.ip()).collect();
     let egress = addresses.egress_interfaces(&destinations).map_err(address_error)?;
     let mut deleted = 0;
-    for ((flow, body), egress) in candidates.iter().zip(egress) {
+    for (number, ((flow, body), egress)) in (1_usize..).zip(candidates.iter().zip(egress)) {
+        if number.is_multiple_of(BATCH) && is_urgent() {
+            return Ok(None);
+        }
         let is_outdated = stale.contains(flow, egress.as_ref());
         if !is_outdated && !blocks_client(*flow, body) {
             continue;

@@ -57,9 +57,8 @@ impl NatEvent {
             Self::StepFailed(error) => (Kind::RulesError, error, "rules"),
             Self::FlowsDeleted(count) => {
                 let flows = if count == 1 { "flow" } else { "flows" };
-                let text = format!(
-                    "{count} {flows} deleted from conntrack, because their source address is obsolete"
-                );
+                let text =
+                    format!("{count} {flows} deleted from conntrack, because their translation is obsolete");
                 (Kind::FlowsForgotten, text, "rules")
             }
         };
