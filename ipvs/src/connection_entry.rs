@@ -8,7 +8,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::Endpoint;
+use crate::{ConnectionState, Endpoint};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionEntry<'a> {
@@ -16,7 +16,7 @@ pub struct ConnectionEntry<'a> {
     pub source: Endpoint,
     pub virtual_: Endpoint,
     pub destination: Endpoint,
-    pub state: &'a str,
+    pub state: ConnectionState<'a>,
     pub expires: u32,
     /// The name and the data of a persistence engine. The data comes from the client, such as the Call-ID of SIP in any encoding.
     pub engine: Option<(&'a str, &'a [u8])>,
@@ -32,12 +32,13 @@ impl<'a> ConnectionEntry<'a> {
     pub fn parse_bytes(line: &'a [u8]) -> Option<Self> {
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         let mut word = || words.next().and_then(|word| str::from_utf8(word).ok());
+        let kind = word()?;
         Some(Self {
-            kind: word()?,
+            kind,
             source: endpoint(word()?, word()?)?,
             virtual_: endpoint(word()?, word()?)?,
             destination: endpoint(word()?, word()?)?,
-            state: word()?,
+            state: ConnectionState::parse(kind, word()?),
             expires: word()?.parse().ok()?,
             engine: word().zip(words.next()),
         })

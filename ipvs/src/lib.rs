@@ -23,6 +23,7 @@ pub mod arbitrary;
 #[cfg(feature = "io")]
 mod connection;
 mod connection_entry;
+mod connection_state;
 mod diff;
 mod listing;
 mod maglev;
@@ -39,6 +40,7 @@ pub mod wire;
 #[cfg(feature = "io")]
 pub use connection::{Connection, Error, Failure};
 pub use connection_entry::ConnectionEntry;
+pub use connection_state::{ConnectionState, TcpState};
 pub use diff::{apply, diff};
 pub use listing::{DestinationListing, Listing, ServiceListing, Statistics, Unknown};
 pub use maglev::Maglev;

@@ -27,8 +27,9 @@ mod fields;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::ConnectionEntry;
-use crate::{Endpoint, Forward, Protocol};
+use strum::VariantNames as _;
+
+use crate::{ConnectionEntry, ConnectionState, Endpoint, Forward, Protocol, TcpState};
 
 pub use fields::Fields;
 
@@ -54,23 +55,7 @@ const OPTIONS: [std::ops::RangeInclusive<usize>; 3] = [24..=24, 1..=255, 1..=16]
 
 /// Protocols with their names in the listing of connections and the names of their states, which are numbered from 0.
 const STATES: [(u8, &str, &[&str]); 3] = [
-    (
-        6,
-        "TCP",
-        &[
-            "NONE",
-            ESTABLISHED,
-            "SYN_SENT",
-            "SYN_RECV",
-            "FIN_WAIT",
-            "TIME_WAIT",
-            "CLOSE",
-            "CLOSE_WAIT",
-            "LAST_ACK",
-            "LISTEN",
-            "SYNACK",
-        ],
-    ),
+    (6, "TCP", TcpState::VARIANTS),
     (17, "UDP", &["UDP"]),
     (
         132,
@@ -84,7 +69,7 @@ const STATES: [(u8, &str, &[&str]); 3] = [
             "C-WAIT",
             "COOKIE",
             "C-ECHOED",
-            ESTABLISHED,
+            "ESTABLISHED",
             "S-SENT",
             "S-RECEIVED",
             "S-ACK-SENT",
@@ -94,7 +79,6 @@ const STATES: [(u8, &str, &[&str]); 3] = [
     ),
 ];
 const TEMPLATE_STATES: [&str; 2] = ["NONE", "ASSURED"];
-const ESTABLISHED: &str = "ESTABLISHED";
 /// The protocol number of the persistence templates of services with a firewall mark.
 const ANY_PROTOCOL: u8 = 0;
 
@@ -296,7 +280,7 @@ impl ConnectionEntry<'_> {
     #[must_use]
     pub const fn local_datagrams(source: Endpoint, destination: Endpoint, expires: u32) -> Self {
         let kind = "UDP";
-        let state = "UDP";
+        let state = ConnectionState::Other("UDP");
         Self { kind, source, virtual_: destination, destination, state, expires, engine: None }
     }
 
@@ -343,7 +327,7 @@ impl ConnectionEntry<'_> {
     /// The protocol number, `IP_VS_CONN_F_*` flags and state number for the sync record of this connection.
     fn kind_and_state(&self) -> Option<(u8, u32, u16)> {
         let number = |states: &[&str]| {
-            let state = states.iter().position(|state| *state == self.state)?;
+            let state = states.iter().position(|state| *state == self.state.name())?;
             u16::try_from(state).ok()
         };
         let protocol_entry = STATES.iter().find(|(_, name, _)| *name == self.kind);
@@ -358,7 +342,7 @@ impl ConnectionEntry<'_> {
             return Some((*protocol, TEMPLATE, state));
         }
         let (protocol, _, states) = protocol_entry?;
-        let activity = if self.state == ESTABLISHED { 0 } else { INACTIVE };
+        let activity = if self.state.is_established() { 0 } else { INACTIVE };
         Some((*protocol, activity, number(states)?))
     }
 

@@ -27,8 +27,6 @@ use super::names;
 use super::output::print_json;
 use index::Index;
 
-/// The states of TCP and SCTP connections that have ended. Without NAT, IPVS sees only the client's packets, and stops at `FIN_WAIT`.
-const CLOSED: [&str; 5] = ["FIN_WAIT", "TIME_WAIT", "LAST_ACK", "CLOSE", "CLOSED"];
 /// How many names a message lists.
 const MAX_NAMES: usize = 20;
 
@@ -195,7 +193,7 @@ impl Options {
                 entry.destination,
                 entry.engine.map(|(_, data)| data.to_vec()),
             );
-            if !self.all && CLOSED.contains(&entry.state) {
+            if !self.all && entry.state.is_closed() {
                 found.remove(&key);
                 omits_closed = true;
                 return false;
@@ -226,7 +224,7 @@ impl<'a> Connection<'a> {
             vip: if entry.protocol().is_some() { Some(entry.virtual_.into()) } else { None },
             destination: entry.destination.into(),
             // A persistence template has no source port.
-            state: if entry.source.port() == 0 { "PERSISTENT" } else { entry.state }.to_owned(),
+            state: if entry.source.port() == 0 { "PERSISTENT" } else { entry.state.name() }.to_owned(),
             expires_seconds: entry.expires,
         }
     }

@@ -7,7 +7,7 @@ use config::text::shell_word;
 use config::{Interface, Name, VirtualService};
 use failover::packet::PacketError;
 use healthcheck::NAT_SOURCES;
-use ipvs::{Endpoint, Forward};
+use ipvs::{ConnectionState, Endpoint, Forward, TcpState};
 use kernel::{ADVERTISED_INTERFACE, connections, mac_text, who_has};
 use status::{Code, Diagnosis, Finding};
 use support::format::error_text;
@@ -123,7 +123,7 @@ impl DoctorRun {
         let waiting_clients = connections(|entry| {
             let service = services.get(&(entry.virtual_, entry.destination))?;
             // IPVS keeps a connection in SYN_RECV for 60 s. A successful handshake leaves that state at once.
-            let is_waiting = entry.state == "SYN_RECV" && entry.expires < 59;
+            let is_waiting = entry.state == ConnectionState::Tcp(TcpState::SynRecv) && entry.expires < 59;
             if !is_waiting {
                 return None;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use healthcheck::NAT_SOURCES;
-use ipvs::{ConnectionEntry, Endpoint, Timeouts};
+use ipvs::{ConnectionEntry, ConnectionState, Endpoint, TcpState, Timeouts};
 
 use super::{KernelState, connections};
 
@@ -57,7 +57,7 @@ pub fn sample_connections(
         }
         Some(Entry {
             service: entry.virtual_,
-            is_established: entry.state == "ESTABLISHED",
+            is_established: entry.state == ConnectionState::Tcp(TcpState::Established),
             idle: idle_time(&entry, timeouts),
         })
     });
@@ -81,14 +81,35 @@ pub fn sample_connections(
 /// for a half-open connection.
 fn idle_time(entry: &ConnectionEntry<'_>, timeouts: Timeouts) -> Option<Duration> {
     let seconds = match entry.state {
-        "SYN_RECV" | "SYNACK" => return None,
-        "ESTABLISHED" => timeouts.tcp,
-        "FIN_WAIT" => timeouts.tcp_fin,
-        "CLOSE" => 10,
-        "LAST_ACK" => 30,
-        "CLOSE_WAIT" => 60,
+        ConnectionState::Tcp(state) if state.is_half_open() => return None,
+        ConnectionState::Tcp(TcpState::Established) => timeouts.tcp,
+        ConnectionState::Tcp(TcpState::FinWait) => timeouts.tcp_fin,
+        ConnectionState::Tcp(TcpState::Close) => 10,
+        ConnectionState::Tcp(TcpState::LastAck) => 30,
+        ConnectionState::Tcp(TcpState::CloseWait) => 60,
         _ => 120,
     };
     // The kernel rounds the remaining time down, which must not make a packet look older.
     Some(Duration::from_secs(seconds.saturating_sub(entry.expires).saturating_sub(1).into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_connection_after_its_handshake_has_an_idle_time() {
+        let timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
+        for (state, seconds) in [
+            ("NONE 2", None),
+            ("SYN_SENT 119", None),
+            ("SYN_RECV 59", None),
+            ("ESTABLISHED 889", Some(10)),
+            ("ERR! 109", Some(10)),
+        ] {
+            let line = format!("TCP C6336401 03E8 C0000201 0050 C000020A 0050 {state}");
+            let entry = ConnectionEntry::parse(&line).unwrap();
+            assert_eq!(idle_time(&entry, timeouts), seconds.map(Duration::from_secs), "{state}");
+        }
+    }
 }

@@ -3,12 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::{FIXED, FORWARD_MASK, INACTIVE, Record, TEMPLATE};
-use crate::{Forward, Protocol};
+use crate::{Forward, Protocol, TcpState};
 
 /// `IP_VS_CONN_F_SYNC`
 const SYNC: u32 = 0x20;
-/// `IP_VS_TCP_S_SYN_RECV`, and its timeout in seconds.
-const SYN_RECV: u16 = 3;
+/// The timeout of [`TcpState::SynRecv`] in seconds.
 const SYN_RECV_TIMEOUT: u32 = 60;
 /// `IP_VS_CTPL_S_ASSURED`
 const ASSURED: u16 = 1;
@@ -97,21 +96,21 @@ impl Fields<'_> {
         !self.is_template() && (is_established || self.is_udp())
     }
 
-    /// Whether the record is a connection whose handshake has not finished. The numbers are those of `STATES`.
+    /// Whether the record is a connection whose handshake has not finished. The numbers for SCTP are those of `STATES`.
     #[must_use]
-    pub const fn is_half_open(&self) -> bool {
+    pub fn is_half_open(&self) -> bool {
         match self.protocol {
             _ if self.is_template() => false,
-            Some(Protocol::Tcp) => matches!(self.state, 2 | 3 | 10),
+            Some(Protocol::Tcp) => TcpState::from_repr(self.state).is_some_and(TcpState::is_half_open),
             Some(Protocol::Sctp) => matches!(self.state, 1..=7),
             Some(Protocol::Udp) | None => false,
         }
     }
 
-    /// Whether a TCP connection was reset, or closed in both directions: `TIME_WAIT` and `CLOSE` in `STATES`.
+    /// Whether a TCP connection was reset, or closed in both directions.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
-        self.is_tcp() && matches!(self.state, 5 | 6)
+        self.is_tcp() && matches!(TcpState::from_repr(self.state), Some(TcpState::TimeWait | TcpState::Close))
     }
 
     #[must_use]
@@ -149,7 +148,12 @@ impl Fields<'_> {
     /// The TCP connection as it was after its SYN.
     #[must_use]
     pub const fn into_half_open(self) -> Self {
-        Self { flags: self.flags | INACTIVE, state: SYN_RECV, timeout: SYN_RECV_TIMEOUT, ..self }
+        Self {
+            flags: self.flags | INACTIVE,
+            state: TcpState::SynRecv as u16,
+            timeout: SYN_RECV_TIMEOUT,
+            ..self
+        }
     }
 
     /// A persistence template that leads the clients in `network` to the realserver of this connection.

@@ -69,6 +69,7 @@ fn connections_before_their_handshake_are_half_open() {
     let is_half_open =
         |line| records(&record(line, Forward::Route, 0)).next().unwrap().unwrap().fields().is_half_open();
     assert!(is_half_open("TCP C000020A E45A C0000201 0050 0A000001 1F90 SYN_RECV     59"));
+    assert!(is_half_open("TCP C000020A E45A C0000201 0050 0A000001 1F90 NONE     2"));
     assert!(is_half_open("SCTP C000020A E45A C0000201 0050 0A000001 1F90 C-WAIT     59"));
     for line in [TCP, TCP6, TEMPLATE, MARK_TEMPLATE, SIP] {
         assert!(!is_half_open(line), "{line}");

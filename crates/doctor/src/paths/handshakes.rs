@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use ipvs::ConnectionEntry;
+use ipvs::{ConnectionEntry, ConnectionState, TcpState};
 use kernel::{KernelState, client_connections};
 
 /// Half of what [`client_connections`] reads. An old connection just behind the end of the first sample must not look new.
@@ -52,9 +52,14 @@ impl Handshake {
             vip: entry.virtual_.into(),
             realserver: entry.destination.address(),
             stage: match entry.state {
-                "NONE" | "SYN_RECV" | "SYNACK" if entry.expires >= OVERDUE_BELOW => Stage::Begun,
-                "NONE" | "SYN_RECV" | "SYNACK" => Stage::Unanswered,
-                "CLOSE" => Stage::Reset,
+                ConnectionState::Tcp(state) if state.is_half_open() => {
+                    if entry.expires >= OVERDUE_BELOW {
+                        Stage::Begun
+                    } else {
+                        Stage::Unanswered
+                    }
+                }
+                ConnectionState::Tcp(TcpState::Close) => Stage::Reset,
                 _ => Stage::Complete,
             },
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ipvs::{ConnectionEntry, Endpoint, Protocol, ServiceId};
+use ipvs::{ConnectionEntry, ConnectionState, Endpoint, Protocol, ServiceId, TcpState};
 use support::background::Pending;
 
 use crate::mirror::{Established, Found, MirrorHandle};
@@ -53,7 +53,7 @@ impl Clients {
             mirrored.sort_unstable();
             is_complete = connection_table::search(must_end, |entry| {
                 let connection = endpoints(entry);
-                let is_established = entry.kind == "TCP" && entry.state == "ESTABLISHED";
+                let is_established = entry.state == ConnectionState::Tcp(TcpState::Established);
                 let is_wanted =
                     is_established && (wanted.by_address(&connection) || wanted.by_mark(&connection));
                 if !is_wanted || mirrored.binary_search(&connection).is_ok() {

@@ -8,8 +8,8 @@ use std::io;
 use std::net::IpAddr;
 
 use failover::{BootTime, VipId};
-use ipvs::Protocol;
 use ipvs::sync::{Fields, Messages};
+use ipvs::{Protocol, TcpState};
 use kernel::mirror::Established;
 use kernel::nat::conntrack::transfer::{FlowKey, ServiceFlow};
 use support::threads;
@@ -19,10 +19,9 @@ use super::services::SourceKind;
 use crate::sync::mirror::{Mirror, STEP, Tally, Target};
 use crate::sync::{Context, Inputs};
 
-/// The record of a closed connection whose packets go to this machine's TCP: `IP_VS_CONN_F_LOCALNODE | IP_VS_CONN_F_INACTIVE`,
-/// `IP_VS_TCP_S_CLOSE`, and its timeout in seconds.
+/// The record of a closed connection whose packets go to this machine's TCP: `IP_VS_CONN_F_LOCALNODE | IP_VS_CONN_F_INACTIVE`.
 const LOCAL_AND_INACTIVE: u32 = 0x101;
-const CLOSE: u16 = 6;
+/// The timeout of [`TcpState::Close`] in seconds.
 const CLOSE_TIMEOUT: u32 = 10;
 
 /// Whether a program on the owner has connected from the VIP. If this director is the realserver, a copy would rewrite its answers.
@@ -114,7 +113,12 @@ pub(super) async fn end_connections(
     for flow in take(context, vips, |flow| servers.0.contains(&flow.realserver.ip())) {
         let key = mirror_key(flow.key());
         if key.is_tcp() {
-            let refused = Fields { flags: LOCAL_AND_INACTIVE, state: CLOSE, timeout: CLOSE_TIMEOUT, ..key };
+            let refused = Fields {
+                flags: LOCAL_AND_INACTIVE,
+                state: TcpState::Close as u16,
+                timeout: CLOSE_TIMEOUT,
+                ..key
+            };
             context.feed.mirror().insert(&refused, now, now);
             // Only an active record replaces the inherited entry. The second record then makes the new entry inactive.
             messages.push(&refused.into_active());
