@@ -32,12 +32,11 @@ use crate::status::history::Range;
 use crate::status::page::{self, Content, Context, View};
 use crate::status::text::{self, Style};
 use crate::support::format::truncated;
+use crate::support::pacer::Pacer;
 use crate::support::threads;
 
-/// The minimum time between two updates of a status page that is open in a browser.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum pause before a page is rendered again, as a multiple of its last rendering time.
-const PAUSE_FACTOR: u32 = 4;
+/// The pause before a status page that is open in a browser is rendered again.
+const RENDER_PACER: Pacer = Pacer::new(4).at_least(Duration::from_secs(1));
 /// The maximum number of distinct status pages open in browsers. It exceeds the stream limits of the control socket and the TCP server
 /// together.
 const MAX_PAGES: usize = 512;
@@ -238,7 +237,7 @@ impl OpenPages {
                 page.send_replace(Arc::new(frame));
             }
 
-            let pause = INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
+            let pause = RENDER_PACER.pause_after(start.elapsed());
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = page.closed() => {}

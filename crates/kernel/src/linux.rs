@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use config::Interface;
 use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Op, ServiceId, Timeouts};
+use support::pacer::Pacer;
 
 use super::address::{Addresses, FOREVER};
 use super::expiry;
@@ -26,10 +27,9 @@ use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
 use super::{Applied, Counters, Failure, Kernel, KernelError, ServiceLoad};
 
-/// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
-const ROUTES_DIVISOR: u32 = 20;
-/// The minimum time between two reports of changed routes.
-const MIN_ROUTES_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two reports of changed routes. Routes can change all the time, and looking up those to realservers may take at most
+/// 1/20 of the time.
+const ROUTES_PACER: Pacer = Pacer::new(20).at_least(Duration::from_secs(1));
 
 /// After this number of seconds without a renewal, the kernel removes an advertised address, and its route is withdrawn.
 pub const ADVERTISED_LIFETIME: u32 = 30;
@@ -342,7 +342,7 @@ impl Kernel for Linux {
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {
         let start = Instant::now();
         let routes = self.addresses.routes(to).map_err(KernelError::new)?;
-        self.next_routes = Instant::now() + (start.elapsed() * ROUTES_DIVISOR).max(MIN_ROUTES_INTERVAL);
+        self.next_routes = Instant::now() + ROUTES_PACER.pause_after(start.elapsed());
         Ok(routes)
     }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ipvs::{Connection, Op, ServiceId};
+use support::pacer::Pacer;
 
 use super::counters::{Counters, ServiceCounters};
 use super::error::KernelError;
@@ -18,14 +19,14 @@ use super::table_poll::{Dump, TablePoll};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
 
-/// Audits take at most 1/200 of the time.
-const AUDIT_DIVISOR: u32 = 200;
 const MIN_AUDIT_INTERVAL: Duration = Duration::from_secs(1);
+/// Audits take at most 1/200 of the time.
+const AUDIT_PACER: Pacer = Pacer::new(200).at_least(MIN_AUDIT_INTERVAL);
 /// Without traffic, the interval between audits grows by this factor, up to `MAX_IDLE_PAUSE`.
 const IDLE_AUDIT_FACTOR: u32 = 30;
 const MAX_IDLE_PAUSE: Duration = Duration::from_secs(300);
-/// The pause after reading the table's text is this multiple of the time that it took.
-const TEXT_PAUSE_FACTOR: u32 = 4;
+/// The pause after reading the table's text.
+const TEXT_PACER: Pacer = Pacer::new(4);
 /// The limit of that pause, so that drift is repaired within a second. Only a read that takes longer gets a pause of its own length.
 const MAX_TEXT_PAUSE: Duration = Duration::from_millis(300);
 /// The file with the total packet counts and rates of IPVS. Unlike in `ip_vs_stats`, a packet counts at once.
@@ -173,7 +174,7 @@ impl TableCache {
         state: &mut Arc<KernelState>,
         poll: TablePoll,
     ) -> Result<(), KernelError> {
-        let pause = (poll.text_time * TEXT_PAUSE_FACTOR).min(MAX_TEXT_PAUSE).max(poll.text_time);
+        let pause = TEXT_PACER.pause_after(poll.text_time).min(MAX_TEXT_PAUSE).max(poll.text_time);
         self.next_poll = Instant::now() + pause;
         // `None` if `list` has run during the poll, and so has superseded the poll's dump.
         let newer_services = self.read_during_poll.take();
@@ -227,7 +228,7 @@ impl TableCache {
         }
         self.version = dump.version;
         self.counters_at = dump.start;
-        self.audit_interval = ((dump.elapsed + start.elapsed()) * AUDIT_DIVISOR).max(MIN_AUDIT_INTERVAL);
+        self.audit_interval = AUDIT_PACER.pause_after(dump.elapsed + start.elapsed());
         self.audit_deadline = dump.start + MAX_IDLE_PAUSE.min(self.audit_interval * IDLE_AUDIT_FACTOR);
         self.next_audit = Instant::now() + self.audit_interval;
     }

@@ -14,7 +14,7 @@
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
 //! - `threads` starts named threads and their runtimes.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
-//! - `time_limit` has a timeout that grows with slow work.
+//! - `time_limit` has a timeout that grows with slow work, and `pacer` a pause that does.
 //! - `files` replaces files atomically, and `paths` names temporary files and backups.
 //! - `heap` has the allocator, and returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
@@ -27,6 +27,7 @@ pub mod format;
 pub mod heap;
 pub mod log;
 pub mod object;
+pub mod pacer;
 pub mod paths;
 pub mod threads;
 pub mod time_limit;

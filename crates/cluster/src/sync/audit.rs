@@ -12,15 +12,16 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use failover::VipId;
 use kernel::connection_table::{self, CONNECTIONS, SMALL_TABLE};
+use support::pacer::Pacer;
 use tokio::time::{sleep, sleep_until};
 
 use super::listing::{self, Purpose};
 use super::mirror::Tally;
 use super::{Context, RETRY, schedule};
 
-/// A surplus is listed when it has lasted this many times as long as the listing would take, and at least `MIN_PAUSE`.
-const PAUSE_FACTOR: u32 = 100;
 const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// How long a surplus must last before it is listed, given the time that the listing would take.
+const SURPLUS_PACER: Pacer = Pacer::new(100).at_least(MIN_PAUSE);
 /// The connections by which the kernel can be ahead of the mirror on a quiet director: one message of the master daemon.
 const UNSENT: u64 = 4;
 /// The passes for an incomplete mirror before a pause. Under churn, a pass skips up to a quarter of the entries.
@@ -73,7 +74,7 @@ async fn explain_surpluses(context: &Context, unlisted: &mut BTreeSet<VipId>) ->
         let duration = listing_time(context.counters.latest().entries).max(last_duration);
         if context.surplus(&vips).all == 0 {
             surplus_since = Instant::now();
-        } else if surplus_since.elapsed() >= (duration * PAUSE_FACTOR).max(MIN_PAUSE) {
+        } else if surplus_since.elapsed() >= SURPLUS_PACER.pause_after(duration) {
             let start = Instant::now();
             list(context, &vips, Purpose::Explain).await?;
             last_duration = start.elapsed();

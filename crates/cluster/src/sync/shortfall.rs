@@ -5,12 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use support::pacer::Pacer;
+
 /// The number of comparisons in a row that must show a difference. The master daemon delays a connection for up to two seconds.
 const WINDOW: u32 = 4;
-/// The minimum time from the end of a copy to a repair.
-const MIN_PAUSE: Duration = Duration::from_secs(10);
-/// The pause before a repair is this many times as long as the last copy, so that repairs take at most 1 % of the time.
-const PAUSE_FACTOR: u32 = 100;
+/// The pause from the end of a copy to a repair, so that repairs take at most 1 % of the time.
+const REPAIR_PACER: Pacer = Pacer::new(100).at_least(Duration::from_secs(10));
 /// The longest pause before the repair of a difference that is large or reported. It doubles with each repair that does not help.
 const URGENT_PAUSE: Duration = Duration::from_secs(30);
 /// A difference is large above this many connections, or 1 % if that is more.
@@ -86,7 +86,7 @@ impl Shortfall {
         if self.unequal < WINDOW {
             return false;
         }
-        let pause = ((end - start) * PAUSE_FACTOR).clamp(MIN_PAUSE, longest);
+        let pause = REPAIR_PACER.pause_after(end - start).min(longest);
         now >= end + pause
     }
 }

@@ -12,6 +12,7 @@ use failover::VipId;
 use kernel::nat::conntrack::ftp::expectations;
 use kernel::nat::conntrack::ftp::log::TransferLog;
 use kernel::nat::conntrack::transfer::{self, FlowKey, ServiceFlow};
+use support::pacer::Pacer;
 use support::threads;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::sleep_until;
@@ -22,8 +23,8 @@ use sessions::Sessions;
 
 /// How often conntrack is listed although the log reports no loss. Another program can delete the log's rule for a moment.
 const LISTING_INTERVAL: Duration = Duration::from_secs(60);
-/// The pause after an audit is this many times as long as the audit.
-const PAUSE_FACTOR: u32 = 10;
+/// Audits take less than 10 % of the time.
+const AUDIT_PACER: Pacer = Pacer::new(10);
 
 #[derive(Default)]
 pub(super) struct Ftp {
@@ -120,7 +121,7 @@ pub(in crate::sync) async fn audit(context: Arc<Context>) -> anyhow::Result<()> 
             yield_now().await;
             context.until_peers_keep_up().await;
         }
-        next_audit = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+        next_audit = Instant::now() + AUDIT_PACER.pause_after(start.elapsed());
     }
 }
 

@@ -13,6 +13,7 @@ use ipvs::sync::Fields;
 use kernel::nat::TIME_WAIT;
 use kernel::nat::conntrack::transfer::{self, Existing, FlowKey, ServiceFlow};
 use kernel::tables;
+use support::pacer::Pacer;
 use tokio::time::{sleep, sleep_until};
 
 use super::dump::TransferredFlows;
@@ -25,10 +26,9 @@ use crate::sync::{Context, Inputs, schedule};
 const RESCHEDULE_TIME: Duration = Duration::from_millis(20);
 /// The backup daemon has processed a record that is older than this.
 const DELIVERY_TIME: Duration = Duration::from_millis(200);
-const MIN_VERIFY_PAUSE: Duration = Duration::from_secs(4);
 /// The copies are verified in 1 % of the time, or in 10 % if the size of the table suggests a loss.
-const PAUSE_FACTOR: u32 = 100;
-const URGENT_PAUSE_FACTOR: u32 = 10;
+const VERIFY_PACER: Pacer = Pacer::new(100);
+const URGENT_PACER: Pacer = Pacer::new(10).at_least(Duration::from_secs(4));
 
 /// The connections in a batch of records that have ended, with the remaining seconds of their entries.
 #[derive(Default)]
@@ -211,13 +211,12 @@ pub(in crate::sync) async fn verify(context: Arc<Context>) -> anyhow::Result<()>
     loop {
         sleep_until(schedule::next_read()).await;
         let pause = last_end.elapsed();
-        if !context.inputs.borrow().has_source_nat
-            || pause < MIN_VERIFY_PAUSE.max(last_duration * URGENT_PAUSE_FACTOR)
-        {
+        if !context.inputs.borrow().has_source_nat || pause < URGENT_PACER.pause_after(last_duration) {
             continue;
         }
         let suggests_loss = |usage: tables::Usage| usage.entries < present || usage.is_nearly_full();
-        if pause >= last_duration * PAUSE_FACTOR || tables::conntrack().is_some_and(suggests_loss) {
+        if pause >= VERIFY_PACER.pause_after(last_duration) || tables::conntrack().is_some_and(suggests_loss)
+        {
             let start = Instant::now();
             local::remove_ended(&context).await;
             present = verify_copies(&context).await;
