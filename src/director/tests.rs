@@ -26,7 +26,6 @@ use crate::cluster::cib::sample::{TEXT, cluster_state};
 use crate::cluster::{ClusterEvent, ClusterReport, Names};
 use crate::config::{Interface, Server, Source};
 use crate::kernel::fake::Fake;
-use crate::kernel::nat::InstalledRule;
 use crate::kernel::{InterfaceAddress, Routes, Sysctl};
 use crate::model::Action;
 use crate::realservers::discovery::Lookup;
@@ -547,11 +546,7 @@ async fn a_release_removes_everything_except_foreign_services() {
 async fn a_failed_start_leaves_the_rules_of_the_last_daemon() {
     let machine = Machine::new();
     let rules = kernel::nat::fake::Fake::default();
-    let left = vec![InstalledRule {
-        tag: "vip web 00000000".into(),
-        text: "snat ip to 192.0.2.9".into(),
-        branch: None,
-    }];
+    let left = vec![kernel::nat::fake::listed_rule("vip web 00000000", "snat ip to 192.0.2.9")];
     rules.kernel().rules.clone_from(&left);
     machine.kernel.world().missing_schedulers.insert("rr".into());
     let parts = DirectorParts { nat: RulesThread::start(rules.clone()).unwrap(), ..machine.parts() };

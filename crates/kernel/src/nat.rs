@@ -22,7 +22,6 @@ mod thread;
 mod timeouts;
 pub mod trace;
 
-pub use chain::Branch;
 pub use handle::INSTALL_TIMEOUT;
 pub use handle::{Outcome, Revision, Rules, SlowRequest};
 pub use rules::Action;

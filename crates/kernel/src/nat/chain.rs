@@ -4,7 +4,7 @@ use std::fmt;
 
 use strum::{IntoStaticStr, VariantArray};
 
-/// A base chain. The variants are in the order of the table. The owner of a rule determines its chain.
+/// A base chain. The variants are in the order of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Chain {
@@ -32,8 +32,12 @@ impl Chain {
     /// The name of [`Self::Helpers`] up to 0.4.0. Its rules keep this owner, so that each release recognises those of the other.
     pub(super) const FORMER_HELPERS: &str = "helpers";
 
-    pub(super) fn of(owner: Option<&str>) -> Self {
-        Self::VARIANTS.iter().copied().find(|chain| Some(chain.owner()) == owner).unwrap_or(Self::Nat)
+    /// The chain with this name in the listing of any release.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        if name == Self::FORMER_HELPERS {
+            return Some(Self::Helpers);
+        }
+        Self::VARIANTS.iter().copied().find(|chain| chain.into_str() == name)
     }
 
     /// The owner named in the nftables comment of all rules in this chain. Only the rules in [`Self::Nat`] have various owners.
@@ -89,7 +93,7 @@ impl Chain {
 
 /// A numbered regular chain, which the chain for source NAT reaches through verdict maps or jumps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Branch(pub(super) usize);
+pub(super) struct Branch(pub(super) usize);
 
 impl Branch {
     const PREFIX: &str = "services_";

@@ -7,10 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use nix::sys::eventfd::EventFd;
 
+use super::chain::Chain;
 use super::conntrack::StaleFlows;
 use super::nft::{Error, Table, TableChange};
-use super::rules::InstalledRule;
+use super::rules::{Body, InstalledRule};
 use crate::KernelError;
+
+/// A rule that an earlier daemon or another program has left in the NAT chain.
+#[must_use]
+pub fn listed_rule(tag: &str, text: &str) -> InstalledRule {
+    InstalledRule { tag: tag.to_owned(), body: Body::Plain(text.to_owned()), chain: Chain::Nat, branch: None }
+}
 
 /// An in-memory nftables table for tests. Clones share it.
 #[derive(Clone, Debug, Default)]

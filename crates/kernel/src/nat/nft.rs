@@ -2,6 +2,8 @@
 //!
 //! That program is the only stable interface to nftables.
 
+mod capabilities;
+
 use std::collections::BTreeSet;
 use std::env;
 use std::ffi::OsString;
@@ -29,11 +31,14 @@ use support::watchdog::{Component, Watchdog};
 
 use super::chain::{Branch, Chain};
 use super::conntrack::{self, StaleFlows};
-use super::rules::{Action, InstalledRule};
+use super::rules::{Action, Body, InstalledRule};
 use super::timeouts::{self, Timeouts};
 use crate::netlink::{Subscription, messages};
 use crate::sysctl::{Sysctl, Sysctls};
 use crate::{KernelError, NullKernel};
+use capabilities::InUse;
+
+pub(super) use capabilities::Capabilities;
 
 /// No other program uses this nftables table.
 const FAMILY: &str = "inet";
@@ -49,7 +54,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// After its first second, `nft` is checked less often.
 const SLOW_RUN: Duration = Duration::from_secs(1);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The time between two readings of the host's timeouts, whose changes the kernel does not announce.
+/// The time between two checks whether the table still fits the host. The kernel announces no change of the host's timeouts.
 const HOST_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of characters of an error message of `nft` that are reported.
 const MAX_MESSAGE: usize = 500;
@@ -115,9 +120,9 @@ pub trait Table: Send {
     /// The last change to lvsd's nftables table by any program, including this one, since the last call.
     fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
-    /// Whether the table must be replaced even if it has the right rules, because it does not fit the host's settings or this release.
-    fn is_outdated(&self) -> bool {
-        false
+    /// Replaces a table that already has these rules, if it does not fit the host's settings, its kernel or this release.
+    fn refresh(&mut self, _rules: &[InstalledRule]) -> Result<(), Error> {
+        Ok(())
     }
 
     /// When to call `take_change` even without a notification.
@@ -179,10 +184,9 @@ pub struct Nft {
     monitor: Option<Subscription>,
     /// Whether the table has rules to which [`Timeouts`] apply.
     needs_timeouts: bool,
-    /// The name of the table's timeouts.
-    timeouts: Option<String>,
-    /// Whether the latest replacement of the table has succeeded only without timeouts.
-    refuses_timeouts: bool,
+    /// Whether the table has a rule that logs FTP transfers.
+    needs_log: bool,
+    in_use: InUse,
     runner: Runner,
     /// Whether the table has a chain with the name that an earlier release has given it.
     has_former_chain: bool,
@@ -195,8 +199,21 @@ impl Nft {
         Self { runner: Runner { watchdog, ..Runner::default() }, ..Self::default() }
     }
 
-    const fn follows_host(&self) -> bool {
-        self.needs_timeouts && !self.refuses_timeouts
+    /// Notes which optional statements the rules need.
+    fn set_needs(&mut self, rules: &[InstalledRule]) {
+        self.needs_timeouts = rules.iter().any(|rule| matches!(rule.body, Body::Timed { .. }));
+        self.needs_log = rules.iter().any(|rule| matches!(rule.body, Body::Logged { .. }));
+    }
+
+    /// The optional statements that the rules need on this host.
+    fn wanted(&self) -> Capabilities {
+        let timeouts = if self.needs_timeouts { Timeouts::for_host() } else { None };
+        Capabilities { timeouts, has_log: self.needs_log }
+    }
+
+    /// Whether `refresh` has work to do.
+    fn is_outdated(&self) -> bool {
+        self.has_former_chain || self.in_use.is_outdated(&self.wanted(), Instant::now())
     }
 
     fn start_monitor(&mut self) {
@@ -210,54 +227,33 @@ impl Table for Nft {
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
         self.start_monitor();
         let listing = listing(&self.runner)?;
-        let rules = parse_listing(&listing);
-        self.needs_timeouts = rules.iter().any(timeouts::apply_to);
-        self.timeouts = listing.lines().find_map(timeouts::defined_in).map(str::to_owned);
+        self.in_use.read(&listing);
         self.has_former_chain = listing.contains(&format!("chain {} {{", Chain::FORMER_HELPERS));
-        Ok(rules)
+        Ok(parse_listing(&listing))
     }
 
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error> {
         self.start_monitor();
         self.has_former_chain = false;
-        self.needs_timeouts = rules.iter().any(timeouts::apply_to);
-        let timeouts = if self.needs_timeouts { Timeouts::for_host() } else { None };
-        let Some(timeouts) = timeouts else {
-            self.timeouts = None;
-            return load(&self.runner, &script(rules));
-        };
-
-        let timed: Vec<_> = rules.iter().map(|rule| timeouts.add_to(rule)).collect();
-        match load(&self.runner, &script_with(&timeouts.definition(), &timed)) {
-            Ok(()) => {
-                self.timeouts = Some(timeouts.name);
-                self.refuses_timeouts = false;
-            }
-            // The kernel may lack `CONFIG_NF_CONNTRACK_TIMEOUT`.
-            Err(Error::Failed(message)) => {
-                load(&self.runner, &script(rules))?;
-                if !self.refuses_timeouts {
-                    tracing::warn!(
-                        "closed connections keep their source ports for the host's timeout: nft: {message}"
-                    );
-                }
-                self.timeouts = None;
-                self.refuses_timeouts = true;
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(())
+        self.set_needs(rules);
+        let wanted = self.wanted();
+        self.in_use.replace(&wanted, |capabilities| load(&self.runner, rules, capabilities))
     }
 
-    fn is_outdated(&self) -> bool {
+    fn refresh(&mut self, rules: &[InstalledRule]) -> Result<(), Error> {
         if self.has_former_chain {
-            return true;
+            return self.replace(rules);
         }
-        self.follows_host() && self.timeouts != Timeouts::for_host().map(|timeouts| timeouts.name)
+        self.set_needs(rules);
+        let wanted = self.wanted();
+        if !self.in_use.is_outdated(&wanted, Instant::now()) {
+            return Ok(());
+        }
+        self.in_use.improve(&wanted, |capabilities| load(&self.runner, rules, capabilities))
     }
 
     fn next_poll(&self) -> Option<Instant> {
-        self.follows_host().then(|| Instant::now() + HOST_INTERVAL)
+        (self.needs_timeouts || self.needs_log).then(|| Instant::now() + HOST_INTERVAL)
     }
 
     fn delete_flows(
@@ -330,19 +326,8 @@ pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
     Ok(parse_listing(&listing(&Runner::for_command())?))
 }
 
-fn load(runner: &Runner, script: &str) -> Result<(), Error> {
-    let log = Action::LogTransfer.text();
-    match runner.run(&["-f", "-"], script) {
-        // A kernel that loads no more modules refuses this statement, and with it all rules.
-        Err(Error::Failed(message)) if script.contains(&log) => {
-            runner.run(&["-f", "-"], &script.replace(&log, "accept"))?;
-            tracing::warn!(
-                "new FTP transfers are not logged; load the modules nft_log and nfnetlink_log at boot: nft: {message}"
-            );
-            Ok(())
-        }
-        result => result.map(drop),
-    }
+fn load(runner: &Runner, rules: &[InstalledRule], capabilities: &Capabilities) -> Result<(), Error> {
+    runner.run(&["-f", "-"], &script(rules, capabilities)).map(drop)
 }
 
 fn listing(runner: &Runner) -> Result<String, Error> {
@@ -353,22 +338,17 @@ fn listing(runner: &Runner) -> Result<String, Error> {
 }
 
 /// An `nft` script that atomically replaces lvsd's table, or deletes it if there are no rules.
-pub(super) fn script(rules: &[InstalledRule]) -> String {
-    script_with("", rules)
-}
-
-/// Like [`script`], with the definitions of further objects.
-fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
+pub(super) fn script(rules: &[InstalledRule], capabilities: &Capabilities) -> String {
     let mut script = deletion(TABLE);
     if rules.is_empty() {
         return script;
     }
     let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
-    script.push_str(objects);
+    script.extend(capabilities.timeouts.as_ref().map(Timeouts::definition));
 
     for &chain in Chain::VARIANTS {
         let rules: Vec<_> =
-            rules.iter().filter(|rule| rule.branch.is_none() && rule.chain() == chain).collect();
+            rules.iter().filter(|rule| rule.branch.is_none() && rule.chain == chain).collect();
         if rules.is_empty() {
             continue;
         }
@@ -377,20 +357,19 @@ fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
         }
         let _ =
             writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.into_str(), chain.hook());
-        finish_chain(&mut script, rules);
+        finish_chain(&mut script, rules, capabilities);
     }
 
     for rules in rules.chunk_by(|a, b| a.branch == b.branch) {
         if let Some(branch) = rules.first().and_then(|rule| rule.branch) {
             let _ = writeln!(script, "\tchain {branch} {{");
-            finish_chain(&mut script, rules);
+            finish_chain(&mut script, rules, capabilities);
         }
     }
 
     // A map can lead to a chain that another program has flushed.
     let filled: BTreeSet<_> = rules.iter().filter_map(|rule| rule.branch).collect();
-    let targets: BTreeSet<_> =
-        rules.iter().flat_map(|rule| rule.text.split([' ', ','])).filter_map(Branch::named).collect();
+    let targets: BTreeSet<_> = rules.iter().flat_map(jump_targets).collect();
     for branch in targets.difference(&filled) {
         let _ = writeln!(script, "\tchain {branch} {{\n\t}}");
     }
@@ -398,9 +377,29 @@ fn script_with(objects: &str, rules: &[InstalledRule]) -> String {
     script
 }
 
+/// The branches that a rule names. Only its text tells them, since a rule to be restored comes from a listing.
+fn jump_targets(rule: &InstalledRule) -> Vec<Branch> {
+    let Body::Plain(text) = &rule.body else { return Vec::new() };
+    text.split([' ', ',']).filter_map(Branch::named).collect()
+}
+
 /// Appends the rules of a chain and its closing brace.
-fn finish_chain<'a>(script: &mut String, rules: impl IntoIterator<Item = &'a InstalledRule>) {
-    for InstalledRule { tag, text, .. } in rules {
+fn finish_chain<'a>(
+    script: &mut String,
+    rules: impl IntoIterator<Item = &'a InstalledRule>,
+    capabilities: &Capabilities,
+) {
+    for InstalledRule { tag, body, .. } in rules {
+        let text = match (body, &capabilities.timeouts) {
+            (Body::Timed { matches, action }, Some(timeouts)) => {
+                format!("{matches} {} {action}", timeouts.statement())
+            }
+            // The rule stays, because its tag must be in the table.
+            (Body::Logged { matches }, _) if !capabilities.has_log => {
+                format!("{matches} {}", Action::Accept.text())
+            }
+            _ => body.to_string(),
+        };
         let _ = match tag.as_str() {
             "" => writeln!(script, "\t\t{text}"),
             tag => writeln!(script, "\t\t{text} comment \"{tag}\""),
@@ -418,11 +417,14 @@ pub fn deletion(table: &str) -> String {
 /// Parses the output of `nft list table`.
 pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
     let mut rules = Vec::new();
+    let mut chain = Chain::Nat;
     let mut branch = None;
     let mut is_in_object = false;
     for line in listing.lines().map(str::trim) {
-        if let Some(name) = line.strip_prefix("chain ") {
-            branch = name.strip_suffix(" {").and_then(Branch::named);
+        if let Some(declaration) = line.strip_prefix("chain ") {
+            let name = declaration.strip_suffix(" {").unwrap_or(declaration);
+            chain = Chain::named(name).unwrap_or(Chain::Nat);
+            branch = Branch::named(name);
         }
         if begins_object(line) {
             is_in_object = true;
@@ -438,10 +440,20 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
         let (text, tag) = parts.unwrap_or((line, ""));
         // nft 1.0.6 adds this remark to the sets of ports in the rules of lvsd 0.3.0. A failed start could not restore them with it.
         let text = text.replace(" [invalid type]", "");
-        let text = timeouts::remove_from(&text).unwrap_or(text);
-        rules.push(InstalledRule { tag: tag.to_owned(), text, branch });
+        rules.push(InstalledRule { tag: tag.to_owned(), body: parse_body(text), chain, branch });
     }
     rules
+}
+
+/// Finds the optional statements in a rule of a listing.
+fn parse_body(text: String) -> Body {
+    if let Some((matches, action)) = timeouts::split_listed(&text) {
+        return Body::Timed { matches: matches.to_owned(), action: action.to_owned() };
+    }
+    match text.strip_suffix(&Action::LogTransfer.text()) {
+        Some(matches) => Body::Logged { matches: matches.trim_end().to_owned() },
+        None => Body::Plain(text),
+    }
 }
 
 /// Whether a line of a listing begins the definition of a map, a helper or timeouts.

@@ -49,6 +49,7 @@ pub struct Rule {
     /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Rules outside the
     /// NAT chain have the name of their chain instead.
     pub owner: String,
+    pub(super) chain: Chain,
     pub matches: Match,
     pub action: Action,
 }
@@ -138,25 +139,41 @@ pub enum Action {
 impl Rule {
     /// A rule outside the NAT chain.
     fn new(chain: Chain, matches: Match, action: Action) -> Self {
-        Self { owner: chain.owner().to_owned(), matches, action }
+        Self { owner: chain.owner().to_owned(), chain, matches, action }
     }
 
-    /// The rule in nft's syntax, without the comment.
+    /// A rule in the NAT chain.
+    pub(super) fn nat(owner: impl Into<String>, matches: Match, action: Action) -> Self {
+        Self { owner: owner.into(), chain: Chain::Nat, matches, action }
+    }
+
+    /// The rule in nft's syntax, without the comment and the timeouts.
     #[must_use]
     pub(crate) fn text(&self) -> String {
+        self.body().to_string()
+    }
+
+    fn body(&self) -> Body {
+        let mut matches = self.matches.text();
+        if self.action == Action::LogTransfer {
+            return Body::Logged { matches };
+        }
         let action = match self.matches.clients() {
             Some(clients) if clients.has_low_port => services::with_all_ports(self.action),
             // The address often stays the same, and the helper for FTP works only in connections that netfilter has changed.
             Some(clients) if clients.is_on_standby => format!("{} random", self.action.text()),
             _ => self.action.text(),
         };
-        if let Some(vip) = self.matches.service_address()
-            && matches!(self.action, Action::Snat(_) | Action::Masquerade)
-        {
+        let changes_source = matches!(self.action, Action::Snat(_) | Action::Masquerade);
+        if changes_source && let Some(vip) = self.matches.service_address() {
             // Connections from before a change to NAT continue by direct routing, and need the client's address.
-            return format!("{} {} daddr != {vip} {action}", self.matches.text(), ip_keyword(vip.into()));
+            matches = format!("{matches} {} daddr != {vip}", ip_keyword(vip.into()));
         }
-        format!("{} {action}", self.matches.text())
+        if changes_source && self.matches.includes_tcp_clients() {
+            Body::Timed { matches, action }
+        } else {
+            Body::Plain(format!("{matches} {action}"))
+        }
     }
 
     /// The comment that identifies the rule: its owner and a digest of its text. It has at most 82 bytes, and nft allows
@@ -243,6 +260,16 @@ impl Match {
         match self {
             Self::Service(_, clients) | Self::MarkedService(_, clients) => Some(clients),
             _ => None,
+        }
+    }
+
+    /// Whether this can match the TCP clients of a service.
+    fn includes_tcp_clients(&self) -> bool {
+        match self {
+            Self::Service(ServiceId::Address { protocol, .. }, _) => *protocol == Protocol::Tcp,
+            Self::Service(ServiceId::Mark { .. }, clients) => !clients.has_low_port,
+            Self::MarkedService(group, _) => group.ports.protocols == [Protocol::Tcp],
+            _ => false,
         }
     }
 
@@ -522,7 +549,7 @@ impl RuleSet {
         rules.extend(outgoing_nat.into_iter().cloned());
         rules.extend(self.standby.rules());
         // The sort is stable, so the rules of each chain keep the order above.
-        rules.sort_by_cached_key(|rule| Chain::of(Some(&rule.owner)));
+        rules.sort_by_key(|rule| rule.chain);
         rules
     }
 
@@ -560,19 +587,14 @@ impl RuleSet {
 
 fn heartbeat_rules(config: &Config) -> Vec<Rule> {
     let Some(cluster) = &config.cluster else { return Vec::new() };
-    let rule = |to: &IpAddr| Rule {
-        owner: "cluster".to_owned(),
-        matches: Match::Heartbeat(*to, cluster.port),
-        action: Action::Accept,
-    };
+    let rule = |to: &IpAddr| Rule::nat("cluster", Match::Heartbeat(*to, cluster.port), Action::Accept);
     cluster.nodes.iter().flat_map(|node| &node.links).map(rule).collect()
 }
 
 fn snat_rules(vip: &Vip) -> Vec<Rule> {
-    let rule = |to: IpAddr, traffic: &Traffic| Rule {
-        owner: format!("vip {}", vip.name),
-        matches: Match::Traffic(to.into(), traffic.clone()),
-        action: Action::Snat(to),
+    let owner = format!("vip {}", vip.name);
+    let rule = |to: IpAddr, traffic: &Traffic| {
+        Rule::nat(&owner, Match::Traffic(to.into(), traffic.clone()), Action::Snat(to))
     };
     vip.snat.iter().flat_map(|snat| snat.to.iter().map(|to| rule(*to, &snat.traffic))).collect()
 }
@@ -581,12 +603,34 @@ fn masquerade_rules(traffic: &Traffic) -> Vec<Rule> {
     let family = traffic_family(traffic);
     let families =
         [Family::V4, Family::V6].into_iter().filter(|other| family.is_none_or(|only| only == *other));
-    let rule = |family| Rule {
-        owner: "host".to_owned(),
-        matches: Match::Traffic(family, traffic.clone()),
-        action: Action::Masquerade,
-    };
+    let rule = |family| Rule::nat("host", Match::Traffic(family, traffic.clone()), Action::Masquerade);
     families.map(rule).collect()
+}
+
+/// A rule in nft's syntax, without the comment. The statements that a kernel can refuse are left open until the script is printed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Body {
+    Plain(String),
+    /// Source NAT for the TCP clients of a service. The timeouts belong between the two parts.
+    Timed {
+        matches: String,
+        action: String,
+    },
+    /// A rule with [`Action::LogTransfer`].
+    Logged {
+        matches: String,
+    },
+}
+
+/// The text that tags and messages use, which is the same on all hosts: with the log, and without timeouts.
+impl fmt::Display for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Plain(text) => f.write_str(text),
+            Self::Timed { matches, action } => write!(f, "{matches} {action}"),
+            Self::Logged { matches } => write!(f, "{matches} {}", Action::LogTransfer.text()),
+        }
+    }
 }
 
 /// An nftables rule in the kernel, possibly from another program.
@@ -594,23 +638,20 @@ fn masquerade_rules(traffic: &Traffic) -> Vec<Rule> {
 pub struct InstalledRule {
     /// The rule's nftables comment, or an empty string. See [`Rule::tag`].
     pub tag: String,
-    /// The rule in nft's syntax, without the comment.
-    pub text: String,
+    pub(super) body: Body,
+    /// The base chain that has the rule or leads to its branch.
+    pub(super) chain: Chain,
     /// `None` for a rule in a base chain.
-    pub branch: Option<Branch>,
+    pub(super) branch: Option<Branch>,
 }
 
 impl From<&Rule> for InstalledRule {
     fn from(rule: &Rule) -> Self {
-        Self { tag: rule.tag(), text: rule.text(), branch: None }
+        Self { tag: rule.tag(), body: rule.body(), chain: rule.chain, branch: None }
     }
 }
 
 impl InstalledRule {
-    pub(super) fn chain(&self) -> Chain {
-        Chain::of(self.owner())
-    }
-
     fn owner(&self) -> Option<&str> {
         self.tag.rsplit_once(' ').map(|(owner, _)| owner)
     }
@@ -654,7 +695,7 @@ pub fn changes(requested: &[Rule], installed: &[InstalledRule]) -> Vec<Change> {
     for rule in installed {
         if !wanted.contains(&rule.tag) && rule.owner() != Some(lookup::OWNER) {
             let owner = rule.owner().unwrap_or("another program");
-            changes.push(Change::Remove(owner.to_owned(), rule.text.clone()));
+            changes.push(Change::Remove(owner.to_owned(), rule.body.to_string()));
         }
     }
     for (rule, tag) in requested.iter().zip(&tags) {

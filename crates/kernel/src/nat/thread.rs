@@ -254,29 +254,36 @@ impl<'a, T: Table> Worker<'a, T> {
         self.recent_primary_vips.extend(rules.iter().filter_map(Rule::primary_vip));
         let installed = match self.installed.take() {
             Some(installed) => installed,
-            None => match self.table.read() {
+            None => match self.read() {
                 // A missing `nft` is no error as long as no rules are requested.
                 Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
                 installed => installed?,
             },
         };
-        for rule in &installed {
-            if rule.is_for_primary_vip() {
-                self.recent_primary_vips.extend(installed_source(rule));
-            } else {
-                self.former_sources.extend(installed_source(rule));
-            }
-        }
         let changes = changes(rules, &installed);
-        if changes.is_empty() && !self.table.is_outdated() {
+        let new = layout(rules);
+        if changes.is_empty() {
+            self.table.refresh(&new)?;
             self.installed = Some(installed);
             return Ok(changes);
         }
-        let new = layout(rules);
         self.table.replace(&new)?;
         self.initial.get_or_insert(installed);
         self.installed = Some(new);
         Ok(changes)
+    }
+
+    /// Reads the rules in the kernel, and notes the source addresses that they set. They may come from an earlier daemon.
+    fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
+        let installed = self.table.read()?;
+        for rule in &installed {
+            if rule.is_for_primary_vip() {
+                self.recent_primary_vips.extend(listed_source(rule));
+            } else {
+                self.former_sources.extend(listed_source(rule));
+            }
+        }
+        Ok(installed)
     }
 
     /// Restores the rules that the nftables table had before this process first changed it.
@@ -365,9 +372,10 @@ fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
     })
 }
 
-/// The source address that an installed SNAT rule sets. The rule may come from an earlier daemon.
-fn installed_source(rule: &InstalledRule) -> Option<IpAddr> {
-    let (_, address) = rule.text.rsplit_once(" to ")?;
+/// The source address that an SNAT rule in the listing of `nft` sets.
+fn listed_source(rule: &InstalledRule) -> Option<IpAddr> {
+    let text = rule.body.to_string();
+    let (_, address) = text.rsplit_once(" to ")?;
     address.trim().parse().ok()
 }
 

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use config::port_text;
 use ipvs::ServiceId;
 
-use super::{Clients, InstalledRule, Match, Rule, ip_keyword, tag};
-use crate::nat::chain::Branch;
+use super::{Body, Clients, InstalledRule, Match, Rule, ip_keyword, tag};
+use crate::nat::chain::{Branch, Chain};
 
 /// The owner in the tags of the rules that jump to a branch.
 pub(super) const OWNER: &str = "lookup";
@@ -128,5 +128,5 @@ impl Tree {
 
 fn verdict_map(expression: &str, elements: &[String]) -> InstalledRule {
     let text = format!("{expression} vmap {{ {} }}", elements.join(", "));
-    InstalledRule { tag: tag(OWNER, &text), text, branch: None }
+    InstalledRule { tag: tag(OWNER, &text), body: Body::Plain(text), chain: Chain::Nat, branch: None }
 }

@@ -120,7 +120,7 @@ impl Rule {
 
 impl InstalledRule {
     pub(in crate::nat) fn is_for_primary_vip(&self) -> bool {
-        self.text.contains(NEXT_HOP)
+        self.body.to_string().contains(NEXT_HOP)
     }
 }
 

@@ -248,7 +248,7 @@ impl ServiceSource {
     }
 
     pub(super) fn rules(&self, config: &Config, marks: &Marks) -> Vec<Rule> {
-        let rule = |matches, action| Rule { owner: owner(&self.name), matches, action };
+        let rule = |matches, action| Rule::nat(owner(&self.name), matches, action);
         let mut rules = Vec::new();
         if let Some(group) = marks.get(&self.id) {
             // The packets have lost lvsd's mark by now.

@@ -4,8 +4,11 @@ use std::path::Path;
 use config::Config;
 use failover::VipId;
 
-use super::{Action, Change, Clients, InstalledRule, Match, Rule, RuleSet, changes, layout};
-use crate::nat::nft::{parse_listing, script};
+use super::{Action, Body, Change, Clients, InstalledRule, Match, Rule, RuleSet, changes, layout};
+use crate::nat::chain::Chain;
+use crate::nat::fake::listed_rule;
+use crate::nat::nft::{Capabilities, parse_listing, script};
+use crate::nat::timeouts::Timeouts;
 
 const FILE: &str = r#"
 [cluster]
@@ -153,15 +156,58 @@ fn clients_are_masqueraded_if_the_realservers_cannot_reach_the_vip() {
 
 #[test]
 fn a_script_replaces_the_table_or_deletes_it_without_rules() {
-    assert_eq!(script(&[]), "add table inet lvsd\ndelete table inet lvsd\n");
+    assert_eq!(script(&[], &Capabilities::default()), "add table inet lvsd\ndelete table inet lvsd\n");
     let rules: Vec<InstalledRule> = rules(&[]).iter().map(InstalledRule::from).collect();
-    let script = script(&rules);
+    let script = script(&rules, &Capabilities::default());
     assert!(
         script.starts_with("add table inet lvsd\ndelete table inet lvsd\ntable inet lvsd {\n"),
         "{script}"
     );
     assert!(script.contains("type nat hook postrouting priority 90; policy accept;"), "{script}");
     assert!(script.contains("masquerade comment \"host "), "{script}");
+}
+
+#[test]
+fn capabilities_change_the_script_but_no_tag() {
+    let service = Match::Service("fwmark 7".parse().unwrap(), Clients::default());
+    let table = layout(&[
+        Rule::new(Chain::FtpTransfers, Match::Expected, Action::LogTransfer),
+        Rule::nat("service a", service, Action::Masquerade),
+    ]);
+    let timeouts = Timeouts::new(|_| Some(120)).unwrap();
+    let full = script(&table, &Capabilities { timeouts: Some(timeouts.clone()), has_log: true });
+    let plain = script(&table, &Capabilities::default());
+
+    // Released daemons have installed these tags.
+    let log_tag = "comment \"ftp_transfers 1b5f39f0\"";
+    let service_tag = "comment \"service a f16a34e2\"";
+    let name = &timeouts.name;
+    assert!(full.contains(&format!("tcp log group 27766 {log_tag}")), "{full}");
+    assert!(full.contains(&format!("mark 7 ct timeout set \"{name}\" masquerade {service_tag}")), "{full}");
+    assert!(full.contains(&timeouts.definition()), "{full}");
+    assert!(plain.contains(&format!("tcp accept {log_tag}")), "{plain}");
+    assert!(plain.contains(&format!("mark 7 masquerade {service_tag}")), "{plain}");
+    assert!(!plain.contains("timeout"), "{plain}");
+
+    let listing = &full[full.find("table inet lvsd {").unwrap()..];
+    assert_eq!(parse_listing(listing), table, "a failed start restores chains and statements");
+}
+
+#[test]
+fn only_source_nat_for_the_tcp_clients_of_services_gets_timeouts() {
+    let is_timed = |rule: &Rule| matches!(rule.body(), Body::Timed { .. });
+    for (keys, expected) in [
+        ("vip = 'a'\nport = 80", 1),
+        ("vip = 'a'\nport = [80, 443]\npersistent = '10m'", 1),
+        ("vip = 'a'\nport = 53\nprotocol = 'udp'", 0),
+        ("vip = 'a'\nport = '5000-6000'\nprotocol = 'udp'", 0),
+        ("vip = 'a'\nport = 21\nftp = true\nforward = 'nat'", 0),
+        // The second rule is for low UDP ports.
+        ("fwmark = 7", 1),
+    ] {
+        assert_eq!(service_rules(&[keys]).into_iter().filter(is_timed).count(), expected, "{keys}");
+    }
+    assert!(rules(&["web", "mail"]).into_iter().filter(is_timed).all(|rule| rule.owner == "service http"));
 }
 
 /// As nft 1.0.6 lists it.
@@ -194,10 +240,7 @@ fn installed_rules_are_compared_by_tags_and_order() {
     let twice = [&requested[..], &requested[..1]].concat();
     assert_eq!(changes(&requested, &parse_listing(&listing(&twice))), [Change::Reorder]);
     assert_eq!(changes(&[], &parse_listing("")), []);
-    assert_eq!(
-        changes(&[], &[InstalledRule { tag: String::new(), text: "x".into(), branch: None }]).len(),
-        1
-    );
+    assert_eq!(changes(&[], &[listed_rule("", "x")]).len(), 1);
 }
 
 #[test]
@@ -237,8 +280,9 @@ fn maps_keep_the_order_of_services_that_can_overlap() {
         "vip = 'a'\nport = 0\npersistent = '60s'",
         "vip = 'a'\nport = 82",
     ]));
-    let outline = table.iter().map(|rule| {
-        (rule.branch.map(|it| it.0), rule.owner().unwrap().strip_prefix("service ").unwrap_or(&rule.text))
+    let texts: Vec<_> = table.iter().map(|rule| rule.body.to_string()).collect();
+    let outline = table.iter().zip(&texts).map(|(rule, text)| {
+        (rule.branch.map(|it| it.0), rule.owner().unwrap().strip_prefix("service ").unwrap_or(text))
     });
     assert_eq!(
         outline.collect::<Vec<_>>(),
@@ -277,10 +321,11 @@ fn maps_are_compared_but_not_listed_as_changes() {
 fn the_ranges_of_a_service_share_its_rules() {
     let rules = service_rules(&["vip = 'a'\nprotocol = 'udp'\nport = [53, 123, '5000-6000']"]);
     let table = layout(&rules);
-    let jumps: Vec<_> = table.iter().filter(|rule| rule.text.contains("jump")).collect();
+    let jumps: Vec<_> =
+        table.iter().map(|rule| rule.body.to_string()).filter(|text| text.contains("jump")).collect();
     assert_eq!(jumps.len(), 1, "a new flow needs one lookup");
     let map = "vmap { 53 : jump services_0, 123 : jump services_0, 5000-6000 : jump services_0 }";
-    assert!(jumps[0].text.ends_with(map), "{jumps:?}");
+    assert!(jumps[0].ends_with(map), "{jumps:?}");
     let own = table.iter().filter(|rule| rule.owner() == Some("service s0"));
     assert_eq!(own.map(|rule| rule.branch.is_some()).collect::<Vec<_>>(), [true, true]);
 
@@ -291,13 +336,9 @@ fn the_ranges_of_a_service_share_its_rules() {
 
 #[test]
 fn many_addresses_with_few_ports_share_one_map() {
-    let rule = |index: usize| Rule {
-        owner: "service web".to_owned(),
-        matches: Match::Service(
-            format!("tcp [fd00::1:{}]:{}", index / 2, 80 + index % 2).parse().unwrap(),
-            Clients::default(),
-        ),
-        action: Action::Masquerade,
+    let rule = |index: usize| {
+        let id = format!("tcp [fd00::1:{}]:{}", index / 2, 80 + index % 2).parse().unwrap();
+        Rule::nat("service web", Match::Service(id, Clients::default()), Action::Masquerade)
     };
     let rules: Vec<_> = (0..600).map(rule).collect();
     assert_eq!(layout(&rules).len(), rules.len() + 1);

@@ -7,7 +7,7 @@ use support::watchdog::Watchdog;
 use tokio::sync::mpsc;
 
 use super::{KernelError, NatEvent, READ_INTERVAL, RulesThread, Shared, Worker};
-use crate::nat::fake::Fake;
+use crate::nat::fake::{Fake, listed_rule};
 use crate::nat::nft::TableChange;
 use crate::nat::rules::tests::rule_set;
 use crate::nat::{InstalledRule, Outcome, RuleSet, Rules};
@@ -36,8 +36,7 @@ fn the_thread_sleeps_until_there_is_a_configuration() {
 #[tokio::test]
 async fn rules_of_the_last_run_stay_until_the_first_configuration() {
     let fake = Fake::default();
-    let left =
-        InstalledRule { tag: "vip gone 00000000".into(), text: "snat ip to 192.0.2.9".into(), branch: None };
+    let left = listed_rule("vip gone 00000000", "snat ip to 192.0.2.9");
     fake.kernel().rules = vec![left];
     let thread = RulesThread::start(fake.clone()).unwrap();
     assert_eq!(thread.rules.add_vip(VipId::of("web")), None);
@@ -53,8 +52,8 @@ async fn rules_of_the_last_run_stay_until_the_first_configuration() {
 #[tokio::test]
 async fn a_rule_for_a_primary_vip_ends_no_flows_of_the_host() {
     let fake = Fake::default();
-    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9".into();
-    fake.kernel().rules = vec![InstalledRule { tag: "service gone 00000000".into(), text, branch: None }];
+    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9";
+    fake.kernel().rules = vec![listed_rule("service gone 00000000", text)];
     let thread = RulesThread::start(fake.clone()).unwrap();
     let revision = thread.rules.configure(RuleSet::default());
     thread.rules.installed(revision).await.unwrap();
@@ -69,8 +68,8 @@ async fn a_rule_for_a_primary_vip_ends_no_flows_of_the_host() {
 #[test]
 fn a_search_for_stale_flows_gives_way_to_a_move_and_forgets_nothing() {
     let fake = Fake::default();
-    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9".into();
-    fake.kernel().rules = vec![InstalledRule { tag: "service gone 00000000".into(), text, branch: None }];
+    let text = "rt ip nexthop 192.0.2.0/24 snat ip to 192.0.2.9";
+    fake.kernel().rules = vec![listed_rule("service gone 00000000", text)];
     let rules = Rules(Arc::new(Shared::new().unwrap()));
     let mut worker = Worker::new(&rules.0, fake.clone(), mpsc::channel(8).0, Watchdog::default());
     let revision = rules.configure(rule_set());
@@ -89,11 +88,7 @@ fn a_search_for_stale_flows_gives_way_to_a_move_and_forgets_nothing() {
 #[tokio::test]
 async fn rules_of_the_last_run_are_restored_after_a_failed_start() {
     let fake = Fake::default();
-    let left = vec![InstalledRule {
-        tag: "vip gone 00000000".into(),
-        text: "snat ip to 192.0.2.9".into(),
-        branch: None,
-    }];
+    let left = vec![listed_rule("vip gone 00000000", "snat ip to 192.0.2.9")];
     fake.kernel().rules.clone_from(&left);
     let thread = RulesThread::start(fake.clone()).unwrap();
     for _ in 0..2 {

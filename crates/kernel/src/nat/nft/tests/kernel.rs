@@ -15,7 +15,7 @@ use crate::test_network::{enter_new_network, ip};
 
 fn rule(traffic: Traffic) -> Rule {
     let matches = Match::Traffic(Family::V4, traffic);
-    Rule { owner: "vip web".to_owned(), matches, action: Action::Snat("192.168.71.205".parse().unwrap()) }
+    Rule::nat("vip web", matches, Action::Snat("192.168.71.205".parse().unwrap()))
 }
 
 /// One of each kind.
@@ -24,7 +24,7 @@ fn rules() -> Vec<Rule> {
     let net = |text: &str| Some(text.parse().unwrap());
     let six = Traffic { source: net("fd00::/64"), protocol: Some(IpProtocol::Icmpv6), ..Traffic::default() };
     let service = |text: &str| Match::Service(text.parse().unwrap(), crate::nat::Clients::default());
-    let host = |matches, action| Rule { owner: "host".to_owned(), matches, action };
+    let host = |matches, action| Rule::nat("host", matches, action);
     let all = <IpProtocol as strum::VariantArray>::VARIANTS
         .iter()
         .copied()
@@ -146,11 +146,7 @@ fn only_stale_flows_are_deleted() {
     let traffic = |family, ports| {
         Match::Traffic(family, Traffic { protocol: Some(IpProtocol::Udp), ports, ..Traffic::default() })
     };
-    let to = |address: &str, matches| Rule {
-        owner: "vip web".to_owned(),
-        matches,
-        action: Action::Snat(address.parse().unwrap()),
-    };
+    let to = |address: &str, matches| Rule::nat("vip web", matches, Action::Snat(address.parse().unwrap()));
     let stale = |rules: Vec<Rule>, former: &[&str]| StaleFlows {
         rules,
         former_sources: former.iter().map(|it| it.parse().unwrap()).collect(),

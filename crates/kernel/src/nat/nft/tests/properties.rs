@@ -18,7 +18,7 @@ proptest! {
         });
         let lines = lines.collect::<Vec<_>>().join("\n\t\t");
         let listing = format!("table inet lvsd {{\n\tchain a {{\n\t\ttype nat hook input;\n\t\t{lines}\n\t}}\n}}\n");
-        let read: Vec<_> = parse_listing(&listing).into_iter().map(|rule| (rule.text, rule.tag)).collect();
+        let read: Vec<_> = parse_listing(&listing).into_iter().map(|rule| (rule.body.to_string(), rule.tag)).collect();
         prop_assert_eq!(read, rules);
     }
 
