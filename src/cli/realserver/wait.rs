@@ -6,15 +6,15 @@ use anyhow::{Context, ensure};
 use lvsd::director::RealserverQuery;
 use lvsd::status::usage::{DestinationUsage, Usage};
 use lvsd::support::format::{count, listed, printable};
+use lvsd::support::pacer::Pacer;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::client::{Daemon, TIMEOUT, is_interrupted, within};
 
 const PATH: &str = "/v1/realserver/usage";
-const MIN_PAUSE: Duration = Duration::from_millis(250);
-/// The pause after a poll is this multiple of its duration, up to [`QUIET_TIME`], to spare directors with large tables.
-const PAUSE_FACTOR: u32 = 4;
+/// The pause after a poll grows with its duration, up to [`QUIET_TIME`], to spare directors with large tables.
+const POLLS: Pacer = Pacer::new(4).at_least(Duration::from_millis(250));
 /// How long a drained realserver must be unused. The kernel counts a connection only after its handshake, in which a lost segment is
 /// repeated after 1 s (RFC 6298).
 const QUIET_TIME: Duration = Duration::from_millis(1500);
@@ -141,7 +141,7 @@ impl Wait {
                 eprintln!("waiting: {}", printable(&listed(&obstacles, MAX_LISTED)));
                 last_progress = Instant::now();
             }
-            sleep((asked.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, QUIET_TIME)).await;
+            sleep(POLLS.pause_after(asked.elapsed()).min(QUIET_TIME)).await;
         }
     }
 }

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
+use crate::support::pacer::Pacer;
+
 /// The time from a change to the build. Related changes share the build.
 const DELAY: Duration = Duration::from_millis(500);
 /// A status with problems is built again this long after the last change, because a problem can stem from a peer's outdated summary.
@@ -15,8 +17,8 @@ const ESTIMATE_INTERVAL: Duration = Duration::from_secs(2);
 /// After this time, the estimates have followed nine tenths of a change.
 const SETTLING_TIME: Duration = Duration::from_secs(16);
 const MIN_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a build, in multiples of its duration. Unrequested builds therefore take less than 5 % of the director's time.
-const PAUSE_FACTOR: u32 = 20;
+/// Unrequested builds take less than 5 % of the director's time.
+const BUILDS: Pacer = Pacer::new(20).at_least(MIN_PAUSE);
 
 /// The values that change when most local problems begin or end.
 #[derive(PartialEq, Eq)]
@@ -48,7 +50,7 @@ impl Refresh {
         if !has_problems || self.recheck.is_some_and(|at| at <= start) {
             self.recheck = None;
         }
-        self.pause_end = Some(start + duration + MIN_PAUSE.max(duration * PAUSE_FACTOR));
+        self.pause_end = Some(start + duration + BUILDS.pause_after(duration));
     }
 
     /// Schedules a further build soon after the move of a VIP. The rates then fall at one director and rise at another, so a sum with an

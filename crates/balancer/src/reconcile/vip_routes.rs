@@ -14,14 +14,14 @@ use kernel::{Addition, InterfaceAddress, RoutingEntry};
 use support::events::{Cause, Kind};
 use support::faults::FaultKind;
 use support::object::Object;
+use support::pacer::Pacer;
 
 use super::state::State;
 use super::vip_routing::VipRouting;
 use super::{Plan, Reconciler};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The kernel walks all routes for a poll. With a large table, polls take at most 1/20 of the time.
-const PAUSE_FACTOR: u32 = 20;
+const POLLS: Pacer = Pacer::new(20).at_least(Duration::from_millis(500));
 
 #[derive(Default)]
 pub(super) struct VipRoutes {
@@ -152,7 +152,7 @@ impl Reconciler {
 
         self.faults.replace(FaultKind::Route, failures, Cause::Retry);
         self.vip_routes.wanted = wanted;
-        let pause = POLL_INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
+        let pause = POLLS.pause_after(start.elapsed());
         self.vip_routes.next_poll = Some(Instant::now() + pause);
     }
 
