@@ -9,7 +9,8 @@ use lvsd::api::{self, StatusApi};
 use lvsd::config::Config;
 use lvsd::status::summary::Traffic;
 use lvsd::status::{
-    Check, Histogram, Realserver, RealserverState, ReasonKind, RowFigures, Service, ServiceState, Status,
+    Check, ForwardingMethod, Histogram, Protocol, Realserver, RealserverState, ReasonKind, RowFigures,
+    Service, ServiceState, Status,
 };
 use lvsd::support::events::Events;
 use lvsd::support::watchdog::Watchdog;
@@ -50,7 +51,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         path: None,
         name: format!("realserver-{number}-{index}").into(),
         address: "192.0.2.1:80".into(),
-        forward: "dr".into(),
+        forward: ForwardingMethod::DirectRouting,
         state: RealserverState::Up,
         reason: "its checks pass".into(),
         reason_kind: ReasonKind::ChecksPass,
@@ -83,7 +84,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         name: format!("service-{number}"),
         address: "192.0.2.1:80".to_owned(),
         vip: None,
-        protocol: "tcp".to_owned(),
+        protocol: Protocol::Tcp.into(),
         scheduler: "wlc".to_owned(),
         forward: "dr".to_owned(),
         state: ServiceState::Up,

@@ -219,9 +219,7 @@ impl Role {
 }
 
 /// What happens to VIPs on nodes that have lost quorum.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, strum::EnumString, strum::IntoStaticStr,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum NoQuorumPolicy {

@@ -285,6 +285,6 @@ impl FormPage<'_> {
 
     fn directors(&self) -> Vec<&String> {
         let nodes = self.status.cluster.iter().flat_map(|cluster| &cluster.nodes);
-        nodes.filter(|node| node.role == "director").map(|node| &node.name).collect()
+        nodes.filter(|node| node.is_director()).map(|node| &node.name).collect()
     }
 }

@@ -18,7 +18,7 @@ use lvsd::config::{Interface, Purpose};
 use lvsd::doctor::drill::{Drill, Losses, Target, forecast};
 use lvsd::doctor::predicts_loss;
 use lvsd::status::cluster::{Node, SyncState};
-use lvsd::status::{Diagnosis, Service, Status, Vip, text};
+use lvsd::status::{Diagnosis, Protocol, Service, Status, Vip, text};
 use lvsd::support::format::{printable, printable_json};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
@@ -141,7 +141,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPla
     let name = &options.vip;
     let cluster =
         status.cluster.as_ref().context("this director has no [cluster], so its vips cannot move")?;
-    let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.role == "witness");
+    let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.is_witness());
     ensure!(!is_witness, "a witness knows no services; run the drill on a director");
 
     let vip = find(status, name)?;
@@ -153,8 +153,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPla
     ensure!(!is_owner, "vip {name} is on {owner} already; name another director, or none");
 
     let vip_addresses: Vec<IpAddr> = addresses(vip).collect();
-    let services =
-        status.services.iter().filter(|service| service.protocols().any(|protocol| protocol == "tcp"));
+    let services = status.services.iter().filter(|service| service.has_protocol(&Protocol::Tcp));
     let mut servers = services.flat_map(Service::endpoints);
     let server = options
         .to
@@ -218,7 +217,7 @@ async fn predict_loss(
             Some(name) => name.eq_ignore_ascii_case(&node.name),
             None => node.state.is_heard(),
         };
-        node.role == "director" && (may_take_over || owner == Some(&node.name))
+        node.is_director() && (may_take_over || owner == Some(&node.name))
     };
     let is_synced = |node: &Node| {
         let Some(sync) = &node.sync else { return false };

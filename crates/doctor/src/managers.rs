@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use config::text::{decode, shell_word};
 use healthcheck::interface_index;
-use status::{Code, Finding, Service, Status};
+use status::{Code, Finding, ForwardingMethod, Service, Status};
 use support::events::{Event, Subkind};
 use support::object::Object;
 
@@ -36,7 +36,7 @@ const NETWORKD_PREFIXES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", 
 #[must_use]
 pub fn findings(status: &Status, events: &[Event]) -> Vec<Finding> {
     let mut nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    if nodes.any(|node| node.name == status.node && node.role == "witness") {
+    if nodes.any(|node| node.name == status.node && node.is_witness()) {
         return Vec::new();
     }
     let processes = process_names();
@@ -179,13 +179,14 @@ fn firewalld(status: &Status) -> Vec<Finding> {
             let ports: BTreeSet<_> =
                 service.endpoints().map(|endpoint| endpoint.port()).filter(|port| *port != 0).collect();
             for port in ports {
-                for protocol in service.protocols() {
-                    if open_ports.iter().any(|specification| includes(specification, port, protocol)) {
+                for protocol in service.protocol.transports() {
+                    let protocol = protocol.to_string();
+                    if open_ports.iter().any(|specification| includes(specification, port, &protocol)) {
                         continue;
                     }
                     let object = Object::Service(service.name.clone());
                     let what = format!("firewalld does not open port {port} on {interface}");
-                    let command = firewalld_command(&zone_option, port, protocol);
+                    let command = firewalld_command(&zone_option, port, &protocol);
                     findings.push(Code::FirewalldBlocksPort.finding(object, what, command));
                 }
             }
@@ -242,7 +243,7 @@ pub(super) fn firewalld_command(zone: &str, port: u16, protocol: &str) -> String
 fn docker(status: &Status) -> Option<Finding> {
     let mut addresses = BTreeSet::new();
     for realserver in status.services.iter().flat_map(|service| &service.realservers) {
-        if realserver.forward == "nat"
+        if realserver.forward == ForwardingMethod::Nat
             && let Ok(SocketAddr::V4(address)) = realserver.address.parse()
         {
             addresses.insert(address.ip().to_string());

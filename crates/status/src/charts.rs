@@ -6,7 +6,7 @@ use support::format::{duration, rate};
 
 use super::cluster::Node;
 use super::summary::Traffic;
-use super::{Realserver, Service, Status};
+use super::{Protocol, Realserver, Service, Status};
 
 /// The quantity that a chart on the status page shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(super) fn open_connections(service: &Service) -> f64 {
 
 /// The open connections of a realserver through all directors. The kernel counts UDP flows as inactive.
 pub(super) fn open_at(service: &Service, realserver: &Realserver) -> u64 {
-    let flows = if service.protocol.contains("udp") { realserver.inactive_everywhere } else { 0 };
+    let flows = if service.has_protocol(&Protocol::Udp) { realserver.inactive_everywhere } else { 0 };
     u64::from(realserver.active_everywhere) + u64::from(flows)
 }
 

@@ -10,7 +10,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 use super::impairment::Impairment;
 use super::summary::Traffic;
-use super::{Finding, former_names};
+use super::{Finding, Policy, Role, former_names};
 
 pub use failover::{Connectivity, NodeState};
 
@@ -26,7 +26,8 @@ pub struct Cluster {
     /// The election term, which increases with each election of a DC.
     pub term: u64,
     /// `no_quorum_policy`: stop, freeze or ignore.
-    pub policy: String,
+    #[schemars(with = "String")]
+    pub policy: Policy,
     /// The tie-breaker for an evenly split cluster: ping. Null if none is configured.
     pub tie_break: Option<String>,
     /// Settings that allow two directors to own a VIP at the same time.
@@ -74,10 +75,15 @@ impl Cluster {
     /// What the cluster does without a majority.
     #[must_use]
     pub fn quorum_rule(&self) -> QuorumRule {
+        let policy = match self.policy {
+            Policy::Stop => NoQuorumPolicy::Stop,
+            // The unknown policy of a later release may let a director keep its VIPs.
+            Policy::Freeze | Policy::Other(_) => NoQuorumPolicy::Freeze,
+            Policy::Ignore => NoQuorumPolicy::Ignore,
+        };
         QuorumRule {
             voters: self.voters.unwrap_or(self.nodes.len()),
-            // The unknown policy of a later release may let a director keep its VIPs.
-            policy: self.policy.parse().unwrap_or(NoQuorumPolicy::Freeze),
+            policy,
             tie_break: self.tie_break.is_some(),
         }
     }
@@ -117,7 +123,8 @@ const fn votes_by_default() -> bool {
 pub struct Node {
     pub name: String,
     /// director or witness.
-    pub role: String,
+    #[schemars(with = "String")]
+    pub role: Role,
     /// Whether the node's vote counts.
     #[serde(default = "votes_by_default")]
     pub voter: bool,
@@ -180,6 +187,16 @@ pub struct Node {
 }
 
 impl Node {
+    #[must_use]
+    pub fn is_director(&self) -> bool {
+        self.role == Role::Director
+    }
+
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        self.role == Role::Witness
+    }
+
     /// Whether the node is silent without having announced its stop.
     #[must_use]
     pub const fn is_lost(&self) -> bool {

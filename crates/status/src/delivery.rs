@@ -174,7 +174,7 @@ impl<'a> Deliveries<'a> {
 
     /// When a VIP of the service last lost its owner, if one has no owner now.
     fn unowned_since(&self, service: &Service) -> Option<Timestamp> {
-        if service.protocol == "fwm" && matches!(self.nearest, Location::Unknown | Location::Nowhere) {
+        if service.uses_firewall_mark() && matches!(self.nearest, Location::Unknown | Location::Nowhere) {
             return self.unowned.values().copied().max();
         }
         service.vips().filter_map(|vip| self.unowned.get(vip).copied()).max()
@@ -183,8 +183,7 @@ impl<'a> Deliveries<'a> {
     #[must_use]
     pub fn of(&self, service: &Service) -> Delivery {
         let is_deleted = service.state == ServiceState::Up && service.configured().next().is_none();
-        let is_only_checked = service.protocol.is_empty();
-        if is_only_checked || is_deleted {
+        if service.is_only_checked() || is_deleted {
             return Delivery::NotOffered;
         }
 
@@ -202,7 +201,7 @@ impl<'a> Deliveries<'a> {
     fn at_vip(&self, service: &Service, vip: Option<&str>) -> Delivery {
         let location = match vip.and_then(|name| self.vips.get(name)) {
             Some(location) => *location,
-            None if service.protocol == "fwm" => self.nearest,
+            None if service.uses_firewall_mark() => self.nearest,
             None => Location::Here,
         };
         let delivery = match location {

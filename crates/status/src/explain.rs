@@ -365,7 +365,7 @@ impl Cluster {
             node.traffic.explain(&new_connections_at(status, node))
         };
         let mut facts = vec![
-            ("role", node.role.clone()),
+            ("role", node.role.to_string()),
             ("heard", node.heard()),
             ("owns", if vip_names.is_empty() { "no vip".to_owned() } else { vip_names }),
             ("traffic", traffic),
@@ -386,7 +386,7 @@ impl Cluster {
 
     /// The nodes that can own VIPs.
     pub fn directors(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| node.role == "director")
+        self.nodes.iter().filter(|node| node.is_director())
     }
 }
 

@@ -11,7 +11,8 @@
 //! The daemon builds a `Status` from its components, and publishes it. The API and the command line render that value with this crate,
 //! which starts no threads. A `Finding` that lowers the director's `Health` is called a problem.
 //!
-//! - This file, `cluster`, `routed_vip`, `finding` and `code` define the data model. `former_names` adds the deprecated JSON fields.
+//! - This file, `cluster`, `routed_vip`, `keywords`, `finding` and `code` define the data model. `former_names` adds the deprecated
+//!   JSON fields.
 //! - `problems` collects the problems of a status, and finds those that follow from its other fields.
 //! - `summary` is the part of the status that directors exchange.
 //! - `usage` is not part of the status: the figures of one realserver, read on demand for `lvsd realserver --wait`.
@@ -36,6 +37,7 @@ mod former_names;
 pub mod headline;
 pub mod history;
 mod impairment;
+mod keywords;
 pub mod metrics;
 pub mod page;
 pub mod problems;
@@ -68,6 +70,7 @@ pub use charts::Metric;
 pub use code::Code;
 pub use finding::{Diagnosis, Finding, Problem, Topic};
 pub use impairment::Impairment;
+pub use keywords::{ForwardingMethod, OverrideAction, Policy, Protocol, Role, ServiceProtocol};
 pub use model::{Persistence, ServiceState};
 pub use reported_cause::ReportedCause;
 pub use reported_cause::WithCauses;
@@ -147,13 +150,13 @@ impl Status {
 
     /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
     fn is_counted(&self, node: &cluster::Node) -> bool {
-        node.role == "director" && (node.name == self.node || node.version.is_some())
+        node.is_director() && (node.name == self.node || node.version.is_some())
     }
 
     #[must_use]
     pub fn is_witness(&self) -> bool {
         let local_node = self.cluster.as_ref().and_then(|cluster| cluster.node(&self.node));
-        local_node.is_some_and(|node| node.role == "witness")
+        local_node.is_some_and(cluster::Node::is_witness)
     }
 }
 
@@ -390,7 +393,8 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_vips: Vec<String>,
     /// tcp, udp, sctp or fwm; several are separated by commas. Empty if lvsd only checks the realservers.
-    pub protocol: String,
+    #[schemars(with = "String")]
+    pub protocol: ServiceProtocol,
     pub scheduler: String,
     /// The forwarding method of the first realserver.
     pub forward: String,
@@ -451,8 +455,22 @@ impl Service {
         self.address.split(", ").filter_map(|address| address.split('-').next()?.parse().ok())
     }
 
-    pub fn protocols(&self) -> impl Iterator<Item = &str> {
-        self.protocol.split(',')
+    /// Whether the service accepts this transport protocol at its addresses.
+    #[must_use]
+    pub fn has_protocol(&self, protocol: &Protocol) -> bool {
+        self.protocol.transports().contains(protocol)
+    }
+
+    /// Whether a firewall mark selects the service's packets, so that they can arrive at any VIP.
+    #[must_use]
+    pub fn uses_firewall_mark(&self) -> bool {
+        self.protocol == ServiceProtocol::FirewallMark
+    }
+
+    /// Whether lvsd only checks the realservers, and forwards nothing to them.
+    #[must_use]
+    pub fn is_only_checked(&self) -> bool {
+        self.protocol == ServiceProtocol::ChecksOnly
     }
 
     /// The realservers that are still in the configuration.
@@ -486,7 +504,7 @@ pub struct Realserver {
     pub address: CompactString,
     /// The forwarding method: nat, dr, tun or local.
     #[schemars(with = "String")]
-    pub forward: CompactString,
+    pub forward: ForwardingMethod,
     pub state: RealserverState,
     /// The reason for the realserver's state.
     #[schemars(with = "String")]
@@ -553,7 +571,9 @@ impl Realserver {
     /// Whether an operator has drained or disabled the realserver.
     #[must_use]
     pub fn is_taken_out(&self) -> bool {
-        self.overrides.iter().any(|entry| matches!(entry.action.as_str(), "drain" | "disable"))
+        self.overrides
+            .iter()
+            .any(|entry| matches!(entry.action, OverrideAction::Drain | OverrideAction::Disable))
     }
 
     #[must_use]
@@ -615,7 +635,8 @@ pub struct Path {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Override {
     /// drain, disable or weight; enable if this director alone has ended an override of the cluster.
-    pub action: String,
+    #[schemars(with = "String")]
+    pub action: OverrideAction,
     /// The weight that the action `weight` sets. Null for other actions.
     pub weight: Option<u32>,
     /// The user who ran the command. Null if that is unknown, like `node` and `at`.

@@ -294,9 +294,10 @@ const CHECKS: [Metric<Status>; 4] = [
 /// Metrics of each virtual service, labelled with `service`.
 const SERVICE: [Metric<Service>; 11] = [
     (Gauge, "lvsd_service_info", "Virtual service", |out, service, _| {
+        let protocol = service.protocol.to_string();
         let labels = [
             ("address", service.address.as_str()),
-            ("protocol", &service.protocol),
+            ("protocol", &protocol),
             ("scheduler", &service.scheduler),
             ("forward", &service.forward),
         ];

@@ -103,7 +103,7 @@ pub(super) fn return_command(node: &Node) -> String {
     if node.state == NodeState::Standby {
         return format!("lvsd node online {name}");
     }
-    let unit = if node.role == "witness" { "lvsd-witness" } else { "lvsd" };
+    let unit = if node.is_witness() { "lvsd-witness" } else { "lvsd" };
     format!("ssh {name} systemctl start {unit}")
 }
 
@@ -130,7 +130,7 @@ fn is_absent_voter(node: &Node) -> bool {
 }
 
 fn is_absent_director(node: &Node) -> bool {
-    node.role == "director" && !is_active(node)
+    node.is_director() && !is_active(node)
 }
 
 /// Whether a director can own a VIP.

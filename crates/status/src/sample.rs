@@ -19,9 +19,9 @@ use super::cluster::{
 use super::code::Code;
 use super::summary::Traffic;
 use super::{
-    ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Realserver, RealserverState,
-    ReasonKind, RouteState, RoutedVip, RoutedVipDirector, RowFigures, Service, ServiceState, Snat, Status,
-    Topic, Vip,
+    ActiveConfig, Awaited, Check, CheckCounters, Finding, ForwardingMethod, Health, Histogram, Policy,
+    Protocol, Realserver, RealserverState, ReasonKind, Role, RouteState, RoutedVip, RoutedVipDirector,
+    RowFigures, Service, ServiceState, Snat, Status, Topic, Vip,
 };
 
 pub use scenario::Scenario;
@@ -60,7 +60,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
     Realserver {
         name: name.into(),
         address: "192.168.71.150:80".into(),
-        forward: "nat".into(),
+        forward: ForwardingMethod::Nat,
         state,
         reason: reason.into(),
         reason_kind: ReasonKind::Other,
@@ -95,7 +95,7 @@ pub(crate) fn service(
         name: name.into(),
         address: "192.168.71.205:80".into(),
         vip: Some("web".into()),
-        protocol: "tcp".into(),
+        protocol: Protocol::Tcp.into(),
         scheduler: "wlc".into(),
         forward: "nat".into(),
         state,
@@ -132,7 +132,7 @@ fn problem(severity: Health, object: &str, what: &str) -> Finding {
     Code::StatusProblem.finding(object, what, command).into_problem(severity, before(252))
 }
 
-fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &[LinkState]) -> Node {
+fn node(name: &str, role: Role, state: NodeState, silence: Option<f64>, links: &[LinkState]) -> Node {
     let link = |(number, state): (u64, &LinkState)| Link {
         address: format!("192.168.{number}.202"),
         state: *state,
@@ -142,7 +142,7 @@ fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &
     };
     Node {
         name: name.into(),
-        role: role.into(),
+        role,
         voter: true,
         retiring: false,
         state,
@@ -200,14 +200,14 @@ pub(crate) fn cluster() -> Cluster {
         faults: [("spare".into(), "its interface has no carrier".into())].into(),
         sync: Some(Sync { sent: sync(1_204), received: sync(0) }),
         problems: vec![problem(Health::Degraded, "file", "the changed file was refused")],
-        ..node("litsha22", "director", NodeState::Online, Some(0.12), &[Up, Down])
+        ..node("litsha22", Role::Director, NodeState::Online, Some(0.12), &[Up, Down])
     };
     Cluster {
         quorate: true,
         since: before(9_000),
         dc: Some("litsha21".into()),
         term: 7,
-        policy: "freeze".into(),
+        policy: Policy::Freeze,
         tie_break: Some("ping".into()),
         risks: vec!["no_quorum_policy = \"freeze\": two may answer at once".into()],
         cib: cib("0.3.1", "5c0ffee05c0ffee0"),
@@ -217,11 +217,11 @@ pub(crate) fn cluster() -> Cluster {
         abstaining: Vec::new(),
         votes_needed: 2,
         nodes: vec![
-            node("litsha21", "director", NodeState::Online, Some(0.0), &[]),
+            node("litsha21", Role::Director, NodeState::Online, Some(0.0), &[]),
             second,
             Node {
                 peers_heard: Vec::new(),
-                ..node("litsha23", "witness", NodeState::Dead, Some(252.0), &[Down, Down])
+                ..node("litsha23", Role::Witness, NodeState::Dead, Some(252.0), &[Down, Down])
             },
         ],
         rejected: [("bad_mac".into(), 1), ("replayed".into(), 12), ("short".into(), 0)].into(),
@@ -420,7 +420,7 @@ pub fn healthy() -> Status {
     if let Some(cluster) = &mut status.cluster {
         let links = [LinkState::Up, LinkState::Up];
         cluster.nodes.truncate(1);
-        cluster.nodes.push(node("litsha22", "director", NodeState::Online, Some(0.12), &links));
+        cluster.nodes.push(node("litsha22", Role::Director, NodeState::Online, Some(0.12), &links));
     }
     status
 }
@@ -443,13 +443,12 @@ pub fn hostile() -> Status {
     if let Some(cluster) = &mut status.cluster {
         cluster.dc = Some(text.clone());
         cluster.tie_break = Some(text.clone());
-        cluster.policy.clone_from(&text);
+        cluster.policy = Policy::Other(text.clone());
         cluster.risks = vec![text.clone()];
         cluster.rejected = [(text.clone(), 1)].into();
         for it in &mut cluster.nodes {
-            for field in [&mut it.name, &mut it.role] {
-                field.clone_from(&text);
-            }
+            it.name.clone_from(&text);
+            it.role = Role::Other(text.clone());
             it.not_ready = Some(text.clone());
             it.peers_heard = vec![text.clone()];
             it.faults = [(text.clone(), text.clone())].into();
@@ -481,12 +480,14 @@ pub fn hostile() -> Status {
         }
     }
     for it in &mut status.services {
-        let Service { name, address, protocol, scheduler, forward, reason, .. } = it;
-        for field in [name, address, protocol, scheduler, forward, reason] {
+        it.protocol = Protocol::Other(text.clone()).into();
+        let Service { name, address, scheduler, forward, reason, .. } = it;
+        for field in [name, address, scheduler, forward, reason] {
             field.clone_from(&text);
         }
         for it in &mut it.realservers {
-            for field in [&mut it.name, &mut it.address, &mut it.forward, &mut it.reason] {
+            it.forward = ForwardingMethod::Other(text.clone());
+            for field in [&mut it.name, &mut it.address, &mut it.reason] {
                 *field = text.as_str().into();
             }
             if let Some(check) = &mut it.check {

@@ -231,7 +231,7 @@ fn rates_by_realserver(service: &Service) -> BTreeMap<String, u32> {
 fn serves(vips: &[Vip], counts_here: impl Fn(&Vip) -> bool) -> impl Fn(&Service) -> bool {
     let elsewhere: FxHashSet<_> = vips.iter().filter(|vip| !counts_here(vip)).map(|vip| &*vip.name).collect();
     move |service| {
-        if service.protocol == "fwm" {
+        if service.uses_firewall_mark() {
             // A firewall-mark service can match packets for any VIP.
             let owns_any_vip = elsewhere.len() < vips.len();
             return vips.is_empty() || owns_any_vip;
@@ -265,7 +265,7 @@ pub fn add_up(services: &mut [Service], vips: &[Vip], sync: ConnectionSync, summ
         // The former and the new owner of a VIP can both report the same connections.
         let reports_overlap = match &service.vip {
             Some(vip) => failover_vips.contains(vip.as_str()),
-            None => service.protocol == "fwm" && !vips.is_empty() && owner_counts_whole_mark,
+            None => service.uses_firewall_mark() && !vips.is_empty() && owner_counts_whole_mark,
         };
         let combine: fn(u32, u32) -> u32 = if reports_overlap { u32::max } else { u32::saturating_add };
 
@@ -291,6 +291,7 @@ pub fn add_up(services: &mut [Service], vips: &[Vip], sync: ConnectionSync, summ
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ServiceProtocol;
     use crate::sample::rich;
 
     #[test]
@@ -322,7 +323,7 @@ mod tests {
             status.vips.truncate(1);
             status.services[1] = Service {
                 name: "marked".into(),
-                protocol: "fwm".into(),
+                protocol: ServiceProtocol::FirewallMark,
                 vip: None,
                 ..status.services[0].clone()
             };
@@ -353,7 +354,7 @@ mod tests {
         let mut status = rich();
         status.vips[1].owner = Some("other".into());
         status.vips[1].mine = false;
-        status.services[0].protocol = "fwm".into();
+        status.services[0].protocol = ServiceProtocol::FirewallMark;
         status.services[0].vip = None;
         let summaries = [Arc::new(Summary::of(&status))];
         for (sync, expected) in [(ConnectionSync::On, 3), (ConnectionSync::Off, 6)] {
@@ -410,7 +411,7 @@ mod tests {
         let mut standby = rich();
         standby.vips[0].mine = false;
         standby.services[0].traffic = Traffic::default();
-        standby.services[2].protocol = "fwm".into();
+        standby.services[2].protocol = ServiceProtocol::FirewallMark;
         for name in ["http", "imap"] {
             assert_eq!(
                 Summary::of(&standby).services[name].realservers,

@@ -42,7 +42,7 @@ type Column<T> = (&'static str, Align, fn(&T, Timestamp) -> Cell);
 const REALSERVER: [Column<Realserver>; 10] = [
     ("realserver", Align::Left, |realserver, _| Cell::new(&realserver.name)),
     ("address", Align::Left, |realserver, _| Cell::new(&realserver.address)),
-    ("forward", Align::Left, |realserver, _| Cell::new(&realserver.forward)),
+    ("forward", Align::Left, |realserver, _| Cell::new(realserver.forward.to_string())),
     ("state", Align::Left, |realserver, _| Cell::coloured(realserver.level(), realserver.state.into_str())),
     ("since", Align::Left, |realserver, now| Cell::new(age(now, realserver.since))),
     ("weight", Align::Right, |realserver, _| {
@@ -311,7 +311,7 @@ fn node_row(cluster: &Cluster, node: &Node, now: Timestamp) -> Vec<Cell> {
     let mut row = vec![
         Cell::new(""),
         Cell::new(&node.name),
-        Cell::new(&node.role),
+        Cell::new(node.role.to_string()),
         Cell::coloured(node.level(), node.state.into_str()),
         Cell::new(age(now, node.since)),
         Cell::new(node.heard()),

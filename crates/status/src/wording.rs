@@ -235,7 +235,7 @@ impl Cluster {
             remarks.push("its deadtime differs".to_owned());
         }
 
-        if node.role == "director"
+        if node.is_director()
             && let Some(why) = &node.not_ready
         {
             remarks.push(why.clone());

@@ -97,9 +97,8 @@ fn needs_vote_of(cluster: &Cluster, name: &str) -> bool {
 
 /// Whether a service has clients that no VIP takes to another director.
 fn ends_with_director(status: &Status, service: &Service) -> bool {
-    let is_only_checked = service.protocol.is_empty();
-    let follows_vip = status.cluster.is_some() && (service.vip.is_some() || service.protocol == "fwm");
-    !is_only_checked && !follows_vip
+    let follows_vip = status.cluster.is_some() && (service.vip.is_some() || service.uses_firewall_mark());
+    !service.is_only_checked() && !follows_vip
 }
 
 #[cfg(test)]

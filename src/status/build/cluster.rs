@@ -73,7 +73,7 @@ impl ClusterSnapshot<'_> {
             since: self.history.since(Subject::Quorum),
             dc: view.leader.map(|leader| self.names.node(leader)),
             term: view.term.0,
-            policy: cluster.policy.name().to_owned(),
+            policy: cluster.policy.into(),
             tie_break: cluster.tie_break.map(|tie_break| <&str>::from(tie_break).to_owned()),
             risks: cluster.risks(),
             voters: (cluster.has_ids || voters.is_some()).then_some(view.voters),
@@ -400,7 +400,7 @@ impl ClusterSnapshot<'_> {
         let voters = self.report.view.latest_document().cib().voters.as_ref();
         Node {
             name: node.name.to_string(),
-            role: node.role.name().to_owned(),
+            role: node.role.into(),
             voter: node_view.is_voter,
             retiring: voters.is_some_and(|voters| voters.retiring.contains(&node.id)),
             state,

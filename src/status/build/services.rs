@@ -7,7 +7,7 @@ use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, fo
 use healthcheck::{
     AgentReport, Audience, Contact, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth,
 };
-use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics, Weight};
+use ipvs::{Destination, Endpoint, Forward, Protocol, Service, ServiceId, Statistics, Weight};
 use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
@@ -21,7 +21,8 @@ use crate::realservers::persistence::persistent_clients;
 use crate::status::summary::Traffic;
 use crate::status::wording::{CheckResult, health_reason};
 use crate::status::{
-    self, Check, CheckCounters, Histogram, Persistence, RealserverState, ReasonKind, ServiceState,
+    self, Check, CheckCounters, ForwardingMethod, Histogram, Persistence, RealserverState, ReasonKind,
+    ServiceProtocol, ServiceState,
 };
 use crate::support::format::span;
 
@@ -99,12 +100,9 @@ impl Snapshot<'_> {
 
         let syn_bursts = service.ids.iter().filter_map(|id| self.handshakes.burst_at(*id));
         let check_durations = self.checks.durations.get(service.name.as_str()).cloned().unwrap_or_default();
+        let first_method = service.realservers.first().map(|realserver| forward(&realserver.destination));
         let mut status = status::Service {
-            forward: service
-                .realservers
-                .first()
-                .map_or("", |realserver| forward(&realserver.destination))
-                .to_owned(),
+            forward: first_method.map(|method| method.to_string()).unwrap_or_default(),
             state,
             reason,
             since,
@@ -132,18 +130,13 @@ impl Snapshot<'_> {
         let mut addresses: Vec<String> = ids.iter().map(|id| self.address(*id)).collect();
         addresses.dedup();
         let groups: Vec<_> = ids.iter().filter_map(|id| self.group(*id)).collect();
-        let protocols: BTreeSet<_> = groups.iter().flat_map(|group| &group.ports.protocols).collect();
         let mut vips = self.vips_of(&groups).into_iter().map(ToString::to_string);
         status::Service {
             name: name.to_owned(),
             address: if addresses.is_empty() { "none".to_owned() } else { addresses.join(", ") },
             vip: vips.next(),
             other_vips: vips.collect(),
-            protocol: if protocols.is_empty() && !ids.is_empty() {
-                "fwm".to_owned()
-            } else {
-                protocols.iter().map(|protocol| protocol.name()).collect::<Vec<_>>().join(",")
-            },
+            protocol: service_protocol(ids, &groups),
             scheduler: definition.scheduler.to_string(),
 
             since: self.file.loaded_at,
@@ -264,7 +257,7 @@ impl Snapshot<'_> {
         Some(status::Realserver {
             name,
             address: endpoint.to_compact_string(),
-            forward: forward(destination).into(),
+            forward: forward(destination),
             state,
             reason,
             reason_kind: ReasonKind::Other,
@@ -376,7 +369,7 @@ impl Snapshot<'_> {
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
-            forward: forward(&realserver.destination).into(),
+            forward: forward(&realserver.destination),
             state,
             reason,
             reason_kind,
@@ -446,7 +439,7 @@ impl Snapshot<'_> {
 
 fn override_status(entry: &Override) -> status::Override {
     status::Override {
-        action: <&str>::from(entry.action).to_owned(),
+        action: entry.action.into(),
         weight: if let Action::Weight(weight) = entry.action { Some(weight) } else { None },
         by: entry.by.clone(),
         node: entry.node.clone(),
@@ -509,12 +502,32 @@ fn histogram(times: &healthcheck::Histogram) -> Histogram {
     }
 }
 
-fn forward(destination: &Destination) -> &'static str {
+/// How a service selects its packets. `groups` has the ports of those `ids` that are not a firewall mark of the operator.
+fn service_protocol(ids: &[ServiceId], groups: &[PortGroup]) -> ServiceProtocol {
+    let protocols: BTreeSet<_> = groups.iter().flat_map(|group| &group.ports.protocols).copied().collect();
+    if ids.is_empty() {
+        ServiceProtocol::ChecksOnly
+    } else if protocols.is_empty() {
+        ServiceProtocol::FirewallMark
+    } else {
+        ServiceProtocol::Transport(protocols.into_iter().map(transport).collect())
+    }
+}
+
+const fn transport(protocol: Protocol) -> status::Protocol {
+    match protocol {
+        Protocol::Tcp => status::Protocol::Tcp,
+        Protocol::Udp => status::Protocol::Udp,
+        Protocol::Sctp => status::Protocol::Sctp,
+    }
+}
+
+const fn forward(destination: &Destination) -> ForwardingMethod {
     match destination.forward {
-        Forward::Masquerade => "nat",
-        Forward::Route => "dr",
-        Forward::Tunnel(_) => "tun",
-        Forward::Local | Forward::Bypass => "local",
+        Forward::Masquerade => ForwardingMethod::Nat,
+        Forward::Route => ForwardingMethod::DirectRouting,
+        Forward::Tunnel(_) => ForwardingMethod::Tunnel,
+        Forward::Local | Forward::Bypass => ForwardingMethod::Local,
     }
 }
 

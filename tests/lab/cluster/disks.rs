@@ -7,6 +7,7 @@ use harness::director::error_message;
 use harness::disk::Disk;
 use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
 use harness::wait::{throughout, until};
+use lvsd::status::OverrideAction;
 use lvsd::status::cluster::Cib;
 use nix::sys::signal::Signal;
 
@@ -135,7 +136,7 @@ fn overrides_apply_on_a_director_with_a_full_disk() {
             cluster.status(dc).services[0].realservers[0]
                 .overrides
                 .iter()
-                .all(|entry| entry.action != "disable")
+                .all(|entry| entry.action != OverrideAction::Disable)
         };
         until("the override applies", has_weight);
         // An override that the cluster has failed to store is local.

@@ -94,7 +94,7 @@ impl<'a> Effects<'a> {
         let name = Some(&node.name);
         let keeps_vips =
             vips.iter().any(|vip| vip.owner.as_ref() == name || vip.unmanaged_at.as_ref() == name);
-        let has_routed_vips = node.role == "director" && !routed_vips.is_empty();
+        let has_routed_vips = node.is_director() && !routed_vips.is_empty();
         let sentences = [
             outage,
             failover,

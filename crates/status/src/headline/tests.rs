@@ -3,7 +3,7 @@ use crate::sample::Scenario::{self, DirectorDead, Healthy, NoQuorum};
 use crate::sample::scenario::{fail, kill, place};
 use crate::sample::{before, many, now, routed_vip};
 use crate::summary::Summary;
-use crate::{Conflict, ServiceState, text};
+use crate::{Conflict, Policy, Role, ServiceProtocol, ServiceState, text};
 
 /// The title of a status, which must be the same after the status has passed through JSON.
 fn title(status: &Status) -> String {
@@ -58,7 +58,7 @@ fn a_minority_claims_only_what_it_knows() {
     says(NoQuorum, |it| cluster(it).nodes[0].state = NodeState::Left, "No service is served. ");
     says(NoQuorum, |it| it.services[0].vip = None, "7 of 8 services are not served by this director");
     says(NoQuorum, |it| cluster(it).votes = 2, "have not elected a DC yet.");
-    let freeze = |it: &mut Status| (cluster(it).policy, it.vips[0].mine) = ("freeze".into(), true);
+    let freeze = |it: &mut Status| (cluster(it).policy, it.vips[0].mine) = (Policy::Freeze, true);
     says(NoQuorum, freeze, "Another director may answer for the same VIPs.");
     let routed = |it: &mut Status| {
         it.vips = Vec::new();
@@ -119,7 +119,7 @@ fn special_services_are_not_counted_as_served() {
         "1 of 8 services has only its fallback: auth.",
     );
     says(Healthy, |it| it.services[5].handshakes_fail = true, "1 of 8 services may be failing: auth.");
-    says(Healthy, |it| it.services[5].protocol.clear(), "All 7 services are served.");
+    says(Healthy, |it| it.services[5].protocol = ServiceProtocol::ChecksOnly, "All 7 services are served.");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_planned_move_is_no_failover() {
 
 #[test]
 fn the_warning_follows_the_votes() {
-    says(DirectorDead, |it| cluster(it).policy = "freeze".into(), "of a voter ends the majority.");
+    says(DirectorDead, |it| cluster(it).policy = Policy::Freeze, "of a voter ends the majority.");
     let tie = |status: &mut Status| {
         let pair = cluster(status);
         pair.nodes.truncate(2);
@@ -148,7 +148,7 @@ fn the_warning_follows_the_votes() {
 
 #[test]
 fn witnesses_and_standalone_directors_have_a_title() {
-    let witness = |it: &mut Status| (it.services, cluster(it).nodes[1].role) = (Vec::new(), "witness".into());
+    let witness = |it: &mut Status| (it.services, cluster(it).nodes[1].role) = (Vec::new(), Role::Witness);
     says(Healthy, witness, "Both VIPs have a director. This witness does not know");
     says(Healthy, |it| it.cluster = None, "4 of 8 services are not served: ");
     says(Healthy, |it| (it.cluster, it.vips, it.services) = Default::default(), "No service is offered");
@@ -177,11 +177,11 @@ fn an_earlier_move_does_not_get_the_age_of_the_latest() {
 
 #[test]
 fn an_unheard_director_may_serve_a_vip_for_which_another_host_answers() {
-    let unowned = |state, role: &'static str, conflicts| {
+    let unowned = |state, role: Role, conflicts| {
         move |it: &mut Status| {
             let node = &mut cluster(it).nodes[0];
             node.state = state;
-            node.role = role.into();
+            node.role = role.clone();
             let conflict =
                 Conflict { address: "192.0.2.205".into(), mac: "02:00:00:00:00:09".into(), at: now() };
             it.vips[0].conflicts = vec![conflict; conflicts];
@@ -190,8 +190,8 @@ fn an_unheard_director_may_serve_a_vip_for_which_another_host_answers() {
     };
     let unknown =
         "not served by this director: https, http, api and 1 more. lb1 may still answer for public.";
-    says(Healthy, unowned(NodeState::Unknown, "director", 1), unknown);
-    says(Healthy, unowned(NodeState::Unknown, "director", 0), "No director answers for public.");
-    says(Healthy, unowned(NodeState::Unknown, "witness", 1), "No director answers for public.");
-    says(Healthy, unowned(NodeState::Dead, "director", 1), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Unknown, Role::Director, 1), unknown);
+    says(Healthy, unowned(NodeState::Unknown, Role::Director, 0), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Unknown, Role::Witness, 1), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Dead, Role::Director, 1), "No director answers for public.");
 }

@@ -112,7 +112,7 @@ impl<'a> Availabilities<'a> {
         // A firewall mark can match the packets for any VIP.
         let had_fault = (has_recovered && self.forwards(service))
             || service.vips().any(|vip| self.interrupted_vips.contains(vip))
-            || (service.protocol == "fwm" && !self.interrupted_vips.is_empty());
+            || (service.uses_firewall_mark() && !self.interrupted_vips.is_empty());
         had_fault && self.previous.and_then(|row| self.recorded(row, service)) >= Some(1.0)
     }
 
@@ -122,7 +122,7 @@ impl<'a> Availabilities<'a> {
             .status
             .vips
             .iter()
-            .filter(|vip| service.protocol == "fwm" || service.has_vip(&vip.name))
+            .filter(|vip| service.uses_firewall_mark() || service.has_vip(&vip.name))
             .peekable();
         vips.peek().is_none() || vips.any(|vip| vip.mine)
     }

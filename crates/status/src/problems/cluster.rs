@@ -117,7 +117,7 @@ impl ProblemList<'_> {
         }
         self.differences(node, file);
         self.synchronisation(node);
-        if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
+        if node.is_director() && matches!(node.state, NodeState::Online | NodeState::Suspect) {
             self.takeover_obstacles(node, vips);
         }
     }
@@ -214,7 +214,7 @@ impl ProblemList<'_> {
         }
 
         if vip.owner.is_none() && cluster.quorate {
-            let directors = cluster.nodes.iter().filter(|node| node.role == "director");
+            let directors = cluster.nodes.iter().filter(|node| node.is_director());
             let obstacles = directors.map(|node| match vip.obstacles.get(&node.name) {
                 Some(why) => format!("{}: {why}", node.name),
                 None => format!("{} can own it", node.name),

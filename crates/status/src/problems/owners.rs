@@ -47,7 +47,7 @@ impl ProblemList<'_> {
 /// Whether a peer, and not this director, owns a VIP of the service.
 fn owns_vip_of(status: &Status, peer: &str, service: &Service) -> bool {
     let mut peer_vips = status.vips.iter().filter(|vip| vip.owner.as_deref() == Some(peer));
-    if service.protocol == "fwm" {
+    if service.uses_firewall_mark() {
         // A firewall mark can belong to any VIP.
         peer_vips.next().is_some() && !status.vips.iter().any(|vip| vip.mine)
     } else {

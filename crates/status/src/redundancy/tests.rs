@@ -1,17 +1,17 @@
 use NodeState::{Dead, Left, Online, Standby};
 
 use super::*;
-use crate::VipMonitor;
 use crate::sample::{Scenario, routed_vip};
+use crate::{Role, VipMonitor};
 
 /// lb2 has the only VIP. `role` is that of lb3.
-fn status(role: &str, lb1: NodeState, lb3: NodeState) -> Status {
+fn status(role: Role, lb1: NodeState, lb3: NodeState) -> Status {
     let mut status = Scenario::Healthy.status();
     status.vips.retain(|vip| vip.mine);
     let cluster = status.cluster.as_mut().unwrap();
     cluster.nodes[0].state = lb1;
     cluster.nodes[2].state = lb3;
-    cluster.nodes[2].role = role.into();
+    cluster.nodes[2].role = role;
     cluster.votes = cluster.nodes.iter().filter(|node| node.state.is_heard()).count();
     cluster.quorate = cluster.votes >= cluster.votes_needed;
     status
@@ -21,15 +21,15 @@ fn status(role: &str, lb1: NodeState, lb3: NodeState) -> Status {
 fn the_note_names_cause_effect_and_remedy() {
     let note = |status| LostRedundancy::of(&status).unwrap().note().unwrap();
     assert_eq!(
-        note(status("witness", Online, Left)),
+        note(status(Role::Witness, Online, Left)),
         "redundancy_lost: lb3 was stopped; the cluster cannot lose another voter; run `ssh lb3 systemctl start lvsd-witness`"
     );
     assert_eq!(
-        note(status("witness", Standby, Online)),
+        note(status(Role::Witness, Standby, Online)),
         "redundancy_lost: lb1 is in standby; no other director can take over internal; run `lvsd node online lb1`"
     );
     assert_eq!(
-        note(status("director", Dead, Standby)),
+        note(status(Role::Director, Dead, Standby)),
         "redundancy_lost: lb3 is in standby and lb1 is not heard; the cluster cannot lose another voter, and no other \
          director can take over internal; run `lvsd node online lb3`"
     );
@@ -37,15 +37,15 @@ fn the_note_names_cause_effect_and_remedy() {
 
 #[test]
 fn a_loss_that_is_a_problem_anyway_has_no_note() {
-    for status in [status("witness", Dead, Online), status("witness", Left, Left)] {
+    for status in [status(Role::Witness, Dead, Online), status(Role::Witness, Left, Left)] {
         assert_eq!(LostRedundancy::of(&status).unwrap().note(), None);
     }
 }
 
 #[test]
 fn a_standby_counts_only_if_no_successor_is_left() {
-    assert!(LostRedundancy::of(&status("witness", Online, Standby)).is_none());
-    let mut status = status("director", Standby, Online);
+    assert!(LostRedundancy::of(&status(Role::Witness, Online, Standby)).is_none());
+    let mut status = status(Role::Director, Standby, Online);
     assert!(LostRedundancy::of(&status).is_none());
 
     status.vips[0].obstacles.insert("lb3".into(), "an obstacle".into());
@@ -63,7 +63,7 @@ fn a_standby_counts_only_if_no_successor_is_left() {
 
 #[test]
 fn a_director_that_may_never_own_a_vip_is_not_missed() {
-    let mut status = status("director", Standby, Standby);
+    let mut status = status(Role::Director, Standby, Standby);
     let follower = Vip { name: "follower".into(), with: Some("internal".into()), ..status.vips[0].clone() };
     status.vips.push(follower);
     status.vips[0].banned.push("lb1".into());
@@ -75,7 +75,7 @@ fn a_director_that_may_never_own_a_vip_is_not_missed() {
 
 #[test]
 fn a_routed_vip_needs_two_advertisers_and_no_votes() {
-    let mut status = status("director", Left, Online);
+    let mut status = status(Role::Director, Left, Online);
     status.vips.clear();
     status.routed_vips.push(routed_vip());
     assert!(LostRedundancy::of(&status).unwrap().affects("anycast"));
@@ -85,7 +85,7 @@ fn a_routed_vip_needs_two_advertisers_and_no_votes() {
 
 #[test]
 fn an_abstaining_voter_is_no_spare_vote() {
-    let mut status = status("witness", Online, Online);
+    let mut status = status(Role::Witness, Online, Online);
     status.cluster.as_mut().unwrap().abstaining.push("lb3".into());
     assert!(LostRedundancy::of(&status).unwrap().affects("internal"));
 }

@@ -9,8 +9,8 @@ use crate::cluster::{Cluster, CutOff, LeaseState, LinkState, Node, NodeState, Sy
 use crate::problems::{ProblemList, ProblemStarts};
 use crate::summary::Traffic;
 use crate::{
-    Check, Finding, Health, Override, Persistence, Realserver, RealserverState, ReasonKind, Service,
-    ServiceState, Status, Vip,
+    Check, Finding, Health, Override, OverrideAction, Persistence, Policy, Realserver, RealserverState,
+    ReasonKind, Role, Service, ServiceState, Status, Vip,
 };
 
 const NODES: [&str; 3] = ["lb1", "lb2", "lb3"];
@@ -181,7 +181,7 @@ fn healthy() -> Status {
         cluster: Some(Cluster {
             since,
             dc: Some("lb2".into()),
-            policy: "stop".into(),
+            policy: Policy::Stop,
             tie_break: None,
             risks: Vec::new(),
             voters: Some(3),
@@ -201,7 +201,7 @@ fn healthy() -> Status {
 }
 
 fn director(name: &str) -> Node {
-    let mut node = node(name, "director", NodeState::Online, Some(0.1), &[LinkState::Up; 2]);
+    let mut node = node(name, Role::Director, NodeState::Online, Some(0.1), &[LinkState::Up; 2]);
     node.since = before(UPTIME);
     node.peers_heard = NODES.map(Into::into).into();
     for (network, link) in (1..).zip(&mut node.links) {
@@ -324,8 +324,15 @@ fn drain(service: &mut Service, position: usize) {
     let by = Some("alice".into());
     let node = Some("lb1".into());
     let at = Some(it.since);
-    it.overrides =
-        vec![Override { action: "drain".into(), weight: None, by, node, at, until: None, local: false }];
+    it.overrides = vec![Override {
+        action: OverrideAction::Drain,
+        weight: None,
+        by,
+        node,
+        at,
+        until: None,
+        local: false,
+    }];
     service.serving = 4;
     service.reason = "4 of 5 realservers serve".into();
 }

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::delivery::{Deliveries, Delivery};
 use crate::history::realserver_name;
 use crate::wording::{Level, joined, names};
-use crate::{Realserver, RealserverState, RoutedVip, Service, Status, Vip};
+use crate::{Realserver, RealserverState, RoutedVip, Service, ServiceProtocol, Status, Vip};
 
 /// Stands for a value that does not exist, or that this node does not know.
 const NO_VALUE: &str = "-";
@@ -75,7 +75,7 @@ impl<'a> Objects<'a> {
             if cluster.cut_off.is_some() && node.name == self.status.node {
                 state = Cell::coloured(Level::Bad, "cut off");
             }
-            if node.role == "witness" {
+            if node.is_witness() {
                 state.text.insert_str(0, "witness, ");
             }
             (node.name.as_str(), state)
@@ -97,13 +97,13 @@ impl<'a> Objects<'a> {
         } else {
             notes.push((!node.voter).then(|| "no vote".to_owned()));
             notes.push(node.retiring.then(|| "is being removed".to_owned()));
-            if node.role == "director" && node.state.is_heard() {
+            if node.is_director() && node.state.is_heard() {
                 notes.push(node.not_ready.as_ref().map(|why| format!("not ready: {why}")));
             }
         }
         let cells = vec![
             Cell::new(&node.name),
-            Cell::new(&node.role),
+            Cell::new(node.role.to_string()),
             node_state(cluster, node),
             self.age(Some(node.since)),
             links,
@@ -244,10 +244,10 @@ impl<'a> Objects<'a> {
         // An unknown owner of the VIP may still reach the realservers.
         let is_local_view = delivery == Delivery::Unknown && !delivery.overrules(service);
         let first = first_address(service.address.split(", "));
-        let address = match service.protocol.as_str() {
-            "" => NO_VALUE.to_owned(),
-            "fwm" => first,
-            protocol => format!("{protocol} {first}"),
+        let address = match &service.protocol {
+            ServiceProtocol::ChecksOnly => NO_VALUE.to_owned(),
+            ServiceProtocol::FirewallMark => first,
+            ServiceProtocol::Transport(_) => format!("{} {first}", service.protocol),
         };
         let open: u64 = service.realservers.iter().map(|realserver| open_at(service, realserver)).sum();
         let cells = vec![
@@ -258,7 +258,7 @@ impl<'a> Objects<'a> {
             self.counter(service, &open.to_string()),
             self.counter(service, &new_connections(std::slice::from_ref(service))),
         ];
-        let is_deleted = !service.protocol.is_empty() && delivery == Delivery::NotOffered;
+        let is_deleted = !service.is_only_checked() && delivery == Delivery::NotOffered;
         let note = if is_deleted { shown.reason.to_owned() } else { unusual_realservers(service) };
         Row { cells, note }
     }

@@ -5,12 +5,12 @@ use model::{Action, ServiceReason};
 use support::format::age;
 
 use super::*;
-use crate::Persistence;
 use crate::causes::causes;
 use crate::delivery::Deliveries;
 use crate::headline::Headline;
 use crate::sample::scenario::{fail, place};
 use crate::sample::{self, Scenario, before, now};
+use crate::{Persistence, Protocol};
 
 fn realservers() -> Vec<String> {
     use Reason::{
@@ -127,7 +127,7 @@ fn all_sentences_match_the_golden_file() {
         "Cut off with a quorum; the only checked server is local, and answers 503",
         &quorate,
     ));
-    let udp = Scenario::PersistentDrain.with(|it| it.services[3].protocol = "udp".into());
+    let udp = Scenario::PersistentDrain.with(|it| it.services[3].protocol = Protocol::Udp.into());
     sections.push(situation("A drain with 37 active and 12 inactive entries of UDP", &udp));
     for failed in [0, 1, 5] {
         let mut add = |name: &str, scenario: Scenario, change: fn(&mut Vip)| {

@@ -183,11 +183,15 @@ fn cluster_status(report: &ClusterReport, history: &History) -> (Cluster, Vec<Vi
 fn the_status_shows_the_view_of_the_core() {
     let (cluster, vips) = cluster_status(&report(), &History::new(before(9)));
     assert_eq!((cluster.quorate, cluster.dc.as_deref(), cluster.term), (true, Some("a"), 7));
-    assert_eq!((cluster.votes, cluster.votes_needed, cluster.policy.as_str()), (2, 2, "stop"));
+    assert_eq!((cluster.votes, cluster.votes_needed, &cluster.policy), (2, 2, &status::Policy::Stop));
     assert_eq!(cluster.rejected, [("bad_mac".to_owned(), 3)].into());
     let states: Vec<_> =
-        cluster.nodes.iter().map(|it| (it.name.as_str(), it.role.as_str(), it.state.into_str())).collect();
-    let expected = [("a", "director", "online"), ("b", "director", "online"), ("c", "witness", "unknown")];
+        cluster.nodes.iter().map(|it| (it.name.as_str(), it.role.clone(), it.state.into_str())).collect();
+    let expected = [
+        ("a", status::Role::Director, "online"),
+        ("b", status::Role::Director, "online"),
+        ("c", status::Role::Witness, "unknown"),
+    ];
     assert_eq!(states, expected);
     let heard: Vec<_> = cluster.nodes.iter().map(|node| node.last_heard_seconds).collect();
     assert_eq!(heard, [Some(0.0), Some(0.15), None], "the age of the report is included");

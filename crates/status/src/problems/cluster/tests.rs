@@ -1,9 +1,9 @@
 //! The problems of a cluster.
 
 use super::*;
-use crate::Finding;
 use crate::problems::ProblemStarts;
 use crate::sample::{before, now, rich};
+use crate::{Finding, Policy};
 
 const FILE: &str = "/etc/lvsd/lvsd.toml";
 
@@ -79,7 +79,7 @@ fn each_problem_is_reported_once() {
             |cluster, vips| {
                 cluster.quorate = false;
                 cluster.votes = 1;
-                cluster.policy = "stop".into();
+                cluster.policy = Policy::Stop;
                 vips[0].owner = None;
             },
             &["critical cluster: no quorum: 1 of 3 nodes heard, 2 needed; this director releases its vips"],

@@ -7,7 +7,7 @@ use crate::explain::Subject;
 use crate::sample::scenario::fail;
 use crate::sample::{Scenario, hostile, many, now, rich};
 use crate::text::{lists, render_explanation};
-use crate::{RealserverState, WithCauses};
+use crate::{Protocol, RealserverState, Role, WithCauses};
 
 /// The status of a pair with a witness and five services, as the command line gets it.
 fn pair(scenario: Scenario, change: impl FnOnce(&mut Status)) -> Status {
@@ -15,7 +15,7 @@ fn pair(scenario: Scenario, change: impl FnOnce(&mut Status)) -> Status {
         status.version = "1.0.0".into();
         status.services.truncate(5);
         let witness = &mut status.cluster.as_mut().unwrap().nodes[2];
-        witness.role = "witness".into();
+        witness.role = Role::Witness;
         witness.sync = None;
         witness.version = None;
         change(status);
@@ -191,7 +191,7 @@ fn findings_do_not_hide_a_drain() {
 #[test]
 fn a_realserver_that_is_up_shows_its_udp_flows_and_its_remarks() {
     let status = pair(Scenario::Healthy, |status| {
-        status.services[0].protocol = "udp".into();
+        status.services[0].protocol = Protocol::Udp.into();
         let realserver = &mut status.services[0].realservers[0];
         realserver.active = 0;
         realserver.inactive = 777;
