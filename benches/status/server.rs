@@ -50,7 +50,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         overrides: Vec::new(),
         path: None,
         name: format!("realserver-{number}-{index}").into(),
-        address: "192.0.2.1:80".into(),
+        address: ([192, 0, 2, 1], 80).into(),
         forward: ForwardingMethod::DirectRouting,
         state: RealserverState::Up,
         reason: "its checks pass".into(),

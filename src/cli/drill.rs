@@ -167,7 +167,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<DrillPla
         vip_addresses.contains(&server.ip()),
         "--to: {} is no address of vip {name}, which has {}",
         server.ip(),
-        vip.addresses.join(", ")
+        vip.address_texts().join(", ")
     );
 
     let interface = Interface::new(&vip.interface).context("the daemon names an invalid interface")?;
@@ -185,7 +185,7 @@ fn find<'a>(status: &'a Status, name: &str) -> anyhow::Result<&'a Vip> {
 }
 
 fn addresses(vip: &Vip) -> impl Iterator<Item = IpAddr> {
-    vip.addresses.iter().filter_map(|address| address.parse::<IpNet>().ok()).map(|net| net.addr())
+    vip.addresses.iter().map(IpNet::addr)
 }
 
 /// What to do about a refused drill. Once three members are heard, they get their votes without the operator.

@@ -120,7 +120,7 @@ fn print_explanations(
             .iter()
             .find(|check| subject.includes(&Object::realserver(&check.service, &check.realserver)));
         if let Some(check) = failed_check {
-            explanation.facts.push(("failed request", check.request.clone()));
+            explanation.facts.push(("failed request".to_owned(), check.request.clone()));
         }
         health = health.max(health_of(status, subject, &explanation));
         explained.push((subject, explanation));
@@ -183,9 +183,7 @@ fn realservers(status: &Status, query: &RealserverQuery) -> Vec<Subject> {
             continue;
         }
         for Realserver { name, address, .. } in &service.realservers {
-            if let Ok(address) = address.parse()
-                && is_named(&query.realserver, name, address)
-            {
+            if is_named(&query.realserver, name, *address) {
                 names.push(format!("{}/{name}", service.name));
             }
         }

@@ -179,13 +179,13 @@ fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<()> {
         }
     } else {
         match remaining_vips(file) {
-            Ok(vips) => addresses.extend(vips.iter().map(ToString::to_string)),
+            Ok(vips) => addresses.extend(vips),
             Err(error) => eprintln!("{UNPROTECTED}: {error:#}"),
         }
     }
 
     let mut kernel = Addresses::open()?;
-    let copies = local_copies(&addresses, &kernel.list()?)?;
+    let copies = local_copies(&addresses, &kernel.list()?);
     add_for(&mut kernel, &copies, HANDOVER_SECONDS);
     stop_lvsd()?;
     systemctl(&["enable", "--now", unit])?;
@@ -228,19 +228,16 @@ fn remaining_vips(file: &Path) -> anyhow::Result<Vec<IpNet>> {
 ///
 /// keepalived removes its addresses when it starts, and adds them again later. Meanwhile, the kernel would forward the packets of
 /// clients instead of accepting them.
-fn local_copies(
-    addresses: &[String],
-    present: &BTreeSet<InterfaceAddress>,
-) -> anyhow::Result<Vec<InterfaceAddress>> {
+fn local_copies(addresses: &[IpNet], present: &BTreeSet<InterfaceAddress>) -> Vec<InterfaceAddress> {
     let interface = Interface::new("lo").expect("a valid name");
     let mut copies = Vec::new();
     for address in addresses {
-        let net = address.parse::<IpNet>()?.addr().into();
+        let net = address.addr().into();
         copies.push(InterfaceAddress { interface: interface.clone(), net });
     }
     // Leave addresses alone that the administrator has already added to `lo`.
     copies.retain(|copy| !copy.is_in(present));
-    Ok(copies)
+    copies
 }
 
 fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
@@ -285,9 +282,9 @@ mod tests {
 
     #[test]
     fn local_copies_omit_what_the_administrator_added() {
-        let vips = ["192.0.2.10/24", "2001:db8::10/64", "192.0.2.11/24"].map(String::from);
+        let vips = ["192.0.2.10/24", "2001:db8::10/64", "192.0.2.11/24"].map(|text| text.parse().unwrap());
         let present = ["192.0.2.10/24 on eth0", "192.0.2.11/32 on lo"].map(|text| text.parse().unwrap());
-        let copies = local_copies(&vips, &present.into()).unwrap();
+        let copies = local_copies(&vips, &present.into());
         let copies: Vec<_> = copies.iter().map(ToString::to_string).collect();
         assert_eq!(copies, ["192.0.2.10/32 on lo", "2001:db8::10/128 on lo"]);
     }

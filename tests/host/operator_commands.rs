@@ -40,7 +40,7 @@ fn routed_vip() -> RoutedVip {
     };
     RoutedVip {
         name: "anycast".into(),
-        addresses: vec!["203.0.113.1".into()],
+        addresses: vec![[203, 0, 113, 1].into()],
         state: RouteState::Advertised,
         since: Timestamp::UNIX_EPOCH,
         reason: "why".into(),

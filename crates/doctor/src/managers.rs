@@ -244,7 +244,7 @@ fn docker(status: &Status) -> Option<Finding> {
     let mut addresses = BTreeSet::new();
     for realserver in status.services.iter().flat_map(|service| &service.realservers) {
         if realserver.forward == ForwardingMethod::Nat
-            && let Ok(SocketAddr::V4(address)) = realserver.address.parse()
+            && let SocketAddr::V4(address) = realserver.address
         {
             addresses.insert(address.ip().to_string());
         }

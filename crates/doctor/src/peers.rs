@@ -30,7 +30,7 @@ impl DoctorRun {
         let mut tests = JoinSet::new();
         for node in heard(&self.status) {
             for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Up) {
-                let Ok(address) = link.address.parse() else { continue };
+                let address = link.address;
                 let object = Object::Link(number, node.name.clone());
                 tests.spawn(async move {
                     let hole = BlackHole::find(address, LARGEST_HEARTBEAT).await?;

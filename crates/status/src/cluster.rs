@@ -1,6 +1,7 @@
 //! The cluster in the status, as one of its nodes sees it.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use failover::{NoQuorumPolicy, QuorumRule};
 use jiff::Timestamp;
@@ -280,7 +281,8 @@ pub struct Cib {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Link {
     /// The node's address on this link.
-    pub address: String,
+    #[schemars(with = "String")]
+    pub address: IpAddr,
     pub state: LinkState,
     /// When the link entered its state.
     pub since: Timestamp,

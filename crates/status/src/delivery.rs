@@ -243,7 +243,7 @@ impl<'a> Deliveries<'a> {
 }
 
 fn missing_addresses(vip: &Vip) -> Vec<IpAddr> {
-    vip.missing_addresses.iter().filter_map(|net| net.parse().ok()).map(|net: IpNet| net.addr()).collect()
+    vip.missing_addresses.iter().map(IpNet::addr).collect()
 }
 
 /// The best that the clients of a service can get while its VIP lacks addresses. `missing` is empty if this node does not know which.

@@ -93,7 +93,7 @@ pub struct Explanation<'a> {
     pub last_change: Timestamp,
     pub reason: String,
     /// Details of the explained object, as pairs of label and value.
-    pub facts: Vec<(&'a str, String)>,
+    pub facts: Vec<(String, String)>,
     pub problems: Vec<&'a Finding>,
     /// The explained object if it is a service, so that its realservers can be listed.
     pub service: Option<&'a Service>,
@@ -103,8 +103,9 @@ pub struct Explanation<'a> {
     pub shown: Option<Shown<'a>>,
 }
 
-impl<'a> Explanation<'a> {
-    fn new(level: Level, state: &str, since: Timestamp, reason: &str, facts: Vec<(&'a str, String)>) -> Self {
+impl Explanation<'_> {
+    fn new(level: Level, state: &str, since: Timestamp, reason: &str, facts: Vec<(&str, String)>) -> Self {
+        let facts = facts.into_iter().map(|(label, value)| (label.to_owned(), value)).collect();
         let state = state.to_owned();
         let reason = reason.to_owned();
         Self {
@@ -147,7 +148,7 @@ impl Status {
         if matches!(object.kind, SubjectKind::Service | SubjectKind::Realserver)
             && let Some(age) = self.counters_age(now)
         {
-            explanation.facts.push(("counters", age));
+            explanation.facts.push(("counters".to_owned(), age));
         }
         let concerns = self.concerns(object);
         let problems = self.problems.iter().filter(|problem| concerns(&problem.object));
@@ -291,7 +292,8 @@ impl Realserver {
 impl Vip {
     fn explain<'a>(&'a self, cluster: Option<&'a Cluster>) -> Explanation<'a> {
         let (level, state) = self.location();
-        let mut facts = vec![("addresses", self.addresses.join(", ")), ("interface", self.interface.clone())];
+        let mut facts =
+            vec![("addresses", self.address_texts().join(", ")), ("interface", self.interface.clone())];
         if let Some(left) = self.lease_remaining_seconds {
             facts.push(("lease", format!("{left:.1}s left")));
         }
@@ -342,7 +344,7 @@ impl VipMonitor {
 
 impl RoutedVip {
     fn explain(&self) -> Explanation<'_> {
-        let mut facts = vec![("addresses", self.addresses.join(", ")), ("advertised by", self.share())];
+        let mut facts = vec![("addresses", self.address_texts().join(", ")), ("advertised by", self.share())];
         facts.extend(self.directors.iter().map(|director| {
             let advertises = match director.advertised {
                 Some(true) => "advertises it",
@@ -370,9 +372,10 @@ impl Cluster {
             ("owns", if vip_names.is_empty() { "no vip".to_owned() } else { vip_names }),
             ("traffic", traffic),
         ];
-        facts.extend(node.links.iter().map(|link| {
+        let addresses: Vec<_> = node.links.iter().map(|link| link.address.to_string()).collect();
+        facts.extend(node.links.iter().zip(&addresses).map(|(link, address)| {
             let state = link.state.into_str();
-            (link.address.as_str(), format!("{state}, {} lost", count(link.lost, "heartbeat")))
+            (address.as_str(), format!("{state}, {} lost", count(link.lost, "heartbeat")))
         }));
         for (name, why) in &node.faults {
             let has_failed =

@@ -57,9 +57,11 @@ use std::net::SocketAddr;
 
 use compact_str::CompactString;
 use config::Config;
+use ipnet::IpNet;
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::{As, DisplayFromStr};
 use strum::{IntoStaticStr, VariantArray};
 use support::format::hex;
 
@@ -232,12 +234,17 @@ pub struct Histogram {
     pub buckets: Vec<(f64, u64)>,
 }
 
+/// Serialises each item of a list as the text that it prints.
+type AsTexts = As<Vec<DisplayFromStr>>;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(transform = former_names::describe)]
 pub struct Vip {
     pub name: String,
     /// The VIP's addresses, with prefix lengths.
-    pub addresses: Vec<String>,
+    #[serde(with = "AsTexts")]
+    #[schemars(with = "Vec<String>")]
+    pub addresses: Vec<IpNet>,
     pub interface: String,
     /// The director that owns the VIP, or will own it after a handover in progress. Null if there is no known owner.
     pub owner: Option<String>,
@@ -300,8 +307,9 @@ pub struct Vip {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub assignment_failed: Vec<String>,
     /// The addresses that the owner lacks. A node that has no summary of the owner knows them only if the owner lacks all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missing_addresses: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "AsTexts")]
+    #[schemars(with = "Vec<String>")]
+    pub missing_addresses: Vec<IpNet>,
     /// The directors that cannot add some of the addresses, for example because IPv6 is turned off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete_on: Vec<String>,
@@ -311,6 +319,12 @@ pub struct Vip {
 }
 
 impl Vip {
+    /// The addresses as they are shown, with prefix lengths.
+    #[must_use]
+    pub fn address_texts(&self) -> Vec<String> {
+        self.addresses.iter().map(ToString::to_string).collect()
+    }
+
     /// Whether the VIP's last change has led from one director to another.
     #[must_use]
     pub fn has_moved(&self) -> bool {
@@ -385,6 +399,7 @@ pub struct Snat {
 pub struct Service {
     pub name: String,
     /// The service's addresses, each `ADDRESS:PORT`, `ADDRESS:FIRST-LAST` or `fwmark MARK`, separated by `, `.
+    // This stays text, since it is also `none` for a service that lvsd only checks. `endpoints` parses it.
     pub address: String,
     /// The name of the VIP that has the service's address. Null if no such VIP is configured.
     #[serde(default)]
@@ -501,7 +516,7 @@ pub struct Realserver {
     #[schemars(with = "String")]
     pub name: CompactString,
     #[schemars(with = "String")]
-    pub address: CompactString,
+    pub address: SocketAddr,
     /// The forwarding method: nat, dr, tun or local.
     #[schemars(with = "String")]
     pub forward: ForwardingMethod,

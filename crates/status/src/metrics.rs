@@ -525,10 +525,17 @@ fn write_director(text: &mut Text<'_>, events: &BTreeMap<Kind, u64>) -> fmt::Res
     text.write_unlabelled(&EVENTS, events)?;
     if let Some(cluster) = &status.cluster {
         let nodes = || cluster.nodes.iter().map(|node| ([("node", node.name.as_str())], node));
+        // The labels borrow their values, so the addresses are printed first.
+        let mut printed_links = Vec::new();
+        for node in &cluster.nodes {
+            for link in &node.links {
+                printed_links.push((node.name.as_str(), link.address.to_string(), link));
+            }
+        }
         let links = || {
-            nodes().flat_map(|([node_label], node)| {
-                node.links.iter().map(move |link| ([node_label, ("address", link.address.as_str())], link))
-            })
+            printed_links
+                .iter()
+                .map(|(node, address, link)| ([("node", *node), ("address", address.as_str())], *link))
         };
         let syncs = || nodes().filter_map(|(labels, node)| Some((labels, node.sync.as_ref()?)));
         text.write_unlabelled(&CLUSTER, cluster)?;

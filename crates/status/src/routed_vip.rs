@@ -1,5 +1,7 @@
 //! The VIPs that several directors serve at the same time.
 
+use std::net::IpAddr;
+
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +12,8 @@ use super::wording::Level;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoutedVip {
     pub name: String,
-    pub addresses: Vec<String>,
+    #[schemars(with = "Vec<String>")]
+    pub addresses: Vec<IpAddr>,
     /// Whether this director advertises the VIP.
     pub state: RouteState,
     /// When the route entered its state.
@@ -59,6 +62,11 @@ pub struct RoutedVipDirector {
 }
 
 impl RoutedVip {
+    /// The addresses as they are shown.
+    pub(crate) fn address_texts(&self) -> Vec<String> {
+        self.addresses.iter().map(ToString::to_string).collect()
+    }
+
     /// The directors that advertise the VIP.
     pub fn advertisers(&self) -> impl Iterator<Item = &str> {
         let advertisers = self.directors.iter().filter(|director| director.advertised == Some(true));

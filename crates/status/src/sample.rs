@@ -59,7 +59,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
     };
     Realserver {
         name: name.into(),
-        address: "192.168.71.150:80".into(),
+        address: "192.168.71.150:80".parse().unwrap(),
         forward: ForwardingMethod::Nat,
         state,
         reason: reason.into(),
@@ -134,7 +134,7 @@ fn problem(severity: Health, object: &str, what: &str) -> Finding {
 
 fn node(name: &str, role: Role, state: NodeState, silence: Option<f64>, links: &[LinkState]) -> Node {
     let link = |(number, state): (u64, &LinkState)| Link {
-        address: format!("192.168.{number}.202"),
+        address: format!("192.168.{number}.202").parse().unwrap(),
         state: *state,
         since: before(252),
         received: 45_000,
@@ -238,7 +238,7 @@ pub(crate) fn cluster() -> Cluster {
 fn vips() -> Vec<Vip> {
     let vip = |name: &str, owner: Option<&str>, reason: &str| Vip {
         name: name.into(),
-        addresses: vec!["192.168.71.205/24".into(), "2001:db8::205/64".into()],
+        addresses: vec!["192.168.71.205/24".parse().unwrap(), "2001:db8::205/64".parse().unwrap()],
         interface: "eth0".into(),
         owner: owner.map(Into::into),
         previous_owner: None,
@@ -315,7 +315,7 @@ pub fn routed_vip() -> RoutedVip {
     };
     RoutedVip {
         name: "anycast".into(),
-        addresses: vec!["203.0.113.1".into(), "2001:db8:1::1".into()],
+        addresses: vec!["203.0.113.1".parse().unwrap(), "2001:db8:1::1".parse().unwrap()],
         state: RouteState::Advertised,
         since: before(252),
         reason: "can serve 2 of 2 services".into(),
@@ -452,13 +452,9 @@ pub fn hostile() -> Status {
             it.not_ready = Some(text.clone());
             it.peers_heard = vec![text.clone()];
             it.faults = [(text.clone(), text.clone())].into();
-            for it in &mut it.links {
-                it.address.clone_from(&text);
-            }
         }
     }
     for it in &mut status.vips {
-        it.addresses = vec![text.clone()];
         it.owner = Some(text.clone());
         it.moved_to = Some(text.clone());
         it.obstacles = [(text.clone(), text.clone())].into();
@@ -470,7 +466,6 @@ pub fn hostile() -> Status {
         }
     }
     for it in &mut status.routed_vips {
-        it.addresses = vec![text.clone()];
         for field in [&mut it.name, &mut it.reason] {
             field.clone_from(&text);
         }
@@ -487,7 +482,7 @@ pub fn hostile() -> Status {
         }
         for it in &mut it.realservers {
             it.forward = ForwardingMethod::Other(text.clone());
-            for field in [&mut it.name, &mut it.address, &mut it.reason] {
+            for field in [&mut it.name, &mut it.reason] {
                 *field = text.as_str().into();
             }
             if let Some(check) = &mut it.check {

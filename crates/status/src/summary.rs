@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::{Feature, FormatLevel};
+use ipnet::IpNet;
 use jiff::Timestamp;
 use model::PeerReport;
 use rustc_hash::FxHashSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_with::{FromInto, VecSkipError, serde_as};
+use serde_with::{DisplayFromStr, FromInto, VecSkipError, serde_as};
 use support::format::truncated;
 
 use super::finding::Problem;
@@ -84,8 +85,9 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owned_vips: Option<BTreeSet<String>>,
     /// The addresses that the sending director cannot add although it owns their VIP, by the name of the VIP.
+    #[serde_as(as = "BTreeMap<_, VecSkipError<DisplayFromStr>>")]
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub missing_addresses: BTreeMap<String, Vec<String>>,
+    pub missing_addresses: BTreeMap<String, Vec<IpNet>>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
     /// A copy of the director's report to its peers, for earlier releases, which do not get it as a separate message.
@@ -427,5 +429,13 @@ mod tests {
             assert_eq!(connections, (3 * directors, 12 * directors));
         }
         assert_eq!(standby.services[0].total(), owner.services[0].traffic);
+    }
+
+    #[test]
+    fn an_unreadable_missing_address_does_not_hide_the_others() {
+        let received = serde_json::json!({ "missing_addresses": { "web": ["2001:db8::1/64", "other"] } });
+        let summary: Summary = serde_json::from_value(received).unwrap();
+        let sent = serde_json::to_value(summary).unwrap();
+        assert_eq!(sent["missing_addresses"], serde_json::json!({ "web": ["2001:db8::1/64"] }));
     }
 }

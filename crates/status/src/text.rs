@@ -41,7 +41,7 @@ type Column<T> = (&'static str, Align, fn(&T, Timestamp) -> Cell);
 /// The columns of the realserver table in `lvsd status`.
 const REALSERVER: [Column<Realserver>; 10] = [
     ("realserver", Align::Left, |realserver, _| Cell::new(&realserver.name)),
-    ("address", Align::Left, |realserver, _| Cell::new(&realserver.address)),
+    ("address", Align::Left, |realserver, _| Cell::new(realserver.address.to_string())),
     ("forward", Align::Left, |realserver, _| Cell::new(realserver.forward.to_string())),
     ("state", Align::Left, |realserver, _| Cell::coloured(realserver.level(), realserver.state.into_str())),
     ("since", Align::Left, |realserver, now| Cell::new(age(now, realserver.since))),
@@ -332,7 +332,7 @@ fn vip_row(vip: &Vip, now: Timestamp) -> Vec<Cell> {
     vec![
         Cell::new(""),
         Cell::new(&vip.name),
-        Cell::new(vip.addresses.join(" ")),
+        Cell::new(vip.address_texts().join(" ")),
         Cell::new(&vip.interface),
         Cell::coloured(level, location),
         Cell::new(vip.state_since().map(|since| age(now, since)).unwrap_or_default()),
@@ -345,7 +345,7 @@ fn routed_vip_row(vip: &RoutedVip, now: Timestamp) -> Vec<Cell> {
     vec![
         Cell::new(""),
         Cell::new(&vip.name),
-        Cell::new(vip.addresses.join(" ")),
+        Cell::new(vip.address_texts().join(" ")),
         Cell::coloured(vip.state.level(), vip.state.into_str()),
         Cell::new(age(now, vip.since)),
         Cell::new(vip.share()),

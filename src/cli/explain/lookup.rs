@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{bail, ensure};
 use clap::ValueEnum as _;
 use lvsd::config::text::{nearest, operand};
-use lvsd::status::Status;
 use lvsd::status::explain::{Subject, SubjectKind};
+use lvsd::status::{Status, Vip};
 
 use super::realservers;
 use crate::cli::names;
@@ -56,10 +56,9 @@ fn at_address(status: &Status, text: &str) -> Vec<Subject> {
             .collect();
     }
     let Some(wanted) = without_prefix(text) else { return Vec::new() };
-    let has_address =
-        |addresses: &[String]| addresses.iter().any(|address| without_prefix(address) == Some(wanted));
-    let owned = status.vips.iter().filter(|vip| has_address(&vip.addresses)).map(|vip| &vip.name);
-    let routed = status.routed_vips.iter().filter(|vip| has_address(&vip.addresses)).map(|vip| &vip.name);
+    let has_address = |vip: &&Vip| vip.addresses.iter().any(|net| net.addr() == wanted);
+    let owned = status.vips.iter().filter(has_address).map(|vip| &vip.name);
+    let routed = status.routed_vips.iter().filter(|vip| vip.addresses.contains(&wanted)).map(|vip| &vip.name);
     owned.chain(routed).map(|name| Subject { kind: SubjectKind::Vip, name: name.clone() }).collect()
 }
 

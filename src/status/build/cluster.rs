@@ -12,6 +12,7 @@ use failover::{
     Assignment, BootTime, Feature, Lack, LinkId, NodeId, NodeState, Reachability, Role, Score, Verdicts,
     VipFault, VipId,
 };
+use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -129,7 +130,7 @@ impl ClusterSnapshot<'_> {
 
         let mut reason = self.reason(vip_view, mine);
         let is_yielded = |address: &_| self.report.yielded.contains(address);
-        let yielded: Vec<_> = vip.addresses.iter().map(ipnet::IpNet::addr).filter(is_yielded).collect();
+        let yielded: Vec<_> = vip.addresses.iter().map(IpNet::addr).filter(is_yielded).collect();
         if mine && !yielded.is_empty() {
             reason =
                 format!("{reason}; a director with another file has {} in another vip", listed(&yielded, 3));
@@ -137,7 +138,7 @@ impl ClusterSnapshot<'_> {
 
         Vip {
             name: vip.name.to_string(),
-            addresses: vip.addresses.iter().map(ToString::to_string).collect(),
+            addresses: vip.addresses.clone(),
             interface: vip.interface.to_string(),
             owner: owner.map(|owner| self.names.node(owner)),
             previous_owner: previous_owner.map(|node| self.names.node(node)),
@@ -171,7 +172,7 @@ impl ClusterSnapshot<'_> {
     }
 
     /// The addresses of a VIP that its owner lacks. Heartbeats say whether there are any, and the owner's summary says which.
-    fn missing_addresses(&self, vip: &config::Vip, owner: NodeId) -> Vec<String> {
+    fn missing_addresses(&self, vip: &config::Vip, owner: NodeId) -> Vec<IpNet> {
         let id = VipId::of(vip.name.as_str());
         let owner_view = self.report.view.node(owner).filter(|node| node.state.is_heard());
         let Some(lack) = owner_view.and_then(|node| Lack::find(&node.status.lacks, id)) else {
@@ -179,12 +180,12 @@ impl ClusterSnapshot<'_> {
         };
         let reported =
             self.summaries.get(&owner).and_then(|summary| summary.missing_addresses.get(vip.name.as_str()));
-        let is_missing = |net: &&ipnet::IpNet| match lack {
+        let is_missing = |net: &&IpNet| match lack {
             Lack::Pending | Lack::Total => true,
             Lack::Partial if owner == self.me => self.report.refused.contains(&(id, net.addr())),
-            Lack::Partial => reported.is_some_and(|reported| reported.contains(&net.to_string())),
+            Lack::Partial => reported.is_some_and(|reported| reported.contains(net)),
         };
-        vip.addresses.iter().filter(is_missing).map(ToString::to_string).collect()
+        vip.addresses.iter().filter(is_missing).copied().collect()
     }
 
     /// The state of this node's lease on a VIP, and the remaining time if the lease can expire.
@@ -459,7 +460,7 @@ impl ClusterSnapshot<'_> {
         let mut links = Vec::new();
         for (number, (address, link)) in (0..).zip(node.links.iter().zip(&node_view.links)) {
             links.push(Link {
-                address: address.to_string(),
+                address: *address,
                 state: if link.up { LinkState::Up } else { LinkState::Down },
                 since: self.history.since(Subject::Link(id, LinkId(number))),
                 received: link.received,

@@ -73,7 +73,7 @@ pub(super) fn routed_vip(
     let local_director = directors.iter().find(|director| director.node == node);
     RoutedVip {
         name: vip.name.to_string(),
-        addresses: vip.addresses.iter().map(ToString::to_string).collect(),
+        addresses: vip.addresses.clone(),
         state: route.state,
         since: route.since,
         reason: local_director.map(|director| director.reason.clone()).unwrap_or_default(),

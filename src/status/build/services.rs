@@ -256,7 +256,7 @@ impl Snapshot<'_> {
         }
         Some(status::Realserver {
             name,
-            address: endpoint.to_compact_string(),
+            address: (*endpoint).into(),
             forward: forward(destination),
             state,
             reason,
@@ -368,7 +368,7 @@ impl Snapshot<'_> {
 
         status::Realserver {
             name: realserver.name.as_str().into(),
-            address: realserver.endpoint.to_compact_string(),
+            address: realserver.endpoint.into(),
             forward: forward(&realserver.destination),
             state,
             reason,

@@ -56,7 +56,7 @@ impl Snapshot<'_> {
         };
         Vip {
             name: vip.name.to_string(),
-            addresses: vip.addresses.iter().map(ToString::to_string).collect(),
+            addresses: vip.addresses.clone(),
             interface: vip.interface.to_string(),
             owner: mine.then(|| self.node.to_owned()),
             mine,

@@ -17,7 +17,8 @@ pub(crate) fn heard(status: &Status) -> impl Iterator<Item = &Node> {
 /// The `ssh` prefix for running a command on a node.
 pub(crate) fn ssh(node: &Node) -> String {
     let link = node.links.iter().find(|link| link.state == LinkState::Up);
-    format!("ssh root@{}", link.map_or(&node.name, |link| &link.address))
+    let host = link.map_or_else(|| node.name.clone(), |link| link.address.to_string());
+    format!("ssh root@{host}")
 }
 
 pub(crate) fn findings(status: &Status) -> Vec<Finding> {

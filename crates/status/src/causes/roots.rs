@@ -1,6 +1,6 @@
 //! Decides which problems have the same root cause.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use rustc_hash::FxHashMap;
 use support::object::Object;
@@ -71,17 +71,15 @@ impl<'a> Roots<'a> {
     }
 
     fn add_failed_realservers(&mut self) {
-        let mut hosts: FxHashMap<Option<IpAddr>, Vec<Member<'_>>> = FxHashMap::default();
+        let mut hosts: FxHashMap<IpAddr, Vec<Member<'_>>> = FxHashMap::default();
         for member in members(self.status).filter(|member| member.realserver.has_failed()) {
-            let endpoint = member.realserver.address.parse::<SocketAddr>().ok();
-            let host = endpoint.map(|endpoint| endpoint.ip());
-            hosts.entry(host).or_default().push(member);
+            hosts.entry(member.realserver.address.ip()).or_default().push(member);
         }
 
         let mut roots_by_pattern = FxHashMap::default();
         for (host, members) in hosts {
             // A director can be a realserver, too.
-            let lost_director = host.and_then(|host| self.lost_node(|node| has_address(node, host)));
+            let lost_director = self.lost_node(|node| has_address(node, host));
             let answers = members
                 .iter()
                 .any(|member| member.realserver.failed_check().is_some_and(|check| check.is_answer));
@@ -187,7 +185,7 @@ impl<'a> Roots<'a> {
 }
 
 fn has_address(node: &Node, address: IpAddr) -> bool {
-    node.links.iter().any(|link| link.address.parse() == Ok(address))
+    node.links.iter().any(|link| link.address == address)
 }
 
 /// The services in which a host fails, each with the code of the failed check.

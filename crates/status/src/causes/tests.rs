@@ -75,7 +75,7 @@ fn a_dead_director_explains_its_vips_and_its_realservers() {
     let status = DirectorDead.with(|it| {
         it.vips[0].owner = Some("lb1".into());
         place(&mut it.vips[0], None, before(24), "no director can own it");
-        it.services[5].realservers[0].address = "10.9.1.1:80".into();
+        it.services[5].realservers[0].address = "10.9.1.1:80".parse().unwrap();
         fail(&mut it.services[5], 0);
     });
     let [cause] = &causes(&status, &[], now())[..] else { panic!("{:?}", lines(&status)) };

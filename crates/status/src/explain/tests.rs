@@ -73,7 +73,11 @@ fn explanations_have_the_reason_and_the_facts() {
         let object = object(name);
         let explanation = status.explain(&object, now()).expect(name);
         assert_eq!((explanation.state.as_str(), explanation.reason.as_str()), (state, reason), "{name}");
-        assert!(explanation.facts.contains(&(fact.0, fact.1.to_owned())), "{name}: {:?}", explanation.facts);
+        assert!(
+            explanation.facts.contains(&(fact.0.to_owned(), fact.1.to_owned())),
+            "{name}: {:?}",
+            explanation.facts
+        );
     }
     let http = object("service http");
     let problems = status.explain(&http, now()).unwrap().problems;
@@ -109,7 +113,7 @@ fn a_rate_that_the_kernel_rounds_to_0_is_below_1() {
     {
         let facts = status.explain(&object(name), now()).unwrap().facts;
         assert!(
-            facts.contains(&("traffic", format!("{rate} conn/s, 0B/s in, 0B/s out"))),
+            facts.contains(&("traffic".to_owned(), format!("{rate} conn/s, 0B/s in, 0B/s out"))),
             "{name}: {facts:?}"
         );
     }

@@ -39,9 +39,9 @@ impl<'a> ObjectPage<'a> {
             && let Some((service, realserver)) = cx.realserver(&subject.name)
         {
             if !cx.lacks_counters(service) {
-                explanation.facts.push(("conn/s", rows::rate(realserver)));
+                explanation.facts.push(("conn/s".to_owned(), rows::rate(realserver)));
             }
-            explanation.facts.push(("downtime", rows::downtime(realserver)));
+            explanation.facts.push(("downtime".to_owned(), rows::downtime(realserver)));
         }
         let service = explanation.as_ref().and_then(|explanation| explanation.service);
         let concerns = cx.status.concerns(subject);

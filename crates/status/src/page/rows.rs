@@ -129,7 +129,7 @@ pub(super) fn matching<'a>(
                 name,
                 address,
                 &realserver.name,
-                &realserver.address,
+                &realserver.address.to_string(),
                 realserver.state.into_str(),
             ])
     });

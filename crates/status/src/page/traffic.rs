@@ -23,7 +23,7 @@ pub(super) struct VipPath<'a> {
 
 pub(super) struct VipBox<'a> {
     pub(super) name: &'a str,
-    pub(super) addresses: &'a [String],
+    pub(super) addresses: Vec<String>,
     pub(super) level: Level,
 }
 
@@ -70,14 +70,14 @@ pub(super) fn paths<'a>(cx: &Context<'a>) -> Limited<VipPath<'a>> {
             None => vec![this_director(status, vip.mine)],
         };
         let level = deliveries.of_vip(&vip.name).level();
-        let vip_box = VipBox { name: &vip.name, addresses: &vip.addresses, level };
+        let vip_box = VipBox { name: &vip.name, addresses: vip.address_texts(), level };
         let services = take_services(Some(vip_box.name));
         paths.push(VipPath { vip: Some(vip_box), directors, services });
     }
     for vip in &status.routed_vips {
         let directors = vip.directors.iter().map(routed_director).collect();
         let level = if vip.advertisers().next().is_some() { Level::Good } else { Level::Bad };
-        let vip_box = VipBox { name: &vip.name, addresses: &vip.addresses, level };
+        let vip_box = VipBox { name: &vip.name, addresses: vip.address_texts(), level };
         let services = take_services(Some(vip_box.name));
         paths.push(VipPath { vip: Some(vip_box), directors, services });
     }

@@ -145,14 +145,14 @@ fn healthy() -> Status {
     let since = before(UPTIME);
     let address = |vip| if vip == "public" { "192.0.2.10" } else { "198.51.100.10" };
     let vips = [("public", "lb1"), ("internal", "lb2")].map(|(name, owner)| {
-        let addresses = vec![format!("{}/24", address(name))];
+        let addresses = vec![format!("{}/24", address(name)).parse().unwrap()];
         let mut vip = Vip { name: name.into(), addresses, interface: "eth0".into(), ..Vip::default() };
         place(&mut vip, Some(owner), since, "preferred director");
         vip
     });
     let services = SERVICES.map(|(name, vip, port, prefix, network, rate)| {
         let realservers = (1..=5).map(|number| Realserver {
-            address: format!("10.0.{network}.{number}:{port}").into(),
+            address: format!("10.0.{network}.{number}:{port}").parse().unwrap(),
             since,
             active: u32::from(rate) * (18 + number * 3 % 5) / 20,
             reason_kind: ReasonKind::ChecksPass,
@@ -205,7 +205,7 @@ fn director(name: &str) -> Node {
     node.since = before(UPTIME);
     node.peers_heard = NODES.map(Into::into).into();
     for (network, link) in (1..).zip(&mut node.links) {
-        link.address = format!("10.9.{network}.{}", &name[2..]);
+        link.address = format!("10.9.{network}.{}", &name[2..]).parse().unwrap();
         link.since = node.since;
         link.lost = 0;
     }

@@ -118,7 +118,7 @@ impl<'a> Objects<'a> {
             for (position, link) in node.links.iter().enumerate() {
                 let cells = vec![
                     Cell::new(format!("{} to {}", position + 1, node.name)),
-                    Cell::new(&link.address),
+                    Cell::new(link.address.to_string()),
                     Cell::coloured(link.state.level(), link.state.into_str()),
                     self.age(Some(link.since)),
                     Cell::new(link.lost.to_string()),
@@ -184,7 +184,7 @@ impl<'a> Objects<'a> {
         };
         VipEntry {
             name: &vip.name,
-            addresses: &vip.addresses,
+            addresses: vip.address_texts(),
             state: Cell::coloured(level, if is_unknown { "owner unknown" } else { location.as_str() }),
             age: self.age(vip.state_since()),
             note,
@@ -196,7 +196,7 @@ impl<'a> Objects<'a> {
         let share = format!("routed to {}", vip.share());
         VipEntry {
             name: &vip.name,
-            addresses: &vip.addresses,
+            addresses: vip.address_texts(),
             state: Cell::coloured(level, format!("{} here", vip.state.into_str())),
             age: self.age(Some(vip.since)),
             note: if detail == Detail::List { format!("{share}; {}", vip.remark()) } else { share },
@@ -285,7 +285,7 @@ impl<'a> Objects<'a> {
     fn realserver_row(&self, service: &Service, realserver: &Realserver) -> Row {
         let cells = vec![
             Cell::new(realserver_name(&service.name, &realserver.name)),
-            Cell::new(&realserver.address),
+            Cell::new(realserver.address.to_string()),
             Cell::coloured(realserver.level(), realserver.state.into_str()),
             self.age(Some(realserver.since)),
             self.counter(service, &open_at(service, realserver).to_string()),
@@ -314,7 +314,7 @@ impl<'a> Objects<'a> {
 /// A VIP with one owner, or a routed VIP.
 struct VipEntry<'a> {
     name: &'a str,
-    addresses: &'a [String],
+    addresses: Vec<String>,
     state: Cell,
     age: Cell,
     note: String,

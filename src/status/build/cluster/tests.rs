@@ -195,9 +195,12 @@ fn the_status_shows_the_view_of_the_core() {
     assert_eq!(states, expected);
     let heard: Vec<_> = cluster.nodes.iter().map(|node| node.last_heard_seconds).collect();
     assert_eq!(heard, [Some(0.0), Some(0.15), None], "the age of the report is included");
-    let links: Vec<_> =
-        cluster.nodes[1].links.iter().map(|it| (&*it.address, it.state.into_str(), it.lost)).collect();
-    assert_eq!(links, [("192.0.2.22", "up", 1), ("198.51.100.22", "down", 4)]);
+    let links: Vec<_> = cluster.nodes[1]
+        .links
+        .iter()
+        .map(|it| (it.address.to_string(), it.state.into_str(), it.lost))
+        .collect();
+    assert_eq!(links, [("192.0.2.22".to_owned(), "up", 1), ("198.51.100.22".to_owned(), "down", 4)]);
     let matches: Vec<_> = cluster.nodes.iter().map(|node| node.config_match).collect();
     assert_eq!(matches, [Some(true), Some(true), None]);
 

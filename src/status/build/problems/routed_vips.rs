@@ -1,7 +1,6 @@
 //! Finds the problems of routed VIPs.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -96,7 +95,7 @@ fn selections(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &
 
 /// Reports routed VIPs in a connected subnet, whose hosts would use ARP or neighbour discovery instead of a router.
 fn networks(list: &mut ProblemList<'_>, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
-    for address in vip.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
+    for &address in &vip.addresses {
         let contains = |other: &&InterfaceAddress| {
             let is_subnet = other.net.prefix_len() < other.net.max_prefix_len();
             is_subnet && other.net.contains(&address)

@@ -143,7 +143,7 @@ fn unknown_values_are_not_compared() {
 fn a_standalone_director_is_the_only_one() {
     let config = Config::parse(Path::new("f"), FILE.as_bytes()).unwrap();
     let status = routed_vip(&config.routed_vips[0], 1, "a", &route(RouteState::Advertised, Some(1)), None);
-    assert_eq!(status.addresses, ["203.0.113.5"]);
+    assert_eq!(status.addresses, [std::net::IpAddr::from([203, 0, 113, 5])]);
     assert_eq!(status.share(), "1 of 1 directors");
     assert_eq!(status.reason, "can serve 1 of 1 services");
     let standby = Route { standby: true, ..route(RouteState::Withdrawn, Some(1)) };

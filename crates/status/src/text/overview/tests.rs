@@ -100,7 +100,7 @@ fn the_lists_of_an_earlier_daemon_match_their_golden_screen() {
 #[test]
 fn long_names_and_ipv6_match_their_golden_screen() {
     let status = pair(Scenario::Healthy, |status| {
-        status.vips[0].addresses.insert(0, "2001:db8:1234:5678:9abc:def0:1234:5678/64".into());
+        status.vips[0].addresses.insert(0, "2001:db8:1234:5678:9abc:def0:1234:5678/64".parse().unwrap());
         status.services[0].address = "[2001:db8:1234:5678:9abc:def0:1234:5678]:443, 192.0.2.10:443".into();
         status.services[2].name = "payments-gateway-for-partners-in-europe-and-africa-production".into();
         fail(&mut status.services[2], 0);

@@ -16,7 +16,7 @@ fn director(node: &str, advertised: bool, serving: u8) -> RoutedVipDirector {
 fn vip() -> RoutedVip {
     RoutedVip {
         name: "anycast".into(),
-        addresses: vec!["203.0.113.1".into(), "2001:db8::1".into()],
+        addresses: vec!["203.0.113.1".parse().unwrap(), "2001:db8::1".parse().unwrap()],
         state: RouteState::Advertised,
         since: before(60),
         reason: "a reason".into(),
