@@ -41,9 +41,9 @@ impl Headline {
         let vips = by_delivery(vip_names.map(|name| (deliveries.of_vip(name), name)));
 
         let mut sentences = if services.is_empty() {
-            describe(&vips, "VIP", vip_predicate)
+            describe(&vips, "VIP", Predicate::of_vips)
         } else {
-            describe(&services, "service", predicate)
+            describe(&services, "service", Predicate::of_services)
         };
         if status.is_witness() {
             sentences.push("This witness does not know the state of services.".to_owned());
@@ -112,34 +112,52 @@ pub(super) fn by_delivery<'a>(all: impl Iterator<Item = (Delivery, &'a str)>) ->
     groups
 }
 
-/// What is said about one service, and about several.
-pub(super) const fn predicate(delivery: Delivery) -> [&'static str; 2] {
-    match delivery {
-        Delivery::Served => ["is served", "are served"],
-        Delivery::Doubtful => ["may be failing"; 2],
-        Delivery::Fallback => ["has only its fallback", "have only their fallbacks"],
-        Delivery::Unknown => ["is not served by this director", "are not served by this director"],
-        Delivery::Unreachable | Delivery::Down | Delivery::NotOffered => ["is not served", "are not served"],
-    }
+/// What the title says about a group of services or VIPs.
+pub(super) struct Predicate {
+    /// The words for one object, and for several.
+    pub(super) forms: [&'static str; 2],
+    /// The words after "No service", for a negative statement about all objects. "All services are not served" would be ambiguous.
+    after_no: Option<&'static str>,
 }
 
-const fn vip_predicate(delivery: Delivery) -> [&'static str; 2] {
-    match delivery {
-        Delivery::Served => ["has a director", "have a director"],
-        Delivery::Unknown => ["has no known director", "have no known director"],
-        _ => ["has no director", "have no director"],
+impl Predicate {
+    const fn new(singular: &'static str, plural: &'static str) -> Self {
+        Self { forms: [singular, plural], after_no: None }
+    }
+
+    pub(super) const fn of_services(delivery: Delivery) -> Self {
+        match delivery {
+            Delivery::Served => Self::new("is served", "are served"),
+            Delivery::Doubtful => Self::new("may be failing", "may be failing"),
+            Delivery::Fallback => Self::new("has only its fallback", "have only their fallbacks"),
+            Delivery::Unknown => Self {
+                forms: ["is not served by this director", "are not served by this director"],
+                after_no: Some("is served by this director"),
+            },
+            Delivery::Unreachable | Delivery::Down | Delivery::NotOffered => {
+                Self { forms: ["is not served", "are not served"], after_no: Some("is served") }
+            }
+        }
+    }
+
+    const fn of_vips(delivery: Delivery) -> Self {
+        match delivery {
+            Delivery::Served => Self::new("has a director", "have a director"),
+            Delivery::Unknown => Self::new("has no known director", "have no known director"),
+            _ => Self::new("has no director", "have no director"),
+        }
     }
 }
 
 /// One sentence for each group, the worst first. Served objects are mentioned only if there are no others.
-fn describe(groups: &Groups<'_>, noun: &str, predicate: fn(Delivery) -> [&'static str; 2]) -> Vec<String> {
+fn describe(groups: &Groups<'_>, noun: &str, predicate: fn(Delivery) -> Predicate) -> Vec<String> {
     let total: usize = groups.values().map(Vec::len).sum();
     let mut sentences = Vec::new();
     for (&delivery, group) in groups.iter().rev() {
         if delivery == Delivery::Served && groups.len() > 1 {
             continue;
         }
-        let [singular, plural] = predicate(delivery);
+        let Predicate { forms: [singular, plural], after_no } = predicate(delivery);
         let count = group.len();
         let sentence = if total == 1 {
             format!("The {noun} {} {singular}.", names(group))
@@ -147,8 +165,8 @@ fn describe(groups: &Groups<'_>, noun: &str, predicate: fn(Delivery) -> [&'stati
             format!("1 of {total} {noun}s {singular}: {}.", names(group))
         } else if count < total {
             format!("{count} of {total} {noun}s {plural}: {}.", names(group))
-        } else if let Some(negated) = singular.strip_prefix("is not ") {
-            format!("No {noun} is {negated}.")
+        } else if let Some(after_no) = after_no {
+            format!("No {noun} {after_no}.")
         } else if count == 2 {
             format!("Both {noun}s {plural}.")
         } else {

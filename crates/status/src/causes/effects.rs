@@ -10,7 +10,7 @@ use crate::charts::open_at;
 use crate::cluster::{Cluster, Node};
 use crate::code::Code;
 use crate::delivery::{Deliveries, Delivery};
-use crate::headline::{by_delivery, moves, predicate, quorum_effect};
+use crate::headline::{Predicate, by_delivery, moves, quorum_effect};
 use crate::impairment::Impairment;
 use crate::wording::{clause, joined, names};
 use crate::{Finding, Persistence, RealserverState, Service, Status, Topic, Vip};
@@ -167,7 +167,7 @@ impl<'a> Effects<'a> {
             let predicate = if *delivery == Delivery::Served {
                 ["is still served", "are still served"]
             } else {
-                predicate(*delivery)
+                Predicate::of_services(*delivery).forms
             };
             clause(names, predicate).map(|clause| clause + ".")
         });
