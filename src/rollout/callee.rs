@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::admit::Input;
-use super::context::{LACKS_FILE, RolloutContext};
-use super::message::{Message, NodePlan, NodeState, decode, encode};
+use super::context::RolloutContext;
+use super::message::{LacksFile, Message, NodePlan, NodeState, decode, encode};
 use super::storage::Storage;
 use super::text::{Text, checksum_of, reduced};
 use crate::director::{ConfigRequest, Preview, RequestError};
@@ -55,7 +55,7 @@ async fn answer(context: &RolloutContext, caller: &str, request: &[u8]) -> anyho
             success(NodeState { progress, highest: context.state.highest_version() }, &[])
         }
         Message::Fetch(checksum) => {
-            let text = context.own_text(checksum).await.context(LACKS_FILE)?;
+            let text = context.own_text(checksum).await.ok_or(LacksFile)?;
             let attachment = if is_director { text } else { reduced(text).await? };
             success((), &attachment)
         }

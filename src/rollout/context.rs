@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::admit::{Input, Site};
 use super::document;
-use super::message::{Message, NodeState};
+use super::message::{LacksFile, Message, NodeState};
 use super::peers::{OtherNode, Peers};
 use super::state::VersionState;
 use super::storage::Disk;
@@ -34,9 +34,6 @@ const RELOAD_QUEUE: usize = 8;
 #[derive(Debug, thiserror::Error)]
 #[error("the daemon is shutting down")]
 pub struct ShuttingDown;
-
-/// The answer of a node to [`Message::Fetch`] for an unknown file. Earlier releases send the same words.
-pub(super) const LACKS_FILE: &str = "it does not have that file";
 
 /// This node and each director that it hears are known to lack a file.
 #[derive(Debug, thiserror::Error)]
@@ -290,7 +287,7 @@ impl RolloutContext {
             match self.call(&director, &Message::Fetch(checksum), &[]).await {
                 Ok(((), text)) if checksum_of(&text) == checksum => return Ok(text),
                 Ok(_) => causes.push(format!("{}: it has sent another file", director.name)),
-                Err(error) if error.to_string() == LACKS_FILE => {}
+                Err(error) if error.is::<LacksFile>() => {}
                 Err(error) => causes.push(format!("{}: {error:#}", director.name)),
             }
         }

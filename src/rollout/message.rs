@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use failover::keys::{Rotation, RotationStep};
 use failover::rollout::{Checksum, Progress, Revision};
 use schemars::JsonSchema;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::text::Text;
 use crate::config::Difference;
 use crate::realservers::checks::trial::Tried;
+use crate::support::format::printable;
 
 /// The answer to each request is a `Result` with a message as its error.
 #[derive(Clone, Serialize, Deserialize)]
@@ -37,6 +38,11 @@ pub(super) enum Message {
     /// The answer lists what does not work on the active links.
     TestLinks(LinkTest),
 }
+
+/// The answer of a node to [`Message::Fetch`] for an unknown file. The words must not change, since other releases recognise them.
+#[derive(Debug, thiserror::Error)]
+#[error("it does not have that file")]
+pub(super) struct LacksFile;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct LinkTest {
@@ -101,4 +107,9 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<(T, Te
     let head = parts.next().and_then(|head| serde_json::from_slice(head).ok());
     let head = head.context("the nodes do not understand each other; install the same release on all")?;
     Ok((head, parts.next().unwrap_or_default().into()))
+}
+
+/// Turns the message of a failed call into an error. Released daemons send no code, so [`LacksFile`] is recognised by its text.
+pub(super) fn decode_error(text: &str) -> anyhow::Error {
+    if text == LacksFile.to_string() { LacksFile.into() } else { anyhow!(printable(text)) }
 }

@@ -12,11 +12,10 @@ use failover::{Feature, FormatLevel, NotReady, Role};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use super::message::{Message, decode, encode};
+use super::message::{Message, decode, decode_error, encode};
 use super::text::Text;
 use crate::cluster::peers::{Calls, Trust};
 use crate::cluster::{ClusterReport, Handle, Proposer, sync};
-use crate::support::format::printable;
 
 /// How long a command waits for heartbeats that show its effect.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -135,7 +134,7 @@ impl Peers {
         let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), timeout).await;
         let encoded = answer.map_err(|error| anyhow!("{error}"))?;
         let (result, attachment) = decode::<Result<T, String>>(&encoded)?;
-        let value = result.map_err(|error| anyhow!(printable(&error)))?;
+        let value = result.map_err(|text| decode_error(&text))?;
         Ok((value, attachment))
     }
 

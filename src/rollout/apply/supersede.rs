@@ -7,8 +7,7 @@ use failover::cib::Voters;
 
 use super::Proposal;
 use crate::config::Node;
-use crate::rollout::context::LACKS_FILE;
-use crate::rollout::message::Message;
+use crate::rollout::message::{LacksFile, Message};
 use crate::rollout::text::nodes_of;
 
 pub(super) const RECOVERY_REMEDY: &str = "Start a director that has the current version. If all those are lost for good, stop all other \
@@ -30,7 +29,7 @@ impl Proposal<'_> {
         for witness in self.peers.iter().filter(|peer| !peer.is_director) {
             match self.context.call(witness, &Message::Fetch(base.checksum), &[]).await {
                 Ok(((), reduced)) => return Ok(nodes_of(&reduced).await),
-                Err(error) if error.to_string() == LACKS_FILE => {}
+                Err(error) if error.is::<LacksFile>() => {}
                 Err(error) => return Err(error).context(witness.name.clone()),
             }
         }
