@@ -177,7 +177,7 @@ impl Secrets {
 }
 
 /// Removes what problems of an invalid configuration quote: the line of the file, and words in quotation marks. Each problem starts with
-/// `FILE:LINE:COLUMN: `, and indented lines follow.
+/// `FILE:LINE:COLUMN: `, and indented lines follow. The journal has only the text of these problems, also from earlier releases.
 fn without_quotations(text: &str) -> String {
     static PLACE: LazyLock<Regex> = LazyLock::new(|| regex(r":\d+:\d+: "));
     static QUOTED: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*("|$)"#));

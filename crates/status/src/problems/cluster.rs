@@ -180,7 +180,7 @@ impl ProblemList<'_> {
             |name: &str| vips.iter().any(|vip| vip.name == name && vip.failed_on.contains(&node.name));
         let faults = || node.faults.iter().filter(|(vip, _)| !has_failed(vip));
 
-        // VIPs with the same fault share one problem.
+        // VIPs with the same fault share one problem. The status has a fault only as text, without a code.
         let mut reasons: Vec<&String> = faults().map(|(_, why)| why).collect();
         reasons.sort();
         reasons.dedup();

@@ -40,7 +40,7 @@ impl<'a> Cards<'a> {
         self.list.len()
     }
 
-    /// Whether the first card, which is always shown, has this sentence.
+    /// Whether the first card, which is always shown, has this sentence. Daemons send the effect of a cause only as text, without a code.
     pub(super) fn repeats(&self, sentence: &str) -> bool {
         matches!(self.list.first(), Some(Card::Cause(cause)) if cause.effect.contains(sentence))
     }

@@ -292,7 +292,7 @@ impl<'a> Objects<'a> {
             Cell::new(format!("{}/{}", realserver.effective_weight, realserver.weight)),
             self.counter(service, &realserver.inactive_everywhere.to_string()),
         ];
-        // The JSON lacks the kind of the reason.
+        // This compares the text, because daemons send the reason without its kind.
         let is_usual = realserver.reason == Reason::Passing.to_string();
         Row { cells, note: if is_usual { String::new() } else { realserver.reason.to_string() } }
     }
