@@ -108,8 +108,27 @@ impl InUse {
         wanted: &Capabilities,
         mut load: impl FnMut(&Capabilities) -> Result<(), Error>,
     ) -> Result<(), Error> {
+        let start = Instant::now();
         let present = self.clone();
-        self.replace(wanted, |attempt| if present.equals(attempt) { Ok(()) } else { load(attempt) })
+        let result = self.replace(wanted, |attempt| {
+            if present.equals(attempt) {
+                return Ok(());
+            }
+            if present.has_log && wanted.has_log && !attempt.has_log {
+                return Err(Error::Failed("the table would lose its log".to_owned()));
+            }
+            load(attempt)
+        });
+
+        // The rules work without the refused statements, so a retry that hangs or cannot start is no fault.
+        if let Err(error) = &result
+            && present.retry_at.is_some()
+        {
+            tracing::debug!(%error, "the refused statements of the NAT rules are still missing");
+            self.retry_at = Some(Instant::now() + RETRY_PACER.pause_after(start.elapsed()));
+            return Ok(());
+        }
+        result
     }
 }
 
@@ -173,6 +192,18 @@ mod tests {
         assert!(in_use.equals(&Capabilities { timeouts: None, has_log: true }));
         assert!(!in_use.is_outdated(wanted, Instant::now()));
         assert_eq!(tables, 1);
+    }
+
+    #[test]
+    fn a_failed_retry_is_no_error_and_removes_nothing() {
+        let wanted = &Capabilities { timeouts: Timeouts::new(|_| Some(120)), has_log: true };
+        let only_log = &Capabilities { timeouts: None, has_log: true };
+        let mut in_use = InUse { timeouts: None, has_log: true, retry_at: Some(Instant::now()) };
+        in_use.improve(wanted, |_| Err(Error::Timeout(LATER))).unwrap();
+        assert!(!in_use.is_outdated(wanted, Instant::now()));
+
+        in_use.improve(wanted, |attempt| if attempt.has_log { refusal() } else { Ok(()) }).unwrap();
+        assert!(in_use.equals(only_log));
     }
 
     #[test]
