@@ -1,8 +1,16 @@
 # shellcheck shell=bash
-# The parts of `scripts/test --extended`. Each needs no other part, and should take at most 15 minutes on two slow processors.
+# The parts of `scripts/test --extended` and of `scripts/test --long`. No part needs another one.
 #
-# shellcheck disable=SC2016,SC2034 # `stage` expands its command, and scripts/test uses the list
+# shellcheck disable=SC2016,SC2034 # `stage` expands its command, and scripts/test uses the lists
+
+# Each of these should take at most 15 minutes on two slow processors.
 PARTS=(upgrade cluster operations director races linux-6.12 campaign-{1,2,3} programs environments packages)
+
+# Each of these should take at most an hour. They run in this order, since the tutorial replaces target/debug/lvsd with an unoptimised
+# program, which is too slow for packet tests.
+FURTHER_SEEDS=(further-seeds-{1..8})
+LONG_PARTS=(lints core simulation "${PARTS[@]}" oldest-rust further-servers long-packet-tests "${FURTHER_SEEDS[@]}"
+    linux-{oldest,newest} oldest-nft ansible tutorial fuzzing)
 
 # Each filter leaves out those above it, and the last has the rest. A new packet test therefore always belongs to one part.
 UPGRADE="(test(/^(cluster::upgrade|compatibility)::/) - $NEEDS_0_2 - $NEEDS_0_3)"
@@ -14,6 +22,27 @@ DIRECTOR="($FURTHER) - ($OPERATIONS) - ($CLUSTER)"
 # Kernels differ in the conntrack entries that they accept from a program, in their hooks for filters, and in their local routes.
 BY_KERNEL='test(/^(cluster::translations::a_power_loss_|forwarding::ftp::announced_|cluster::lease::hosts::|reconcile::replaced_addresses::)/)'
 
+# check_parts LIST PART...: fails unless each part is among the words of the list.
+check_parts() {
+    local part
+    for part in "${@:2}"; do
+        is_among "$part" "$1" || die "there is no part $part; use some of: $1"
+    done
+}
+
+# is_among WORD LIST: whether this is one of the words of the list.
+is_among() { [[ $1 != *' '* && " $2 " = *" $1 "* ]]; }
+
+# prepare_parts PART...: builds the guest, and the test programs that these parts run.
+prepare_parts() {
+    local part targets=(--test lab)
+    for part in "$@"; do
+        ! is_among "$part" "races programs environments core further-servers" || targets=()
+    done
+    prepare "${targets[@]}"
+}
+
+# run_part PART: runs the stages of a part, and waits for them.
 run_part() {
     case $1 in
     upgrade)
@@ -28,7 +57,7 @@ run_part() {
     director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
     races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
     linux-6.12) stage "linux-6.12" 6 550 'LVSD_LAB_KERNEL=6.12 virtual_time_tests "$CORE + $BY_KERNEL"' ;;
-    campaign-*) stage "$1" 6 700 "campaign_third ${1#*-}" ;;
+    campaign-*) stage "$1" 6 700 "campaign_share extended ${1#*-} 3" ;;
     programs)
         other_programs
         tour
@@ -37,12 +66,42 @@ run_part() {
         ;;
     environments) stage "environments" 10 1000 test_in_other_environments ;;
     packages) packages ;;
+    # Only `--long` has the other parts.
+    lints) stage "lints" 4 400 'env --unset=RUSTC_WORKSPACE_WRAPPER scripts/check' ;;
+    core) core_stages ;;
+    simulation) simulation 200000 ;;
+    oldest-rust) stage "Rust $(oldest_rust)" 6 600 check_oldest_rust ;;
+    further-servers) stage "checks of further servers" 2 60 test_with_further_servers ;;
+    long-packet-tests) stage "long packet tests" 12 1300 'virtual_time_tests "$LONG"' ;;
+    further-seeds-*) stage "$1" 30 3400 "campaign_share long ${1##*-} ${#FURTHER_SEEDS[@]}" ;;
+    linux-oldest | linux-newest) stage "core packet tests on the ${1#*-} kernel" 5 450 "LVSD_LAB_KERNEL=${1#*-} core_tests" ;;
+    oldest-nft)
+        stage "rules with the oldest nft" 2 120 'LVSD_LAB_NFT=oldest virtual_time_tests "test(/^forwarding::(saved_rules::|ftp::active_)/)"'
+        ;;
+    ansible)
+        stage "packages for the Ansible role" 5 400 'scripts/package --debug 1.0.0 1.1.0'
+        stage "Ansible role" 7 800 scripts/ansible-tests
+        stage "Ansible role with the oldest ansible-core" 7 800 'scripts/ansible-tests oldest'
+        ;;
+    tutorial) stage "tutorial" 6 600 tests/tutorial ;;
+    fuzzing) fuzzing ;;
+    *) die "scripts/parts.sh has no stages for the part $1" ;;
     esac
+    finish_background
 }
 
-# campaign_third NUMBER: runs every third seed of `campaign::extended`, beginning with the seed at this position.
-campaign_third() {
-    virtual_time_tests "$(list_tests 'test(/^campaign::extended::/)' | sed -n "$1~3s/.*/test(=&)/p" | paste -sd +)"
+# campaign_share MODULE NUMBER COUNT: deals the seeds of `campaign::MODULE` into COUNT shares, and runs the share with this number.
+campaign_share() {
+    virtual_time_tests "$(list_tests "test(/^campaign::$1::/)" | sed -n "$2~$3s/.*/test(=&)/p" | paste -sd +)"
+}
+
+fuzzing() {
+    local target
+    need_packages g++
+    for target in tests/fuzz/targets/*.rs; do
+        target=$(basename "$target" .rs)
+        stage "fuzzing of $target" 10 900 "tests/fuzz/run $target 60"
+    done
 }
 
 # release_programs COMMIT...: builds these releases, or in a long run all releases.

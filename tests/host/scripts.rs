@@ -35,8 +35,11 @@ fn another_system_is_told_what_works_there() {
 
 #[test]
 fn an_unknown_part_is_refused_with_the_list_of_parts() {
-    let error = refusal("test", &["--extended", "upgrade", "clutser"]);
-    assert!(error.contains("no part clutser") && error.contains(" cluster "), "{error}");
+    for mode in ["--extended", "--long"] {
+        let error = refusal("test", &[mode, "upgrade", "clutser"]);
+        assert!(error.contains("no part clutser") && error.contains(" cluster "), "{error}");
+        assert_eq!(error.contains(" fuzzing"), mode == "--long", "{error}");
+    }
 }
 
 #[test]
