@@ -153,5 +153,5 @@ need_tool() {
 
 # project_files: lists the files of the project, also in a copy without git.
 project_files() {
-    find . \( -name .git -o -name target -o -path ./tests/fuzz/corpus \) -prune -o ! -type d -printf '%P\n'
+    find . \( -name .git -o -name target -o -path ./tests/fuzz/corpus -o -path ./tests/fuzz/artifacts \) -prune -o ! -type d -printf '%P\n'
 }

@@ -61,7 +61,13 @@ note_failed_checks() {
     return 1
 }
 
-has_failed() { grep -q '^FAILED' "$results/summary"; }
+has_failed() { [ "$(failed_stages)" != 0 ]; }
+
+# failed_stages: prints how many stages have failed so far.
+failed_stages() { grep -c '^FAILED' "$results/summary" || true; }
+
+# add_remark RESULT TEXT: adds a line without times to the summary.
+add_remark() { printf '%-32s  %s\n' "$1" "$2" >>"$results/summary"; }
 
 # print_statistics: adds up what the seeds of the campaign have counted. Other lines, such as those of the recipes, stay as they are.
 print_statistics() {

@@ -1,5 +1,7 @@
 //! The scripts of the README refuse what cannot work before they install or compile anything, and they copy no secrets.
 
+mod long_run;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
