@@ -15,6 +15,7 @@ mod namespace;
 mod node;
 mod process;
 mod rtnl;
+mod subnet;
 
 use std::{
     env, fs,
@@ -37,6 +38,7 @@ pub use namespace::Namespace;
 pub use node::Node;
 pub use process::Process;
 pub use rtnl::Rtnl;
+pub use subnet::{Access, Subnet};
 
 const COMMAND: &str = "./scripts/test NAME";
 

@@ -22,7 +22,7 @@ use crate::client::{Load, NETWORKS, PAUSE};
 use crate::clock::ClockStep;
 use crate::director::Director;
 use crate::is_long_run;
-use crate::network::{Lab, Node, Switch};
+use crate::network::{Access, Lab, Node, Subnet, Switch};
 use crate::responder::Responder;
 use crate::wait::until;
 
@@ -44,7 +44,7 @@ pub struct ThreeDirectors {
     clock: Option<ClockStep>,
     /// The servers at port 80, in the order of `realservers`.
     pub responders: Vec<Responder>,
-    service: Switch,
+    service: Subnet,
     heartbeat: Switch,
     lab: Lab,
 }
@@ -56,22 +56,13 @@ impl ThreeDirectors {
 
     pub fn with_realservers(count: usize) -> Self {
         let lab = Lab::new();
-        let [outside, service, heartbeat] = [(); 3].map(|()| lab.switch());
-        let client = lab
-            .node("client")
-            .link(&outside, "192.168.4.100/24")
-            .address("eth0", "fd00:4::100/64")
-            .gateway("192.168.4.1")
-            .gateway("fd00:4::1");
-        let router = lab
-            .node("router")
-            .link(&outside, "192.168.4.1/24")
-            .link(&service, "192.168.71.1/24")
-            .address("eth0", "fd00:4::1/64")
-            .address("eth1", "fd00:71::1/64")
-            .router();
-        let station =
-            lab.node("station").link(&service, "192.168.71.99/24").link(&heartbeat, "192.168.68.99/24");
+        let service = lab.subnet("192.168.71", "fd00:71");
+        let heartbeat = lab.switch();
+        let Access { client, router, .. } = lab.access_to(&[&service]);
+        let station = lab
+            .node("station")
+            .link(&service.switch, "192.168.71.99/24")
+            .link(&heartbeat, "192.168.68.99/24");
         let mut number = 0;
         let nodes = NAMES.map(|name| {
             number += 1;
@@ -84,7 +75,7 @@ impl ThreeDirectors {
         let realservers: Vec<Node> = (1..=count)
             .map(|number| {
                 let address = format!("192.168.71.{}/24", 219 + number);
-                lab.node(&format!("rs{number}")).link(&service, &address).gateway(VIP)
+                lab.node(&format!("rs{number}")).link(&service.switch, &address).gateway(VIP)
             })
             .collect();
         let answer = |(number, node): (usize, &Node)| {
@@ -116,13 +107,12 @@ impl ThreeDirectors {
 
     /// Adds a machine without a gateway to the service network. Its addresses end with `number`.
     pub fn add_host(&self, name: &str, number: usize) -> Node {
-        let node = self.lab.node(name).link(&self.service, &format!("192.168.71.{number}/24"));
-        node.address("eth0", &format!("fd00:71::{number}/64"))
+        self.lab.node(name).join(&self.service, number)
     }
 
     /// Gives a director a further interface, `eth2`, in the switch of the service network.
     pub fn add_second_card(&mut self, index: usize, address: &str) {
-        self.nodes[index] = self.nodes[index].clone().link(&self.service, address);
+        self.nodes[index] = self.nodes[index].clone().link(&self.service.switch, address);
     }
 
     /// Adds a machine with the links of a director. The first three directors have the numbers 1 to 3.
@@ -309,12 +299,8 @@ impl ThreeDirectors {
     }
 }
 
-fn connect_director(node: Node, number: usize, service: &Switch, heartbeat: &Switch) -> Node {
-    node.link(service, &format!("192.168.71.{}/24", 20 + number))
-        .link(heartbeat, &format!("192.168.68.{}/24", 200 + number))
-        .address("eth0", &format!("fd00:71::{}/64", 20 + number))
-        .gateway("192.168.71.1")
-        .gateway("fd00:71::1")
+fn connect_director(node: Node, number: usize, service: &Subnet, heartbeat: &Switch) -> Node {
+    node.join_with_gateway(service, 20 + number).link(heartbeat, &format!("192.168.68.{}/24", 200 + number))
 }
 
 /// Drops matching packets on a node.

@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::director::Director;
-use crate::network::{Lab, Node, Switch};
+use crate::network::{Access, Lab, Node, Subnet};
 use crate::realserver::{Forward, Realserver};
 
 /// The VIPs, in the network `lan`.
@@ -23,39 +23,20 @@ pub struct Topology {
     pub client: Node,
     pub router: Node,
     pub director: Node,
-    lan: Switch,
-    inside: Switch,
-    remote: Switch,
+    lan: Subnet,
+    inside: Subnet,
+    remote: Subnet,
     realservers: AtomicU8,
 }
 
 impl Topology {
     pub fn new() -> Self {
         let lab = Lab::new();
-        let [outside, lan, inside, remote] = [(); 4].map(|()| lab.switch());
-        let client = lab
-            .node("client")
-            .link(&outside, "192.168.4.100/24")
-            .address("eth0", "fd00:4::100/64")
-            .gateway("192.168.4.1")
-            .gateway("fd00:4::1");
-        let router = lab
-            .node("router")
-            .link(&outside, "192.168.4.1/24")
-            .link(&lan, "192.168.71.1/24")
-            .link(&remote, "192.168.72.1/24")
-            .address("eth0", "fd00:4::1/64")
-            .address("eth1", "fd00:71::1/64")
-            .address("eth2", "fd00:72::1/64")
-            .router();
-        let director = lab
-            .node("director")
-            .link(&lan, "192.168.71.21/24")
-            .link(&inside, "192.168.73.1/24")
-            .address("eth0", "fd00:71::21/64")
-            .address("eth1", "fd00:73::1/64")
-            .gateway("192.168.71.1")
-            .gateway("fd00:71::1");
+        let lan = lab.subnet("192.168.71", "fd00:71");
+        let remote = lab.subnet("192.168.72", "fd00:72");
+        let inside = lab.subnet("192.168.73", "fd00:73");
+        let Access { client, router, .. } = lab.access_to(&[&lan, &remote]);
+        let director = lab.node("director").join_with_gateway(&lan, 21).join(&inside, 1);
         Self { lab, client, router, director, lan, inside, remote, realservers: AtomicU8::new(0) }
     }
 
@@ -68,23 +49,15 @@ impl Topology {
 
     /// Adds a node to the network for this method. Returns it with its IPv4 and IPv6 address.
     pub fn realserver_node(&self, forward: Forward) -> (Node, String, String) {
-        let number = 101 + self.realservers.fetch_add(1, Ordering::Relaxed);
-        let name = format!("rs{}", number - 100);
-        let (switch, network) = match forward {
-            Forward::Nat => (&self.inside, 73),
-            Forward::Dr => (&self.lan, 71),
-            Forward::Ipip | Forward::Gre | Forward::Gue => (&self.remote, 72),
+        let number = 1 + self.realservers.fetch_add(1, Ordering::Relaxed);
+        let subnet = match forward {
+            Forward::Nat => &self.inside,
+            Forward::Dr => &self.lan,
+            Forward::Ipip | Forward::Gre | Forward::Gue => &self.remote,
         };
-        let address = format!("192.168.{network}.{number}");
-        let address6 = format!("fd00:{network}::{number}");
-        let node = self
-            .lab
-            .node(&name)
-            .link(switch, &format!("{address}/24"))
-            .address("eth0", &format!("{address6}/64"))
-            .gateway(&format!("192.168.{network}.1"))
-            .gateway(&format!("fd00:{network}::1"));
-        (node, address, address6)
+        let host = 100 + usize::from(number);
+        let [address, address6] = subnet.addresses(host);
+        (self.lab.node(&format!("rs{number}")).join_with_gateway(subnet, host), address, address6)
     }
 
     pub fn realservers<const N: usize>(&self, forward: Forward) -> [Realserver; N] {
@@ -93,12 +66,7 @@ impl Topology {
 
     /// Adds a client in the network of the NAT realservers.
     pub fn local_client(&self) -> Node {
-        self.lab
-            .node("local-client")
-            .link(&self.inside, "192.168.73.99/24")
-            .address("eth0", "fd00:73::99/64")
-            .gateway("192.168.73.1")
-            .gateway("fd00:73::1")
+        self.lab.node("local-client").join_with_gateway(&self.inside, 99)
     }
 
     /// Starts lvsd with these services.

@@ -48,14 +48,17 @@ impl Node {
 
     /// Connects the next interface to a switch.
     pub fn link(self, switch: &Switch, address: &str) -> Self {
-        let mut links = self.0.links.lock().expect("the lock is not poisoned");
-        let interface = format!("eth{}", links.len());
+        let interface = self.next_interface();
         let port = switch.plug(&interface, &self.0.namespace);
         let interface = End { namespace: Arc::clone(&self.0.namespace), name: interface };
         self.0.namespace.rtnl.add_address(&interface.name, prefix(address));
-        links.push(Arc::new(Link::new(port, interface)));
-        drop(links);
+        self.0.links.lock().expect("the lock is not poisoned").push(Arc::new(Link::new(port, interface)));
         self
+    }
+
+    /// Returns the name of the interface that the next link gets.
+    pub(super) fn next_interface(&self) -> String {
+        format!("eth{}", self.0.links.lock().expect("the lock is not poisoned").len())
     }
 
     /// Adds an address, given as `ADDRESS/LENGTH`.

@@ -9,7 +9,7 @@
 use std::fs;
 
 use harness::director::LVSD;
-use harness::network::{Lab, Node, Switch};
+use harness::network::{Access, Lab, Node, Subnet};
 use harness::wait::until;
 
 use super::routing_daemon::{BFD_INTERVAL, Kind, RoutingDaemon};
@@ -24,69 +24,42 @@ pub(super) struct RoutedNetwork {
     /// The routing daemons of the directors, and that of the router.
     pub(super) routing: Vec<RoutingDaemon>,
     lab: Lab,
-    outside: Switch,
-    near: Switch,
-    remote: Switch,
+    outside: Subnet,
+    near: Subnet,
+    remote: Subnet,
 }
 
 impl RoutedNetwork {
     pub(super) fn new(directors: usize) -> Self {
         let lab = Lab::new();
-        let [outside, near, remote] = [(); 3].map(|()| lab.switch());
-        let client = lab
-            .node("client")
-            .link(&outside, "192.168.4.100/24")
-            .address("eth0", "fd00:4::100/64")
-            .gateway("192.168.4.1")
-            .gateway("fd00:4::1");
-        let router = lab
-            .node("router")
-            .link(&outside, "192.168.4.1/24")
-            .link(&near, "10.0.1.1/24")
-            .link(&remote, "10.0.2.1/24")
-            .address("eth0", "fd00:4::1/64")
-            .address("eth1", "fd00:1::1/64")
-            .address("eth2", "fd00:2::1/64")
-            .router();
+        let near = lab.subnet("10.0.1", "fd00:1");
+        let remote = lab.subnet("10.0.2", "fd00:2");
+        let Access { client, router, outside } = lab.access_to(&[&near, &remote]);
         for family in ["ipv4", "ipv6"] {
             router.set_sysctl(&format!("{family}/fib_multipath_hash_policy"), "1");
         }
-        let directors =
-            (1..=directors).map(|number| host(&lab, &format!("director{number}"), &near, 1, 10 + number));
-        let directors = directors.collect();
+        let director = |number| lab.node(&format!("director{number}")).join_with_gateway(&near, 10 + number);
+        let directors = (1..=directors).map(director).collect();
         Self { client, router, directors, routing: Vec::new(), lab, outside, near, remote }
     }
 
     /// Adds the realservers.
     pub(super) fn realservers(&self) -> [Node; 6] {
         [1, 2, 3, 4, 5, 6].map(|number| {
-            let (switch, network) = if number <= 3 { (&self.near, 1) } else { (&self.remote, 2) };
-            host(&self.lab, &format!("rs{number}"), switch, network, 100 + number)
+            let subnet = if number <= 3 { &self.near } else { &self.remote };
+            self.lab.node(&format!("rs{number}")).join_with_gateway(subnet, 100 + number)
         })
     }
 
     /// Adds a client behind another router, whose link to it has an MTU of 1280 bytes.
     pub(super) fn distant_client(&self) -> Node {
-        let distant = self.lab.switch();
-        let provider = self
-            .lab
-            .node("provider")
-            .link(&self.outside, "192.168.4.2/24")
-            .link(&distant, "192.168.5.1/24")
-            .address("eth0", "fd00:4::2/64")
-            .address("eth1", "fd00:5::1/64")
-            .gateway("192.168.4.1")
-            .gateway("fd00:4::1")
-            .router();
+        let distant = self.lab.subnet("192.168.5", "fd00:5");
+        let provider =
+            self.lab.node("provider").join_with_gateway(&self.outside, 2).join(&distant, 1).router();
         provider.run(["ip", "link", "set", "eth1", "mtu", "1280"]);
         self.router.run(["ip", "route", "add", "192.168.5.0/24", "via", "192.168.4.2"]);
         self.router.run(["ip", "route", "add", "fd00:5::/64", "via", "fd00:4::2"]);
-        self.lab
-            .node("distant-client")
-            .link(&distant, "192.168.5.100/24")
-            .address("eth0", "fd00:5::100/64")
-            .gateway("192.168.5.1")
-            .gateway("fd00:5::1")
+        self.lab.node("distant-client").join_with_gateway(&distant, 100)
     }
 
     /// Starts the routing daemons of the router and of all directors, which get the output of `lvsd route config`.
@@ -106,15 +79,6 @@ impl RoutedNetwork {
     pub(super) fn next_hops(&self) -> [usize; 2] {
         [VIP, VIP6].map(|vip| self.router.namespace().rtnl.next_hops(vip.parse().expect("an address")))
     }
-}
-
-/// Adds a machine in the network `10.0.NETWORK.0/24`.
-fn host(lab: &Lab, name: &str, switch: &Switch, network: u8, number: usize) -> Node {
-    lab.node(name)
-        .link(switch, &format!("10.0.{network}.{number}/24"))
-        .address("eth0", &format!("fd00:{network}::{number}/64"))
-        .gateway(&format!("10.0.{network}.1"))
-        .gateway(&format!("fd00:{network}::1"))
 }
 
 /// Starts the routing daemon of a director.
