@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use common::failover::daemon::{NAMES, Program, Timing, write, write_keys};
+use common::failover::daemon::{NAMES, Program, Timing, write};
 use common::failover::realserver::VIP;
+use harness::director::write_keys;
 use harness::network::Node;
 
 use crate::faults::Fault;

@@ -7,8 +7,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use common::Outcome;
-use common::failover::daemon::{NAMES, Program, write_keys};
+use common::failover::daemon::{NAMES, Program};
 use common::program;
+use harness::director::write_keys;
 use harness::network::{Lab, Node, Process};
 use harness::wait::until;
 

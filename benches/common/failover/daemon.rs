@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use harness::director::write_keys;
 use harness::network::{Node, Process};
 
 use super::realserver::VIP;
@@ -106,11 +107,6 @@ impl Program {
 pub fn add_sync_daemon(node: &Node) -> io::Result<()> {
     let mut file = File::options().append(true).open(node.directory().join("keepalived.conf"))?;
     file.write_all(b"global_defs {\n  lvs_sync_daemon eth1 web id 1\n}\n")
-}
-
-/// Writes the key with which lvsd signs heartbeats.
-pub fn write_keys(node: &Node) {
-    write(node, "authkeys", "auth 1\n1 sha256 the laboratory's own secret\n");
 }
 
 /// Writes a file that only its owner can read into the node's directory.

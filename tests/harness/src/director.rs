@@ -5,7 +5,7 @@ use std::{
     ffi::{OsStr, OsString},
     fs,
     io::{self, Read, Write},
-    os::unix::net::UnixStream,
+    os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Output},
     time::Duration,
@@ -26,6 +26,13 @@ pub const LVSD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/debug/
 /// The program of a release, which `build_releases` in scripts/build.sh provides.
 pub fn release_program(commit: &str) -> PathBuf {
     repository().join("target/lab/releases").join(commit)
+}
+
+/// Writes the file `authkeys` of a node, with the key that all nodes of the lab share.
+pub fn write_keys(node: &Node) {
+    let path = node.directory().join("authkeys");
+    fs::write(&path, "auth 1\n1 sha256 the laboratory's own secret\n").expect("a writable directory");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("an own file");
 }
 
 /// lvsd on a node. Dropping it sends SIGKILL.

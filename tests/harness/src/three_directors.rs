@@ -9,8 +9,6 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use lvsd::status::cluster::{LinkState, NodeState};
@@ -20,7 +18,7 @@ use nix::sys::signal::Signal;
 use crate::arp_watcher::{ArpWatcher, INTERVAL};
 use crate::client::{Load, NETWORKS, PAUSE};
 use crate::clock::ClockStep;
-use crate::director::Director;
+use crate::director::{Director, write_keys};
 use crate::is_long_run;
 use crate::network::{Access, Lab, Node, Subnet, Switch};
 use crate::responder::Responder;
@@ -67,9 +65,7 @@ impl ThreeDirectors {
         let nodes = NAMES.map(|name| {
             number += 1;
             let node = connect_director(lab.node(name), number, &service, &heartbeat);
-            let keys = node.directory().join("authkeys");
-            fs::write(&keys, "auth 1\n1 sha256 the laboratory's own secret\n").expect("a file");
-            fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).expect("a mode");
+            write_keys(&node);
             node
         });
         let realservers: Vec<Node> = (1..=count)

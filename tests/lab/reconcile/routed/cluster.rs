@@ -1,11 +1,9 @@
 //! Clusters of three directors that advertise the same VIPs, with open connections and new requests.
 
-use std::fs;
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt;
 
 use harness::client::Load;
-use harness::director::Director;
+use harness::director::{Director, write_keys};
 use harness::network::Node;
 use harness::realserver::{Forward, endpoint, tunnel6};
 use harness::responder::Responder;
@@ -68,9 +66,7 @@ impl RoutedCluster {
 
     fn director(&self, index: usize) -> Director {
         let node = &self.network.directors[index];
-        let keys = node.directory().join("authkeys");
-        fs::write(&keys, "auth 1\n1 sha256 the laboratory's own secret\n").expect("a file");
-        fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).expect("a mode");
+        write_keys(node);
         Director::new(node, &config(index / CLUSTER_SIZE))
     }
 

@@ -1,10 +1,9 @@
 //! A network with the addresses of the recipes, so that their files run unchanged. A recipe without `[cluster]` gets one director.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 
-use harness::director::Director;
+use harness::director::{Director, write_keys};
 use harness::network::{Lab, Node, Switch};
 use harness::realserver::Forward;
 use harness::wait::until;
@@ -44,9 +43,7 @@ impl Site {
                 .link(&lan, &format!("192.0.2.{host}/24"))
                 .link(&heartbeats, &format!("10.0.0.{host}/24"))
                 .gateway("192.0.2.1");
-            let keys = node.directory().join("authkeys");
-            fs::write(&keys, "auth 1\n1 sha256 the laboratory's own secret\n").unwrap();
-            fs::set_permissions(&keys, Permissions::from_mode(0o600)).unwrap();
+            write_keys(&node);
             nodes.push(node);
         }
         let directors = nodes.iter().map(|node| Director::new(node, &file)).collect();
