@@ -1,11 +1,12 @@
-//! Programs that the default user cannot run, and those that other users can replace.
+//! Programs that other users can replace, and those that cannot start.
+//!
+//! The messages that only root gets are tested in `tests/lab/realservers/monitors/root_programs.rs`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::Command;
 
-use nix::unistd::geteuid;
 use tempfile::TempDir;
 
 use super::{check, root, toml_files};
@@ -112,54 +113,6 @@ fn the_default_user_runs_and_loads_what_others_can_replace() {
         });
         assert_eq!(files.check(links, programs, program), (true, expected));
     }
-}
-
-#[test]
-fn root_runs_what_is_closed_to_the_default_user() {
-    if !geteuid().is_root() {
-        return;
-    }
-    let files = Files::new("");
-    // (mode of `programs`, of the program, the beginning of the remedy; `None` if others can replace the program as well)
-    let table = [
-        (0o755, 0o700, Some("chmod a+x ")),
-        (0o755, 0o750, Some("chmod a+x ")),
-        (0o700, 0o755, Some("copy the program to ")),
-        (0o700, 0o775, None),
-        (0o755, 0o770, None),
-    ];
-    for (programs, program, remedy) in table {
-        let (is_valid, stderr) = files.check(0o755, programs, program);
-        assert_eq!(is_valid, remedy.is_some(), "{stderr}");
-        let Some(remedy) = remedy else {
-            assert!(stderr.contains("other users can replace \"mon.d/web\""), "{stderr}");
-            continue;
-        };
-        assert!(stderr.starts_with("file: warning: line 7: the user "), "{stderr}");
-        assert!(stderr.contains(&format!("is closed to it, so root runs it; {remedy}")), "{stderr}");
-        assert!(stderr.ends_with(", or write user = \"root\"\n"), "{stderr}");
-        assert_eq!(stderr.lines().count(), 1, "{stderr}");
-    }
-}
-
-#[test]
-fn root_runs_programs_if_lvsd_cannot_change_the_user() {
-    let unable = ["--bounding-set=-setuid,-setgid", "--inh-caps=-all"];
-    let files = Files::new("");
-    let check = || {
-        let mut command = Command::new("setpriv");
-        command.args(unable).args([env!("CARGO_BIN_EXE_lvsd"), "check", "file"]).current_dir(&files.root);
-        let output = command.output().unwrap();
-        (output.status.success(), String::from_utf8(output.stderr).unwrap())
-    };
-    if !geteuid().is_root() {
-        return;
-    }
-    let (is_valid, stderr) = check();
-    assert!(is_valid && stderr.starts_with("file: warning: line 7: root runs \"mon.d/web\", "), "{stderr}");
-    files.set_modes(0o755, 0o755, 0o775);
-    let (is_valid, stderr) = check();
-    assert!(!is_valid && stderr.contains("other users can replace \"mon.d/web\""), "{stderr}");
 }
 
 #[test]

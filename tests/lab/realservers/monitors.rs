@@ -11,6 +11,7 @@ mod paths;
 pub(crate) mod programs;
 mod replacement;
 mod restarts;
+mod root_programs;
 pub(crate) mod server;
 mod table_watcher;
 mod table_writes;
