@@ -5,18 +5,22 @@
 # For each part that has passed, this directory has a file with the `tree_hash` of that run.
 PASSES=target/passed-parts
 
+# tested_files: lists the files of the project in a fixed order. It omits the lock file of the fuzz targets, which cargo rewrites during
+# the last part whenever the dependencies of lvsd have changed. That would make all records useless.
+tested_files() { project_files | grep -vxF tests/fuzz/Cargo.lock | LC_ALL=C sort; }
+
 # tree_hash: prints a hash of the names, modes and contents of the project's files. It includes the variables that change what a part
 # tests, so that a run with fewer steps or another kernel does not count for the usual one.
 tree_hash() {
     {
-        project_files | LC_ALL=C sort |
+        tested_files |
             tar --create --file - --format gnu --mtime @0 --owner 0 --group 0 --numeric-owner --verbatim-files-from --files-from - &&
             printf '%s\n' "${LVSD_LAB_KERNEL:-}" "${LVSD_LAB_NFT:-}" "${LVSD_CAMPAIGN_RELEASE:-}" "${LVSD_CAMPAIGN_STEPS:-}"
     } | sha256sum | cut -d ' ' -f 1
 }
 
 # file_times: prints when each file of the project was last written. Unlike the hash, this shows a change that was undone.
-file_times() { project_files | LC_ALL=C sort | xargs -d '\n' stat --format '%.9Y %n' --; }
+file_times() { tested_files | xargs -d '\n' stat --format '%.9Y %n' --; }
 
 # note_tree: notes the files that this run tests. Call it before the build, since all parts test the programs of that build.
 note_tree() {
