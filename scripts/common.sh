@@ -117,10 +117,18 @@ disable_services() {
     local file
     for file in $(dpkg-query --listfiles "$1" 2>/dev/null | grep -E '^(/etc/init\.d|(/usr)?/lib/systemd/system)/[^/@]+$'); do
         case $file in
-        /etc/*) ! compgen -G "/etc/rc?.d/S??${file##*/}" >/dev/null || as_root update-rc.d "${file##*/}" disable ;;
+        /etc/*) ! compgen -G "/etc/rc?.d/S??${file##*/}" >/dev/null || disable_init_script "${file##*/}" ;;
         *) [ "$(systemctl is-enabled "${file##*/}" 2>/dev/null)" != enabled ] || as_root systemctl --quiet disable "${file##*/}" ;;
         esac || say "could not disable ${file##*/}, so it starts at the next boot" 2>&"${terminal:-2}"
     done
+}
+
+# disable_init_script NAME: disables a script of /etc/init.d. update-rc.d also asks systemctl to disable the unit of that name, which prints
+# "Failed to disable unit" if there is none. The variable leaves out that step.
+disable_init_script() {
+    local lacks_unit=0
+    [ -e "/lib/systemd/system/$1.service" ] || lacks_unit=1
+    as_root env _SKIP_SYSTEMD_NATIVE=$lacks_unit update-rc.d "$1" disable
 }
 
 # os_release KEY: prints a value that describes the system of this machine.
