@@ -58,6 +58,8 @@ check_coverage_table() {
     local names word
     names=$(list_tests 'all()') || return 1
     while read -r word; do
+        # `kernel::` is no beginning of a name, but stands for the filter of `filter_for`.
+        if [ "$word" = kernel:: ] && has_tests "$(filter_for "$word")" </dev/null; then continue; fi
         grep -q "^$word" <<<"$names" || die "tests/coverage.txt: the name of no packet test begins with $word; write the new name there"
     done < <(awk '/^[^#]/ { for (i = 2; i <= NF; i++) if ($i !~ /^@/) print $i }' tests/coverage.txt | sort -u)
 }
