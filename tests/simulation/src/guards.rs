@@ -61,23 +61,27 @@ const fn stored_seed(guard: Guard) -> u64 {
     }
 }
 
-/// Disables each guard in turn. If its stored seed no longer fails, this many other seeds are tried.
+/// Disables each guard in turn, and fails unless a seed then violates an invariant. If the stored seed no longer does, this many other
+/// seeds are tried.
+///
+/// Prints the violation only for a single guard. The violations are intended, but a list of them reads like a failed run.
 pub(crate) fn check(guards: &[Guard], seeds: u64) -> ExitCode {
-    let mut status = ExitCode::SUCCESS;
-    println!("{:<16} {:<9} {:>16}", "without", "breaks", "seed");
+    let mut needed = 0;
     for &guard in guards {
-        let name = format!("{guard:?}");
-        let Some((seed, violation)) = find_violation(guard, seeds) else {
-            println!("{name:<16} nothing in {seeds} seeds");
-            status = ExitCode::FAILURE;
+        let Some((seed, Violation { invariant, what })) = find_violation(guard, seeds) else {
+            println!("error: without the guard {guard:?}, none of {seeds} seeds violates an invariant");
             continue;
         };
-        println!("{name:<16} {:<9} {seed:>16}  {}", violation.invariant, violation.what);
+        needed += 1;
+        if guards.len() == 1 {
+            println!("without the guard {guard:?}, seed {seed} violates {invariant} as expected: {what}");
+        }
         if seed != stored_seed(guard) {
-            println!("store this seed in {}, which saves the search", file!());
+            println!("store the seed {seed} for the guard {guard:?} in {}, which saves the search", file!());
         }
     }
-    status
+    println!("guards that a seed shows to be needed: {needed} of {}", guards.len());
+    if needed == guards.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn find_violation(guard: Guard, seeds: u64) -> Option<(u64, Violation)> {

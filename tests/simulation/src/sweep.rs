@@ -103,7 +103,7 @@ impl Totals {
             self.voter_changes,
         );
         let faults: Vec<String> = self.faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
-        println!("faults: {}", faults.join(", "));
+        println!("injected faults: {}", faults.join(", "));
         println!("longest gap of a graceful move: {:?}", self.longest_gap);
         println!(
             "messages per keepalive interval and pair of nodes, without faults: {:.2}",
