@@ -24,7 +24,7 @@ run_seeds() {
     done
     wait "${pids[@]}"
     failed=$(($# - $(find "$results/seeds" -name passed | wc -l)))
-    say "$failed of $# seeds have failed"
+    if [ $failed = 0 ]; then say "each seed has passed"; else say "$failed of $# seeds have failed"; fi
     [ $failed = 0 ]
 }
 
