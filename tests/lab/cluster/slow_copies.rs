@@ -78,6 +78,8 @@ fn commands_wait_for_a_copy_and_show_its_progress() {
 fn the_next_owner_prompts_the_clients_of_a_dead_realserver_after_a_slow_inventory() {
     let mut cluster = ThreeDirectors::with_realservers(2);
     let checked = service("http", "port = 80").replace("'none'", "'tcp'");
+    // The inventory must take the link that becomes slow. After a failed attempt at the start, a stream tries the other link.
+    drop_packets(&cluster.nodes[0], "input", "iifname eth0 tcp dport 694");
     cluster.start_with(&(with_witness() + VIPS + &checked));
     cluster.until_settled();
     let server = format!("{VIP}:80");

@@ -194,7 +194,7 @@ impl Inventory {
         Ok(self.vips().map(moved).collect())
     }
 
-    /// Reduces the lack to what the kernel's counters still show.
+    /// Reads the kernel's counters again, and keeps in `lacking` only the copies that are still missing.
     async fn update_lacking(&mut self, context: &Context) -> anyhow::Result<()> {
         if self.lacking.is_empty() {
             return Ok(());
