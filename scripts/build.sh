@@ -68,7 +68,9 @@ build() {
 # unit_tests CRATE [ARGUMENT...]: compiles and runs the tests of one crate, with the libraries of `build`. See tests/lab/Cargo.toml.
 unit_tests() {
     case $1 in
-    lvsd) cargo test --quiet --profile dev -p lvsd -p lvsd-lab --lib --bins --test host "${@:2}" ;;
+    # Only the tests of the command line need the optimised library, which takes longer to compile than its unit tests.
+    cli) cargo test --quiet --profile dev -p lvsd -p lvsd-lab --bins --test host "${@:2}" ;;
+    lvsd) cargo test --quiet --profile dev -p lvsd -p lvsd-lab --lib "${@:2}" ;;
     *)
         [[ -d crates/$1 || $1 =~ ^(failover|healthcheck|ipvs)$ ]] || die "there is no crate $1; ARCHITECTURE.md lists the crates"
         cargo test --quiet --profile dev -p "lvsd-$1" -p lvsd-lab --lib "${@:2}"
