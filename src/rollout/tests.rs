@@ -196,7 +196,7 @@ async fn a_restart_after_the_deadline_keeps_only_a_confirmed_change() {
 }
 
 #[tokio::test]
-async fn the_way_back_is_on_the_disk_before_the_load() {
+async fn the_former_file_and_the_deadline_are_saved_before_a_load() {
     let daemon = Daemon::start().await;
     let storage = Storage::in_state_directory(daemon.directory.path());
     let old = checksum_of(file("old").as_bytes());

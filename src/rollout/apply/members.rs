@@ -113,7 +113,7 @@ impl Present {
 }
 
 impl Adapted {
-    /// A rollback that leaves all values as they are was meant to undo a join or a removal.
+    /// Refuses a rollback that changes no value. Its purpose is usually to undo a join or a removal, and no rollback does that.
     async fn refuse_empty_rollback(&self, current: Text) -> anyhow::Result<()> {
         let text = Arc::clone(&self.text);
         let differences = spawn_blocking(move || Difference::between(&current, &text)).await?;

@@ -87,8 +87,8 @@ pub(in crate::sync) fn backlog(context: &Context) -> u64 {
     let late = BootTime::from_origin(BootTime::now().since_origin().saturating_sub(MIN_AGE));
     let mirror = context.feed.mirror();
     let queue = context.translations.queue();
-    // Each sampled connection stands for a batch. Most of the queue has usually ended.
-    let sample = queue.due_before(late).step_by(BATCH).skip(1);
+    // Each sampled connection stands for the full batch before it, so a short queue is no backlog. Most of the queue has usually ended.
+    let sample = queue.due_before(late).skip(BATCH).step_by(BATCH);
     let open = sample.filter(|key| mirror.get(&mirror_key(**key), late).is_some_and(Entry::is_counted));
     (open.count() * BATCH) as u64
 }
