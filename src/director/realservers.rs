@@ -25,7 +25,7 @@ use crate::reconcile::Reconciler;
 use crate::reconcile::state::{State, Store};
 use crate::support::events::{Cause, Events};
 
-/// Unchanged health is saved this often, because a start ignores a file older than [`crate::reconcile::state::MAX_HEALTH_AGE`].
+/// Unchanged health is saved this often, because a start ignores a file older than `MAX_HEALTH_AGE`.
 const SAVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Changed health is saved within this time. A daemon that is killed must not restart with realservers that failed just before.
 const SAVE_DELAY: Duration = Duration::from_secs(1);

@@ -416,7 +416,7 @@ impl Reconciler {
         }
     }
 
-    /// A digest of how the `mh` scheduler assigns the clients of these services to realservers, see [`Desired::selection`].
+    /// A digest of how the `mh` scheduler assigns the clients of these services to realservers, see `Desired::selection`.
     #[must_use]
     pub fn selection<'a>(&self, services: impl IntoIterator<Item = &'a ServiceId>) -> u32 {
         self.desired.selection(services)

@@ -425,7 +425,7 @@ pub fn healthy() -> Status {
     status
 }
 
-/// A test fixture: a status in which every text is [`HOSTILE`], and so needs escaping.
+/// A test fixture: a status in which every text is `HOSTILE`, and so needs escaping.
 #[must_use]
 pub fn hostile() -> Status {
     let text = HOSTILE.to_owned();

@@ -12,7 +12,7 @@ use crate::threads;
 /// How often an idle component of the daemon reports to the watchdog.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The idle interval between watchdog reports of a component that also reports when it wakes, so that its work still has the whole
-/// [`TIMEOUT`].
+/// `TIMEOUT`.
 pub const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(7);
 /// How often the watchdog thread looks for hung components.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! Operators' overrides for realservers, which take precedence over the configuration and the health checks.
 //!
-//! A director merges the overrides in the cluster's committed [`document`] with its local overrides from the [`state_file`]. In a cluster,
+//! A director merges the overrides in the cluster's committed [`document`] with its local overrides from the `state_file`. In a cluster,
 //! a command goes to the state file if there is no majority, or if a node could not read it in the document.
 //!
 //! For each realserver, the latest override wins. An `enable` is therefore an override too, for as long as it cancels an earlier override

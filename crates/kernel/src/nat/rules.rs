@@ -636,7 +636,7 @@ impl fmt::Display for Body {
 /// An nftables rule in the kernel, possibly from another program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledRule {
-    /// The rule's nftables comment, or an empty string. See [`Rule::tag`].
+    /// The rule's nftables comment, or an empty string. See `Rule::tag`.
     pub tag: String,
     pub(super) body: Body,
     /// The base chain that has the rule or leads to its branch.
