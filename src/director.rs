@@ -63,7 +63,6 @@ use crate::reconcile::state::Store;
 use crate::status::{Diagnosis, Status};
 use crate::support::events::{Cause, Events};
 use crate::support::faults::{FaultKind, Faults};
-use crate::support::object::Object;
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL, Watchdog};
 
 pub use candidate::{ActiveFile, Admit, Candidate, Running};
@@ -294,10 +293,9 @@ impl Director {
         let failures = self.storage.store.failures().map(|(name, error)| (name.into(), error.to_string()));
         self.faults.replace(FaultKind::Storage, failures, "disk");
         self.nat.report_fault(&self.faults);
-        let sync_error =
-            self.cluster.as_ref().and_then(|member| member.handle.sync.report.borrow().error.clone());
-        let reason = sync_error.map(|error| format!("are not synchronised: {error}"));
-        self.faults.set(FaultKind::Sync, Object::Connections, reason, "sync");
+        if let Some(member) = &self.cluster {
+            member.report_faults(&self.faults);
+        }
     }
 
     async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wakeup {

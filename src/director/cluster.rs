@@ -32,6 +32,7 @@ use crate::model::{Call, PeerReport};
 use crate::realservers::checks::Checks;
 use crate::realservers::peers::PeerHealth;
 use crate::support::events::{Events, Kind, Subkind};
+use crate::support::faults::{FaultKind, Faults};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
 
@@ -208,6 +209,21 @@ impl ClusterMember {
         self.connectivity_checks = ConnectivityChecks::of(config);
     }
 
+    /// States the faults of the cluster's threads.
+    pub(super) fn report_faults(&self, faults: &Faults) {
+        let report = Arc::clone(&self.handle.report.borrow());
+        let errors = report.storage_errors.iter().map(|error| (error.object.into(), error.reason.clone()));
+        faults.replace(FaultKind::ClusterStorage, errors, CLUSTER);
+
+        let sync = Arc::clone(&self.handle.sync.report.borrow());
+        let reason = sync.error.as_ref().map(|error| format!("are not synchronised: {error}"));
+        faults.set(FaultKind::Sync, Object::Connections, reason, "sync");
+        let streams = sync.failures().map(|(node, why)| {
+            (Object::Node(node.to_owned()), format!("this director does not get its connections: {why}"))
+        });
+        faults.replace(FaultKind::Stream, streams, "sync");
+    }
+
     pub(super) const fn expired_monitors(&self) -> &BTreeSet<Object> {
         &self.expired_monitors
     }
@@ -225,12 +241,8 @@ impl ClusterMember {
         }
 
         for monitor in expired.difference(&self.expired_monitors) {
-            self.events.record(
-                Kind::VipMonitorFailed,
-                monitor.clone(),
-                "expired: no check has passed for `fall` intervals",
-                Cause::Check,
-            );
+            let what = "expired: no check has passed for `fall` intervals".to_owned();
+            self.events.record_fault(Kind::VipMonitorFailed, monitor.clone(), what, Cause::Check.into());
         }
         for monitor in self.expired_monitors.difference(&expired) {
             // A monitor that has failed or was removed is in neither collection.
@@ -447,7 +459,6 @@ impl ClusterMember {
                 "leases".into(),
                 "another program removed the filter that enforces them; restored".to_owned(),
             ),
-            ClusterEvent::StorageError(object, error) => (Kind::StateError, object.into(), error),
             ClusterEvent::StoredFileRejected(file) => (Kind::StateError, "cib".into(), file),
             ClusterEvent::EventsLost(count) => (
                 Kind::ClusterError,

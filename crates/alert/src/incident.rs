@@ -1,7 +1,9 @@
 //! Relates the start and the end of a problem, for receivers that keep incidents.
 
 use config::{Alert, Occasion};
+use strum::VariantArray as _;
 use support::events::Kind;
+use support::faults::{FaultKind, INCIDENTS_FILE};
 use support::object::Object;
 
 use super::message::Message;
@@ -39,7 +41,7 @@ const PAIRS: [Pair; 13] = [
     Pair::events(Kind::RulesError, Kind::RulesChanged, Ending::Possible),
     Pair::events(Kind::RealserverDown, Kind::RealserverUp, Ending::Certain),
     Pair::events(Kind::VipFault, Kind::VipFault, Ending::Certain),
-    Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, Ending::Possible),
+    Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, Ending::Certain),
     Pair::events(Kind::PathBroken, Kind::PathRestored, Ending::Possible),
     Pair::events(Kind::SyncFailed, Kind::SyncComplete, Ending::Possible),
 ];
@@ -63,6 +65,10 @@ impl Incident {
         Self { problem: problem(message.occasion), object: Object::from(&message.service) }
     }
 
+    fn of_fault(kind: FaultKind, object: Object) -> Self {
+        Self { problem: Occasion::Event(kind.start()), object }
+    }
+
     /// The alert trigger that resolves the incident. For a fault that ends without an event, this is the trigger that opens it.
     pub(super) fn end(&self) -> Occasion {
         self.pair().map_or(self.problem, |pair| pair.end)
@@ -81,14 +87,20 @@ pub(super) fn ending(message: &Message) -> Ending {
         return Ending::Never;
     }
     // Following this incident would write the very file that fails, and on a slow disk each write would open the incident again.
-    if incident.problem == Occasion::Event(Kind::StateError) && message.service == "incidents" {
+    if incident == Incident::of_fault(FaultKind::Storage, INCIDENTS_FILE.into()) {
         return Ending::Never;
     }
-    // `rules_changed` also occurs without a fault, and must not count as a possible end each time.
-    if message.is_of_fault || message.occasion == Occasion::Event(Kind::RulesChanged) {
+    if message.is_of_fault || ends_fault(message) {
         return Ending::Certain;
     }
     incident.pair().map_or(Ending::Never, |pair| pair.ending)
+}
+
+/// Whether the message is an event that ends a kind of lasting fault. Some of these, such as `rules_changed`, also occur without a fault.
+fn ends_fault(message: &Message) -> bool {
+    let problem = problem(message.occasion);
+    let is_start_of = |kind: &FaultKind| Occasion::Event(kind.start()) == problem;
+    problem != message.occasion && FaultKind::VARIANTS.iter().any(is_start_of)
 }
 
 /// Maps the alert trigger that ends a problem to the trigger that starts it. Any other trigger is returned unchanged.

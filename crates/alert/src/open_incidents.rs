@@ -293,7 +293,7 @@ impl Entry {
             // A new daemon knows the errors of the kernel from its start, but finds other problems only later.
             return message.occasion == Occasion::Event(Kind::KernelError);
         }
-        message.is_of_fault || message.occasion == Occasion::Event(Kind::VipMonitorFailed)
+        message.is_of_fault
     }
 
     fn resolution(&self, now: &Moment) -> Delivery {

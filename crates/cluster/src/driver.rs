@@ -159,7 +159,7 @@ impl Driver {
             rejections: Vec::new(),
             unknown_senders: 0,
             duplicates: NodeSet::default(),
-            storage_error: None,
+            storage_errors: Vec::new(),
             left: false,
             staying: Vec::new(),
             unreachable_fallbacks: BTreeSet::new(),
@@ -558,9 +558,7 @@ impl Driver {
                 Written::HardState(hard_state) => self.handle(Event::HardStateStored(hard_state)),
                 Written::Accepted(document) => self.handle(Event::DocumentStored(document)),
                 Written::Committed => {}
-                Written::Failed(object, error) => {
-                    self.send_event(ClusterEvent::StorageError(object, error));
-                }
+                Written::Failed => self.request_report(),
             }
         }
     }
@@ -695,7 +693,7 @@ impl Driver {
             rejections: rejections.chain([("overrun", dropped.overrun)]).collect(),
             unknown_senders: dropped.unknown_senders,
             duplicates: self.channel.duplicates(at),
-            storage_error: self.storage.error(),
+            storage_errors: self.storage.errors(),
             left: self.core.has_left(),
             staying: self.staying().collect(),
             unreachable_fallbacks: self.takeover_status.unreachable_fallbacks.clone(),

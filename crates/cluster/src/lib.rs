@@ -73,7 +73,7 @@ pub use leases::not_enforced_text;
 pub use names::{Names, Tense};
 pub use os::now;
 pub use proposer::{EditError, Proposer};
-pub use report::{Announced, ClusterEvent, ClusterReport, Command};
+pub use report::{Announced, ClusterEvent, ClusterReport, Command, StorageError};
 pub use settings::{ClusterSettings, SettingsError};
 pub use storage::rewrite_cib;
 pub use storage::{stored_cib, stored_node};

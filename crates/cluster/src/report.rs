@@ -76,8 +76,6 @@ pub enum ClusterEvent {
     LeasesNotEnforced(String),
     /// Another program removed the filter that enforces leases from an interface, and it was attached again.
     LeaseFilterRestored,
-    /// Writing to disk failed: what could not be stored, and the error.
-    StorageError(&'static str, String),
     /// A CIB file on disk was unusable at start-up.
     StoredFileRejected(String),
     /// The number of events that were dropped because the queue was full.
@@ -108,14 +106,22 @@ pub struct ClusterReport {
     pub yielded: Vec<IpAddr>,
     /// Why the kernel does not enforce some VIP leases, and what it does instead.
     pub enforcement_error: Option<String>,
-    /// The cluster state file that cannot be written, and the error.
-    pub storage_error: Option<String>,
+    pub storage_errors: Vec<StorageError>,
     /// Whether this node has left the cluster, after [`Command::Leave`].
     pub left: bool,
     /// The VIPs that keep their addresses and leases when the daemon ends.
     pub staying: Vec<VipId>,
     /// The fallbacks of routed VIPs behind an interface that has no carrier, or on which no host answers any more.
     pub unreachable_fallbacks: BTreeSet<IpAddr>,
+}
+
+/// A file of the cluster's state that cannot be written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StorageError {
+    /// What the file contains: `vote` or `cib`.
+    pub object: &'static str,
+    pub file: &'static str,
+    pub reason: String,
 }
 
 impl ClusterReport {

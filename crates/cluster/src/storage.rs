@@ -31,6 +31,7 @@ use tokio::sync::mpsc;
 
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
+use super::report::StorageError;
 use super::settings::ClusterSettings;
 
 const HARD_STATE: &str = "vote.json";
@@ -95,8 +96,8 @@ pub(super) struct Storage {
     pub(super) hard_state: Writer<HardState>,
     pub(super) accepted: Writer<Document>,
     pub(super) committed: Writer<Document>,
-    /// The cluster state files that cannot be written, each with the error.
-    errors: BTreeMap<&'static str, String>,
+    /// The cluster state files that cannot be written, by name.
+    errors: BTreeMap<&'static str, StorageError>,
 }
 
 /// The result of writing the Raft hard state or a CIB to disk.
@@ -104,8 +105,8 @@ pub(super) enum Written {
     HardState(HardState),
     Accepted(DocumentId),
     Committed,
-    /// Which cluster state could not be written, and the error. The write is retried, which does not return the error again.
-    Failed(&'static str, String),
+    /// A write has failed, and is retried. [`Storage::errors`] has the reason.
+    Failed,
 }
 
 /// The cluster state that the previous lvsd process left on disk.
@@ -172,15 +173,14 @@ impl Storage {
                 written(value)
             }
             Err(error) => {
-                self.errors.insert(file, error.to_string());
-                Written::Failed(object, error.to_string())
+                self.errors.insert(file, StorageError { object, file, reason: error.to_string() });
+                Written::Failed
             }
         }
     }
 
-    /// A cluster state file that cannot be written, with the error.
-    pub(super) fn error(&self) -> Option<String> {
-        self.errors.iter().next().map(|(file, error)| format!("{file}: {error}"))
+    pub(super) fn errors(&self) -> Vec<StorageError> {
+        self.errors.values().cloned().collect()
     }
 }
 

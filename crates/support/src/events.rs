@@ -69,7 +69,7 @@ pub struct Event {
     /// Only for an event from before the last start: when the daemon that recorded it had started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_start: Option<Timestamp>,
-    /// Whether [`Faults`](crate::faults::Faults) has recorded the event, and thus knows when its fault ends.
+    /// Whether the event begins a fault that the director lists while it lasts, so that the alerts notice its end.
     #[serde(skip)]
     pub is_of_fault: bool,
 }
@@ -206,7 +206,8 @@ impl Events {
         self.add(Event { subkind, ..Event::new(kind, object, what, cause) });
     }
 
-    pub(crate) fn record_fault(&self, kind: Kind, object: Object, what: String, cause: &'static str) {
+    /// Records the start of a fault that the director lists while it lasts. Usually [`Faults`](crate::faults::Faults) does both.
+    pub fn record_fault(&self, kind: Kind, object: Object, what: String, cause: &'static str) {
         self.add(Event { is_of_fault: true, ..Event::new(kind, object, what, cause) });
     }
 
@@ -239,8 +240,9 @@ impl Events {
         items: impl IntoIterator<Item = T>,
         describe: impl Fn(T) -> (O, String),
         others: &str,
-        cause: Cause,
+        cause: impl Into<&'static str>,
     ) {
+        let cause = cause.into();
         let mut items = items.into_iter();
         for (object, what) in items.by_ref().take(MAX_EVENTS).map(describe) {
             self.record(kind, object, what, cause);
@@ -249,7 +251,7 @@ impl Events {
     }
 
     /// Records one summary event for the `count` objects that got no event of their own, if there are any.
-    pub fn record_others(&self, kind: Kind, count: usize, what: &str, cause: Cause) {
+    pub fn record_others(&self, kind: Kind, count: usize, what: &str, cause: impl Into<&'static str>) {
         if count > 0 {
             self.record(kind, Object::More(count), what, cause);
         }

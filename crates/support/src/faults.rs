@@ -8,6 +8,8 @@
 //!
 //! A component states all faults of a kind that it has now, and the registry finds the difference. A fault that is no longer stated has
 //! ended, so no start can lack its end.
+//!
+//! The health of realservers, monitors, nodes and links is not copied here. Its owners record its events, and the alerts sample it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -15,9 +17,12 @@ use std::sync::{Arc, Mutex};
 use jiff::Timestamp;
 use strum::VariantArray;
 
-use crate::events::{Events, Kind, MAX_EVENTS};
+use crate::events::{Events, Kind};
 use crate::object::Object;
 use crate::threads;
+
+/// The object of a [`FaultKind::Storage`] for the file that stores the open incidents.
+pub const INCIDENTS_FILE: &str = "incidents";
 
 /// Each kind is stated by one component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
@@ -26,6 +31,8 @@ pub enum FaultKind {
     Kernel,
     /// A file of the state cannot be written.
     Storage,
+    /// The vote or the CIB cannot be written.
+    ClusterStorage,
     /// The NAT rules cannot be read or written.
     Rules,
     /// The status page is not served.
@@ -42,6 +49,8 @@ pub enum FaultKind {
     Interface,
     /// Connections are not synchronised with any director.
     Sync,
+    /// The stream with the connections of another director has failed, and no copy has been completed since.
+    Stream,
 }
 
 impl FaultKind {
@@ -50,16 +59,16 @@ impl FaultKind {
     pub const fn start(self) -> Kind {
         match self {
             Self::Kernel | Self::Route | Self::Interface => Kind::KernelError,
-            Self::Storage => Kind::StateError,
+            Self::Storage | Self::ClusterStorage => Kind::StateError,
             Self::Rules => Kind::RulesError,
             Self::Page => Kind::Warned,
             Self::RejectedLookup | Self::IncompleteLookup => Kind::LookupFailed,
             Self::VipProgram => Kind::VipProgramFailed,
-            Self::Sync => Kind::SyncFailed,
+            Self::Sync | Self::Stream => Kind::SyncFailed,
         }
     }
 
-    /// The event that reports the end of an object's last fault, and its text. The other kinds end without an event.
+    /// The event that reports the end of an object's last fault, and its text. The registry records no end for the other kinds.
     #[must_use]
     pub const fn end(self) -> Option<(Kind, &'static str)> {
         match self {
@@ -71,11 +80,13 @@ impl FaultKind {
             Self::Interface => Some((Kind::KernelRecovered, "exists again, or is not needed any more")),
             Self::Rules => Some((Kind::RulesChanged, "can be read and written again")),
             Self::Storage
+            | Self::ClusterStorage
             | Self::Page
             | Self::RejectedLookup
             | Self::IncompleteLookup
             | Self::VipProgram
-            | Self::Sync => None,
+            | Self::Sync
+            | Self::Stream => None,
         }
     }
 }
@@ -90,10 +101,16 @@ pub struct Fault {
     pub since: Timestamp,
 }
 
+/// The faults of one kind at one object.
+struct Entry {
+    reasons: BTreeSet<String>,
+    since: Timestamp,
+}
+
 /// The registry of lasting faults. Clones share it.
 #[derive(Clone, Default)]
 pub struct Faults {
-    present: Arc<Mutex<BTreeMap<FaultKind, Vec<Fault>>>>,
+    present: Arc<Mutex<BTreeMap<FaultKind, BTreeMap<Object, Entry>>>>,
     events: Events,
 }
 
@@ -111,35 +128,22 @@ impl Faults {
         cause: impl Into<&'static str>,
     ) {
         let cause = cause.into();
-        let mut present = threads::lock(&self.present);
-        let faults = present.entry(kind).or_default();
-        let former = std::mem::take(faults);
-        let starts: BTreeMap<_, _> = former.iter().map(|fault| (&fault.object, fault.since)).collect();
-        let now = Timestamp::now();
+        let mut reasons: BTreeMap<Object, BTreeSet<String>> = BTreeMap::new();
         for (object, reason) in stated {
-            let since = starts.get(&object).copied().unwrap_or(now);
-            faults.push(Fault { kind, object, reason, since });
+            reasons.entry(object).or_default().insert(reason);
         }
 
-        let known: BTreeSet<_> = former.iter().map(|fault| (&fault.object, &fault.reason)).collect();
-        // Each new fault needs an event of its own, because that event opens its incident.
-        for fault in faults.iter().filter(|fault| !known.contains(&(&fault.object, &fault.reason))) {
-            self.events.record_fault(kind.start(), fault.object.clone(), fault.reason.clone(), cause);
+        let mut present = threads::lock(&self.present);
+        let entries = present.entry(kind).or_default();
+        let mut former = std::mem::take(entries);
+        for (object, reasons) in reasons {
+            let entry = self.record_starts(kind, &object, former.remove(&object), reasons, cause);
+            entries.insert(object, entry);
         }
-
-        let Some((end, what)) = kind.end() else { return };
-        let failing: BTreeSet<_> = faults.iter().map(|fault| &fault.object).collect();
-        let mut recovered = starts.into_keys().filter(|object| !failing.contains(object));
-        for object in recovered.by_ref().take(MAX_EVENTS) {
-            self.events.record_fault(end, object.clone(), what.to_owned(), cause);
-        }
-        let others = recovered.count();
-        if others > 0 {
-            self.events.record(end, Object::More(others), what, cause);
-        }
+        self.record_ends(kind, former.into_keys(), cause);
     }
 
-    /// Like [`replace`](Self::replace), for a kind that has only one object. `None` ends the fault.
+    /// Replaces the fault of one object, and leaves the other objects alone. `None` ends the fault.
     pub fn set(
         &self,
         kind: FaultKind,
@@ -147,24 +151,64 @@ impl Faults {
         reason: Option<String>,
         cause: impl Into<&'static str>,
     ) {
-        self.replace(kind, reason.map(|reason| (object.into(), reason)), cause);
+        let object = object.into();
+        let mut present = threads::lock(&self.present);
+        let entries = present.entry(kind).or_default();
+        let former = entries.remove(&object);
+        if let Some(reason) = reason {
+            let entry = self.record_starts(kind, &object, former, [reason].into(), cause.into());
+            entries.insert(object, entry);
+        } else if former.is_some() {
+            self.record_ends(kind, [object], cause.into());
+        }
+    }
+
+    /// Records an event for each new reason, and returns the object's new entry. No summary replaces such events, because each one opens
+    /// an incident.
+    fn record_starts(
+        &self,
+        kind: FaultKind,
+        object: &Object,
+        former: Option<Entry>,
+        reasons: BTreeSet<String>,
+        cause: &'static str,
+    ) -> Entry {
+        let is_known = |reason: &String| former.as_ref().is_some_and(|entry| entry.reasons.contains(reason));
+        for reason in reasons.iter().filter(|reason| !is_known(reason)) {
+            self.events.record_fault(kind.start(), object.clone(), reason.clone(), cause);
+        }
+        Entry { reasons, since: former.map_or_else(Timestamp::now, |entry| entry.since) }
+    }
+
+    fn record_ends(&self, kind: FaultKind, objects: impl IntoIterator<Item = Object>, cause: &'static str) {
+        if let Some((end, what)) = kind.end() {
+            self.events.record_all(end, objects, |object| (object, what.to_owned()), what, cause);
+        }
     }
 
     #[must_use]
     pub fn has(&self, kind: FaultKind) -> bool {
-        threads::lock(&self.present).get(&kind).is_some_and(|faults| !faults.is_empty())
+        threads::lock(&self.present).get(&kind).is_some_and(|entries| !entries.is_empty())
     }
 
-    /// The present faults, in the order of their kinds.
+    /// The present faults, in the order of their kinds and objects.
     #[must_use]
     pub fn all(&self) -> Vec<Fault> {
-        threads::lock(&self.present).values().flatten().cloned().collect()
+        let mut faults = Vec::new();
+        for (&kind, entries) in threads::lock(&self.present).iter() {
+            for (object, Entry { reasons, since }) in entries {
+                let fault = |reason| Fault { kind, object: object.clone(), reason, since: *since };
+                faults.extend(reasons.iter().cloned().map(fault));
+            }
+        }
+        faults
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::events::MAX_EVENTS;
 
     /// States the faults of routes, and returns the new events.
     fn replace(faults: &Faults, stated: &[(&str, &str)]) -> Vec<String> {
@@ -188,6 +232,19 @@ mod tests {
 
         assert_eq!(replace(&faults, &[]), ["kernel_recovered vip a"]);
         assert_eq!(faults.all(), []);
+    }
+
+    #[test]
+    fn the_fault_of_one_object_changes_without_the_others() {
+        let faults = Faults::default();
+        replace(&faults, &[("vip a", "lacks a route")]);
+        faults.set(FaultKind::Route, "vip b", Some("lacks a rule".into()), "retry");
+        assert_eq!(faults.all().len(), 2);
+
+        faults.set(FaultKind::Route, "vip a", None, "retry");
+        faults.set(FaultKind::Route, "vip c", None, "retry");
+        assert_eq!(faults.events.totals()[&Kind::KernelRecovered], 1);
+        assert_eq!(replace(&faults, &[]), ["kernel_recovered vip b"]);
     }
 
     #[test]

@@ -8,7 +8,8 @@ use strum::VariantArray as _;
 
 use super::*;
 use crate::alert::Moment;
-use crate::cluster::sync::SyncReport;
+use crate::cluster::StorageError;
+use crate::cluster::sync::{PeerProgress, SyncReport};
 use crate::kernel::Link;
 use crate::kernel::nat::RuleSet;
 use crate::realservers::discovery::{self, Error};
@@ -40,7 +41,7 @@ impl Setup {
         let machine = Machine::new();
         let nft = kernel::nat::fake::Fake::default();
         let (alert, requests) = pagerduty(kind.start()).await;
-        let director = if kind == FaultKind::Sync {
+        let director = if matches!(kind, FaultKind::ClusterStorage | FaultKind::Sync | FaultKind::Stream) {
             let report = ClusterReport::clone(&cluster_state(TEXT, |_| {}).report);
             let (mut director, _) = machine.join_as_a(report).await;
             let text = file(&[]) + &alert;
@@ -90,11 +91,26 @@ impl Setup {
                 self.look_up(Ok(discovery::Found { servers, warning: reason })).await;
             }
             FaultKind::VipProgram => self.run_program(if fails { "false" } else { "true" }).await,
-            FaultKind::Sync => {
-                let report = Arc::new(SyncReport { error: reason, ..SyncReport::default() });
-                self.director.cluster.as_mut().unwrap().handle.sync.report = watch::channel(report).1;
+            FaultKind::ClusterStorage => {
+                let handle = &mut self.director.cluster.as_mut().unwrap().handle;
+                let mut report = ClusterReport::clone(&handle.report.borrow());
+                let error = reason.map(|reason| StorageError { object: "vote", file: "vote.json", reason });
+                report.storage_errors = Vec::from_iter(error);
+                handle.report = watch::channel(Arc::new(report)).1;
+            }
+            FaultKind::Sync => self.set_sync_report(SyncReport { error: reason, ..SyncReport::default() }),
+            // The stream ends without a complete copy, as when its peer becomes a witness.
+            FaultKind::Stream => {
+                let peer = failover::NodeId::new(1).unwrap();
+                let peers =
+                    reason.map(|why| (peer, PeerProgress::failed(peer, "b", why))).into_iter().collect();
+                self.set_sync_report(SyncReport { peers, ..SyncReport::default() });
             }
         }
+    }
+
+    fn set_sync_report(&mut self, report: SyncReport) {
+        self.director.cluster.as_mut().unwrap().handle.sync.report = watch::channel(Arc::new(report)).1;
     }
 
     fn compare_kernel(&mut self) {

@@ -119,7 +119,8 @@ async fn a_director_of_a_cluster() {
     let mut report = Arc::unwrap_or_clone(state.report);
     let asked = vec![[192, 0, 2, 1].into()];
     report.announced = vec![(web, Announced { times: 5, asked, confirmed: Vec::new() })];
-    report.storage_error = Some("vote.json: No space left on device".into());
+    let reason = "No space left on device".into();
+    report.storage_errors = vec![crate::cluster::StorageError { object: "vote", file: "vote.json", reason }];
     let (mut director, _) = machine.join_as_a(report).await;
     director.on_cluster_event(NextEvent::Cluster(ClusterEvent::AddressConflict(Conflict {
         address: [192, 0, 2, 5].into(),

@@ -86,7 +86,11 @@ impl ClusterSnapshot<'_> {
             nodes,
             rejected: rejected.map(|(why, count)| ((*why).to_owned(), *count)).collect(),
             unknown_senders: self.report.unknown_senders,
-            storage_error: self.report.storage_error.clone(),
+            storage_error: self
+                .report
+                .storage_errors
+                .first()
+                .map(|error| format!("{}: {}", error.file, error.reason)),
             slow_write_seconds: view.slow_write.map(|time| time.as_secs_f64()),
             enforcement_error: self.report.enforcement_error.clone(),
             sync_error: self.sync.error.clone(),

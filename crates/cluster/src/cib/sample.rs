@@ -81,7 +81,7 @@ pub fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> ClusterState
         enforced: Vec::new(),
         rejections: Vec::new(),
         unknown_senders: 0,
-        storage_error: None,
+        storage_errors: Vec::new(),
         enforcement_error: None,
         left: false,
         yielded: Vec::new(),

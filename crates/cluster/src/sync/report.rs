@@ -72,6 +72,13 @@ impl SyncReport {
         peers.map(|peer| peer.node.name.as_str()).collect()
     }
 
+    /// The names of the peers whose stream to this director has failed since the last complete copy, each with the reason.
+    pub fn failures(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.peers
+            .values()
+            .filter_map(|peer| Some((peer.node.name.as_str(), peer.receiving.failure.as_deref()?)))
+    }
+
     /// How many connections of this director each peer lacks in spite of a repair, by node name. Leaves out peers that have all.
     #[must_use]
     pub fn missing(&self) -> BTreeMap<String, u64> {
@@ -94,6 +101,8 @@ pub struct PeerProgress {
 pub struct Direction {
     pub state: State,
     pub since: Instant,
+    /// Why the latest stream has failed. Lasts until a copy is complete, so that a stream that keeps failing is one fault.
+    failure: Option<String>,
     /// The keys of the latest stream. Only the receiving director records them.
     keys: Option<KeyRing>,
     /// Whether the first copy of the latest stream has not reached its end. Only the receiving director knows this, from format level 5 on.
@@ -177,6 +186,16 @@ impl PeerProgress {
         let direction = Direction { state: State::Copying, synced, total, ..Direction::new() };
         Self { node, sending: direction.clone(), receiving: direction }
     }
+
+    /// A peer whose stream to this director has failed.
+    #[cfg(any(test, feature = "test-util"))]
+    #[must_use]
+    pub fn failed(id: NodeId, name: &str, why: String) -> Self {
+        let mut peer = Self::copying(id, 0, 0);
+        name.clone_into(&mut peer.node.name);
+        peer.receiving.set_state(State::Failed(why));
+        peer
+    }
 }
 
 impl Direction {
@@ -185,6 +204,7 @@ impl Direction {
         Self {
             state: State::Connecting,
             since,
+            failure: None,
             keys: None,
             is_in_first_copy: false,
             synced: 0,
@@ -242,8 +262,14 @@ impl Direction {
     }
 
     pub(super) fn set_state(&mut self, state: State) {
-        if state == State::Complete {
-            self.minimum = None;
+        match (&self.state, &state) {
+            (_, State::Complete) => {
+                self.minimum = None;
+                self.failure = None;
+            }
+            // The attempts to connect again fail for other reasons than the stream did.
+            (State::Failed(_), _) | (_, State::Connecting | State::Copying) => {}
+            (_, State::Failed(why)) => self.failure = Some(why.clone()),
         }
         if self.state != state {
             self.state = state;
@@ -346,26 +372,17 @@ impl Reporter {
     }
 
     pub(super) fn receiving(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
-        let mut event = None;
+        let mut completed = None;
         self.modify(|report| {
             let Some(peer) = report.peers.get_mut(&peer) else { return };
-            let before = peer.receiving.state.clone();
+            let was_copying = peer.receiving.state == State::Copying;
             change(&mut peer.receiving);
-            event = match (&before, &peer.receiving.state) {
-                (State::Failed(_), State::Failed(_)) => None,
-                (_, State::Failed(why)) => {
-                    let what = format!("this director does not get its connections: {why}");
-                    Some((Kind::SyncFailed, peer.node.name.clone(), what))
-                }
-                (State::Copying, State::Complete) => {
-                    let what = "this director has all its connections".to_owned();
-                    Some((Kind::SyncComplete, peer.node.name.clone(), what))
-                }
-                _ => None,
-            };
+            if was_copying && peer.receiving.state == State::Complete {
+                completed = Some(Object::Node(peer.node.name.clone()));
+            }
         });
-        if let Some((kind, name, what)) = event {
-            self.events.record(kind, Object::Node(name), what, CAUSE);
+        if let Some(node) = completed {
+            self.events.record(Kind::SyncComplete, node, "this director has all its connections", CAUSE);
         }
     }
 

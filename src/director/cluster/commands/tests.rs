@@ -104,7 +104,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
         announced: Vec::new(),
         rejections: Vec::new(),
         unknown_senders: 0,
-        storage_error: None,
+        storage_errors: Vec::new(),
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,

@@ -139,7 +139,7 @@ fn report() -> ClusterReport {
         announced: vec![(VipId::of("web"), thread::Announced { times: 5, ..thread::Announced::default() })],
         rejections: vec![("bad_mac", 3)],
         unknown_senders: 1,
-        storage_error: None,
+        storage_errors: Vec::new(),
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,

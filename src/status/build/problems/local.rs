@@ -160,7 +160,9 @@ pub(super) fn faults(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>) {
             FaultKind::IncompleteLookup => (source(), reason, "lvsd events"),
             FaultKind::Route => (object, reason, "ip route show table all"),
             // These problems follow from the VIPs and the cluster of the status.
-            FaultKind::Interface | FaultKind::Sync => continue,
+            FaultKind::Interface | FaultKind::ClusterStorage | FaultKind::Sync | FaultKind::Stream => {
+                continue;
+            }
         };
         let topic = if kind == FaultKind::Rules { Topic::Rules } else { Topic::Other };
         list.add(topic, Health::Degraded, object, what, command, since);

@@ -23,7 +23,7 @@ use crate::realservers::health::SavedHealth;
 const STATE: &str = "state";
 const HEALTH: &str = "verdicts";
 const DISCOVERED: &str = "discovered";
-const INCIDENTS: &str = "incidents";
+const INCIDENTS: &str = support::faults::INCIDENTS_FILE;
 
 /// How long an exiting process waits for its state files to reach the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
