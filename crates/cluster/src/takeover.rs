@@ -5,9 +5,9 @@
 //! `Command`s and polls for each `Reply` through `TakeoverThread`.
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
-//! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links. `hosts` chooses whom it asks.
+//! - `neighbours` uses ARP and neighbour discovery for probes, confirmations, and testing links. `hosts` chooses whom it asks.
+//! - `phase` records how far the takeover of each VIP has come, and which other host prevents it.
 //! - `retries` paces the attempts to add the addresses that a VIP still lacks.
-//! - `unheard` leaves VIPs to directors that answer for them, but that no node has ever heard.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
 
@@ -16,11 +16,11 @@ pub(super) mod adopt;
 mod hosts;
 pub(super) mod interfaces;
 pub(super) mod neighbours;
+mod phase;
 mod retries;
 #[cfg(test)]
 mod tests;
 mod thread;
-mod unheard;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -29,10 +29,9 @@ use std::time::{Duration, Instant};
 
 use config::Interface;
 use failover::{BootTime, NodeId, VipFault, VipId};
-use ipnet::IpNet;
 use kernel::InterfaceAddress;
 use kernel::lease_filter::Lease;
-use kernel::nat::{Outcome as RulesOutcome, Revision, Rules};
+use kernel::nat::{Outcome as RulesOutcome, Rules};
 use kernel::neighbour::watch::Claim;
 use kernel::rtnetlink::Error;
 
@@ -42,19 +41,19 @@ use super::settings::{TakeoverConfig, v4};
 use addresses::{Acquisition, LinkChange, Outcome, VipAddresses};
 use hosts::Hosts;
 use interfaces::{Interfaces, Linux};
-use neighbours::{ArpEvent, Neighbours, ProbeResult};
+use neighbours::{ArpEvent, Neighbours, ProbeResult, Target};
+use phase::{Phase, Purpose, VipTakeover};
 use retries::{Attempt, Retries};
-use unheard::{UnheardDirectors, Verdict};
 
 pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 
-/// How long a VIP with an address that an unknown host uses is reported as faulty, before this node may try again.
-const ADDRESS_IN_USE_HOLD: Duration = Duration::from_secs(30);
 /// The bounds of the ARP probe timeout, which is 1/15 of the deadtime.
 const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(5);
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the result of an ARP probe for a VIP's addresses is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
+/// The timeout of each probe for a VIP that an unheard director has.
+const BLOCKED_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the default gateways are looked up while addresses stay the same. Routes can change too often to follow each change.
 const GATEWAY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -63,46 +62,17 @@ pub(super) struct Takeover<I = Linux> {
     neighbours: Neighbours,
     /// See [`TakeoverConfig::peers`].
     peers: BTreeSet<Ipv4Addr>,
-    unheard: UnheardDirectors,
-    probes: BTreeMap<VipId, ProbeState>,
+    vips: BTreeMap<VipId, VipTakeover>,
     probe_timeout: Duration,
     rules: Rules,
-    /// The latest request for the SNAT rules of each VIP that has any.
-    rules_revisions: BTreeMap<VipId, Revision>,
-    /// The VIPs whose addresses are added once their SNAT rules are in the kernel.
-    awaiting_rules: BTreeSet<VipId>,
     retries: Retries,
-    /// The VIPs that were last reported as serving.
-    serving: BTreeSet<VipId>,
     /// See [`VipAddresses::vips_without_ipv6`].
     without_ipv6: BTreeSet<VipId>,
-    /// The VIPs with an address that an unknown host uses.
-    in_use: BTreeMap<VipId, AddressInUse>,
     hosts: Hosts,
     next_gateway_lookup: BootTime,
     /// See [`TakeoverConfig::unprobed`].
     unprobed: BTreeSet<IpAddr>,
     events: Vec<ClusterEvent>,
-}
-
-struct AddressInUse {
-    /// The addresses of the VIP at the end of the probe.
-    probed: Vec<InterfaceAddress>,
-    /// The fault must last until the DC has taken the VIP away, since only a new grant starts another takeover.
-    is_released: bool,
-    /// The end of [`ADDRESS_IN_USE_HOLD`].
-    until: BootTime,
-}
-
-/// The state of the ARP probe that precedes a VIP takeover.
-#[derive(Clone, Copy, Debug)]
-enum ProbeState {
-    /// An ARP probe started before the lease is granted, because the VIP's owner is silent.
-    Early,
-    /// An ARP probe that started before the lease was granted has ended, at this time and with this result.
-    Finished(BootTime, ProbeResult),
-    /// An ARP probe whose result decides whether the VIP is acquired. `is_last` if this is the second probe, which is not repeated.
-    Acquiring { is_last: bool },
 }
 
 impl<I: Interfaces> Takeover<I> {
@@ -117,16 +87,11 @@ impl<I: Interfaces> Takeover<I> {
             )?,
             neighbours: Neighbours::default(),
             peers: BTreeSet::new(),
-            unheard: UnheardDirectors::default(),
-            probes: BTreeMap::new(),
+            vips: BTreeMap::new(),
             probe_timeout: Duration::ZERO,
             rules,
-            rules_revisions: BTreeMap::new(),
-            awaiting_rules: BTreeSet::new(),
             retries: Retries::default(),
-            serving: BTreeSet::new(),
             without_ipv6: BTreeSet::new(),
-            in_use: BTreeMap::new(),
             hosts: Hosts::default(),
             next_gateway_lookup: BootTime::default(),
             unprobed: BTreeSet::new(),
@@ -158,18 +123,25 @@ impl<I: Interfaces> Takeover<I> {
         self.addresses.set_yielded(config.yielded.clone());
         self.addresses.configure(&config.vips);
         self.addresses.set_tcx(config.tcx);
-        self.unheard
-            .retain(|vip, address| self.addresses.missing(vip).any(|missing| missing.net.addr() == address));
+        self.review_faults(VipTakeover::reconfigure);
         self.forget_removed_addresses();
         self.set_config(config);
     }
 
-    /// Ends the fault of a VIP after [`ADDRESS_IN_USE_HOLD`], or as soon as a reload has corrected its addresses.
-    fn forget_conflicts(&mut self, now: BootTime) {
-        self.in_use.retain(|vip, in_use| {
-            let is_corrected = in_use.is_released && self.addresses.missing(*vip).ne(&in_use.probed);
-            now < in_use.until && !is_corrected
-        });
+    fn vip(&mut self, vip: VipId) -> &mut VipTakeover {
+        self.vips.entry(vip).or_default()
+    }
+
+    fn phase(&self, vip: VipId) -> Phase {
+        self.vips.get(&vip).map(|record| record.phase).unwrap_or_default()
+    }
+
+    /// Passes the missing addresses to the record of each VIP that another host uses.
+    fn review_faults(&mut self, review: impl Fn(&mut VipTakeover, &[InterfaceAddress])) {
+        for (vip, record) in self.vips.iter_mut().filter(|(_, record)| record.is_in_use()) {
+            let missing: Vec<_> = self.addresses.missing(*vip).cloned().collect();
+            review(record, &missing);
+        }
     }
 
     fn set_config(&mut self, config: &TakeoverConfig) {
@@ -186,15 +158,16 @@ impl<I: Interfaces> Takeover<I> {
 
     /// Sets the link addresses of the directors that no node has ever heard.
     fn set_unheard(&mut self, links: BTreeMap<IpAddr, NodeId>) {
-        self.unheard.links = links;
+        self.neighbours.set_unheard(links);
         self.set_directors();
     }
 
     /// Tells the ARP probes which hosts cannot prevent a takeover, since leases limit them.
     fn set_directors(&mut self) {
+        let unheard = self.neighbours.unheard();
         let heard =
-            self.peers.iter().copied().filter(|peer| !self.unheard.links.contains_key(&IpAddr::V4(*peer)));
-        self.neighbours.set_directors(heard.collect());
+            self.peers.iter().copied().filter(|peer| !unheard.contains_key(&IpAddr::V4(*peer))).collect();
+        self.neighbours.set_directors(heard);
     }
 
     fn listen(&mut self) {
@@ -219,72 +192,62 @@ impl<I: Interfaces> Takeover<I> {
         lacks_carrier || self.neighbours.has_fallen_silent(interface, host)
     }
 
-    /// Acquires a VIP while this node has the lease, after an ARP probe unless its previous owner has `released` it.
+    /// Acquires a VIP while this node has the lease, after a probe unless its previous owner has `released` it.
     fn acquire(&mut self, vip: VipId, now: BootTime, released: bool, lease: Lease) {
         self.addresses.set_lease(vip, lease);
-        self.serving.remove(&vip);
+        self.vip(vip).is_serving = false;
         self.request_rules(vip);
-        if self.unheard.links.is_empty() {
-            self.continue_takeover(vip, now, released);
-            return;
+        if !released {
+            self.begin_takeover(vip, now);
+        } else if self.neighbours.unheard().is_empty() || self.targets(vip).is_empty() {
+            self.add_addresses(vip, now);
+        } else {
+            self.start_probe(vip, Purpose::Handover, now);
         }
-
-        // Even a released VIP is probed: the DC can have moved it before its previous owner had the verdict.
-        let probed =
-            self.addresses.missing(vip).filter(|address| !self.unprobed.contains(&address.net.addr()));
-        let addresses: Vec<_> =
-            probed.map(|address| (address.interface.clone(), address.net.addr())).collect();
-        let are_all_unprobed = addresses.is_empty() && self.addresses.missing(vip).next().is_some();
-        if are_all_unprobed {
-            self.continue_takeover(vip, now, released);
-            return;
-        }
-        self.unheard.probe(vip, &addresses, released, self.probe_timeout);
     }
 
-    /// Acquires a VIP for which no unheard director answers.
-    fn continue_takeover(&mut self, vip: VipId, now: BootTime, released: bool) {
-        let addresses = self.missing_ipv4(vip);
-        if addresses.is_empty() || released {
-            self.add_addresses(vip, now);
-            return;
-        }
-
-        let earlier_probe = self.probes.insert(vip, ProbeState::Acquiring { is_last: false });
-        match earlier_probe {
-            Some(ProbeState::Finished(at, result)) if now < at + PROBE_VALID => {
-                self.on_probed(vip, result, now)
+    /// Probes the addresses of a VIP before they are added, unless an early probe has done that.
+    fn begin_takeover(&mut self, vip: VipId, now: BootTime) {
+        let purpose = Purpose::Takeover { is_last: false };
+        match self.phase(vip) {
+            _ if self.targets(vip).is_empty() => self.add_addresses(vip, now),
+            _ if self.addresses.is_acquired(vip) => self.start_probe(vip, Purpose::Addition, now),
+            // An unheard director can have reacted to the silence of the owner after an early probe.
+            _ if !self.neighbours.unheard().is_empty() => self.start_probe(vip, purpose, now),
+            Phase::Probed(at, result) if now < at + PROBE_VALID => {
+                self.vip(vip).phase = Phase::Probing(purpose);
+                self.on_probed(vip, result, now);
             }
             // The result of the running probe will decide.
-            Some(ProbeState::Early) => {}
-            _ => self.neighbours.probe(now, vip, &addresses, self.probe_timeout),
+            Phase::Probing(Purpose::Early) => self.vip(vip).phase = Phase::Probing(purpose),
+            _ => self.start_probe(vip, purpose, now),
         }
     }
 
     /// Probes the addresses of a VIP that this node may have to acquire soon, so that the takeover need not wait.
     fn probe(&mut self, vip: VipId, now: BootTime) {
-        let addresses = self.missing_ipv4(vip);
-        let is_probed = match self.probes.get(&vip) {
-            Some(ProbeState::Finished(at, _)) => now < *at + PROBE_VALID,
-            Some(ProbeState::Early | ProbeState::Acquiring { .. }) => true,
-            None => false,
+        let is_due = match self.phase(vip) {
+            Phase::Idle => true,
+            Phase::Probed(at, _) => at + PROBE_VALID <= now,
+            Phase::Probing(_) | Phase::AwaitingRules | Phase::Blocked(_) | Phase::Joining(_) => false,
         };
-        if !is_probed && !addresses.is_empty() {
-            self.probes.insert(vip, ProbeState::Early);
-            self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
+        if is_due && !self.targets(vip).is_empty() {
+            self.start_probe(vip, Purpose::Early, now);
         }
+    }
+
+    fn start_probe(&mut self, vip: VipId, purpose: Purpose, now: BootTime) {
+        self.vip(vip).phase = Phase::Probing(purpose);
+        self.neighbours.probe(now, vip, &self.targets(vip), self.probe_timeout);
     }
 
     /// Releases a VIP, or aborts its takeover.
     fn release(&mut self, vip: VipId, now: BootTime) {
-        self.probes.remove(&vip);
-        self.retries.cancel(vip);
-        if let Some(in_use) = self.in_use.get_mut(&vip) {
-            in_use.is_released = true;
+        self.vip(vip).release();
+        if self.phase(vip) == Phase::Idle {
+            self.neighbours.cancel_probe(vip);
         }
-        self.awaiting_rules.remove(&vip);
-        self.neighbours.cancel_probe(vip);
-        self.unheard.cancel(vip);
+        self.retries.cancel(vip);
         self.addresses.release(vip, now);
         self.forget_removed_addresses();
     }
@@ -298,21 +261,15 @@ impl<I: Interfaces> Takeover<I> {
 
     /// Handles ARP frames, completed SNAT rules, interface changes and expired timers.
     fn update(&mut self, now: BootTime) -> Result<(), Error> {
-        self.forget_conflicts(now);
+        self.review_faults(|record, missing| record.forget_faults(now, missing));
         // Adding addresses can be slow, and the announcements of one VIP must not wait until all other VIPs are added.
         let start = Instant::now();
 
         self.process_arp_events(now, start);
-        for (vip, verdict) in self.unheard.update(now) {
-            match verdict {
-                Verdict::Free { released } => self.continue_takeover(vip, now + start.elapsed(), released),
-                Verdict::Blocked(node, address) => {
-                    self.events.push(ClusterEvent::UnheardOwner(vip, address, node))
-                }
-            }
-        }
         self.rules.clear_outcome_fd();
-        for vip in std::mem::take(&mut self.awaiting_rules) {
+        let waiting = self.vips.iter().filter(|(_, record)| record.phase == Phase::AwaitingRules);
+        let waiting: Vec<VipId> = waiting.map(|(vip, _)| *vip).collect();
+        for vip in waiting {
             self.add_addresses(vip, now + start.elapsed());
         }
 
@@ -336,9 +293,6 @@ impl<I: Interfaces> Takeover<I> {
         for (index, frame) in self.neighbours.poll(now + start.elapsed()) {
             self.addresses.send(index, &frame);
         }
-        for (interface, address) in self.unheard.poll(now + start.elapsed()) {
-            self.addresses.send_probe(&interface, address);
-        }
         links_changed?;
         Ok(())
     }
@@ -347,18 +301,20 @@ impl<I: Interfaces> Takeover<I> {
         if self.addresses.is_acquired(vip) {
             // The VIP has clients, so its rules stay. Its missing addresses may never have been probed.
             self.request_rules(vip);
-            let addresses = self.missing_ipv4(vip);
-            self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
+            self.start_probe(vip, Purpose::Addition, now);
             return;
         }
 
-        let outcome = self.rules_revisions.get(&vip).map(|revision| self.rules.outcome(*revision));
-        if matches!(outcome, Some(RulesOutcome::Failed(_))) {
+        if matches!(self.rules_outcome(vip), RulesOutcome::Failed(_)) {
             // Only a new request makes the rules thread try again at once.
             self.rules.remove_vip(vip);
             self.request_rules(vip);
         }
-        self.continue_takeover(vip, now, !needs_probe);
+        if needs_probe {
+            self.begin_takeover(vip, now);
+        } else {
+            self.add_addresses(vip, now);
+        }
     }
 
     /// Reads the sockets for ARP and neighbour discovery. `start` is the instant that corresponds to `now`.
@@ -374,60 +330,60 @@ impl<I: Interfaces> Takeover<I> {
         self.addresses.on_claims(now, claims);
 
         for event in events {
-            match event {
-                ArpEvent::Probed(vip, result)
-                    if self.addresses.is_acquired(vip) && self.retries.contains(vip) =>
-                {
-                    self.on_addition_probed(vip, result, now);
-                }
-                ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
-                ArpEvent::Claim(claim) | ArpEvent::Reply(claim) => self.unheard.receive(&claim),
-                ArpEvent::Confirmed(..) => {}
+            if let ArpEvent::Probed(vip, result) = event {
+                self.on_probed(vip, result, now + start.elapsed());
             }
         }
     }
 
     fn on_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
-        let is_last = match self.probes.remove(&vip) {
-            Some(ProbeState::Acquiring { is_last }) => is_last,
-            Some(ProbeState::Early) => {
-                self.probes.insert(vip, ProbeState::Finished(now, result));
-                return;
-            }
-            Some(ProbeState::Finished(..)) | None => return,
+        let purpose = match self.phase(vip) {
+            Phase::Probing(purpose) => purpose,
+            Phase::Blocked(node) => return self.on_block_probed(vip, node, result, now),
+            Phase::Idle | Phase::Probed(..) | Phase::AwaitingRules | Phase::Joining(_) => return,
         };
-        match result {
-            // The host that answered may be a realserver whose MAC address is not known yet.
-            ProbeResult::Unknown(..) if !is_last => {
-                self.neighbours.resolve_realservers(now);
-                self.repeat_probe(vip, now);
+        self.vip(vip).phase = Phase::Idle;
+        let missing = || self.addresses.missing(vip).cloned().collect();
+        match (purpose, result) {
+            (Purpose::Early, _) => self.vip(vip).phase = Phase::Probed(now, result),
+            (Purpose::Addition, _) => self.on_addition_probed(vip, result, now),
+            (_, ProbeResult::Unheard(address, _, node)) => {
+                let missing = missing();
+                self.events.push(ClusterEvent::UnheardOwner(vip, address, node));
+                self.vip(vip).block(node, missing);
+                self.neighbours.probe(now, vip, &self.targets(vip), BLOCKED_PROBE_TIMEOUT);
             }
-            ProbeResult::Unknown(address, mac) => {
+            // The host that answered may be a realserver whose MAC address is not known yet.
+            (Purpose::Takeover { is_last: false }, ProbeResult::Unknown(..)) => {
+                self.neighbours.resolve_realservers(now);
+                self.start_probe(vip, Purpose::Takeover { is_last: true }, now);
+            }
+            (Purpose::Takeover { is_last: true }, ProbeResult::Unknown(address, mac)) => {
+                let missing = missing();
                 self.events.push(ClusterEvent::AddressInUse(vip, address, mac));
-                let probed = self.addresses.missing(vip).cloned().collect();
-                self.in_use.insert(
-                    vip,
-                    AddressInUse { probed, is_released: false, until: now + ADDRESS_IN_USE_HOLD },
-                );
+                self.vip(vip).begin_conflict(now, missing);
             }
             // The other director's lease has expired, so it should have released the address. If it still has not by the next probe, its
             // daemon probably hangs. The VIP is acquired then, since waiting longer would not help the clients.
-            ProbeResult::Director(address, mac) if !is_last => {
+            (Purpose::Takeover { is_last: false }, ProbeResult::Director(address, mac)) => {
                 self.events.push(ClusterEvent::StaleOwner(vip, address, mac));
-                self.repeat_probe(vip, now);
+                self.start_probe(vip, Purpose::Takeover { is_last: true }, now);
             }
-            ProbeResult::Realserver(address, mac) => {
+            (Purpose::Takeover { .. }, ProbeResult::Realserver(address, mac)) => {
                 self.events.push(ClusterEvent::RealserverAnswers(vip, address, mac));
                 self.add_addresses(vip, now);
             }
-            ProbeResult::Free | ProbeResult::Director(..) => self.add_addresses(vip, now),
+            (Purpose::Takeover { .. } | Purpose::Handover, _) => self.add_addresses(vip, now),
         }
     }
 
-    fn repeat_probe(&mut self, vip: VipId, now: BootTime) {
-        let addresses = self.missing_ipv4(vip);
-        self.probes.insert(vip, ProbeState::Acquiring { is_last: true });
-        self.neighbours.probe(now, vip, &addresses, self.probe_timeout);
+    /// Probes a VIP again and again while the unheard director `node` answers for it.
+    fn on_block_probed(&mut self, vip: VipId, node: NodeId, result: ProbeResult, now: BootTime) {
+        let is_unheard = self.neighbours.unheard().values().any(|unheard| *unheard == node);
+        self.vip(vip).review_block(now, result, is_unheard);
+        if self.phase(vip) == Phase::Blocked(node) {
+            self.neighbours.probe(now, vip, &self.targets(vip), BLOCKED_PROBE_TIMEOUT);
+        }
     }
 
     /// Schedules an attempt for each acquired VIP that lacks addresses, and ends the attempts for the others.
@@ -445,7 +401,7 @@ impl<I: Interfaces> Takeover<I> {
     fn on_addition_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
         let last_result = self.retries.replace_probe(vip, result, now);
         let is_new = last_result != result;
-        let is_first_conflict = last_result == ProbeResult::Free;
+        let is_first_conflict = last_result.is_free();
         self.retries.schedule(vip, now);
 
         if matches!(result, ProbeResult::Unknown(..)) {
@@ -453,14 +409,16 @@ impl<I: Interfaces> Takeover<I> {
             self.neighbours.resolve_realservers(now);
         }
         match result {
-            ProbeResult::Free => self.add_addresses(vip, now),
+            ProbeResult::Free | ProbeResult::UnheardRuns => self.add_addresses(vip, now),
             ProbeResult::Realserver(address, mac) => {
                 if is_new {
                     self.events.push(ClusterEvent::RealserverAnswers(vip, address, mac));
                 }
                 self.add_addresses(vip, now);
             }
-            ProbeResult::Director(address, mac) | ProbeResult::Unknown(address, mac) => {
+            ProbeResult::Director(address, mac)
+            | ProbeResult::Unknown(address, mac)
+            | ProbeResult::Unheard(address, mac, _) => {
                 if is_new {
                     self.events.push(ClusterEvent::AddedAddressInUse(vip, address, mac));
                 }
@@ -480,17 +438,22 @@ impl<I: Interfaces> Takeover<I> {
     /// without them would keep their source address.
     fn request_rules(&mut self, vip: VipId) {
         if let Some(revision) = self.rules.add_vip(vip) {
-            self.rules_revisions.insert(vip, revision);
+            self.vip(vip).rules = Some(revision);
         }
+    }
+
+    fn rules_outcome(&self, vip: VipId) -> RulesOutcome {
+        let revision = self.vips.get(&vip).and_then(|record| record.rules);
+        revision.map_or(RulesOutcome::Done, |revision| self.rules.outcome(revision))
     }
 
     /// Adds the missing addresses of a VIP as soon as its SNAT rules are in the kernel.
     fn add_addresses(&mut self, vip: VipId, now: BootTime) {
-        let revision = self.rules_revisions.get(&vip);
-        match revision.map_or(RulesOutcome::Done, |revision| self.rules.outcome(*revision)) {
+        self.vip(vip).phase = Phase::Idle;
+        match self.rules_outcome(vip) {
             RulesOutcome::Done => {}
             RulesOutcome::Pending => {
-                self.awaiting_rules.insert(vip);
+                self.vip(vip).phase = Phase::AwaitingRules;
                 return;
             }
             // An acquired VIP stays, since it only lacks further addresses.
@@ -535,15 +498,19 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// The addresses of a VIP that are not on this node and can be probed.
-    fn missing_ipv4(&self, vip: VipId) -> Vec<(Interface, Ipv4Addr)> {
-        ipv4(self.addresses.missing(vip).filter(|address| !self.unprobed.contains(&address.net.addr())))
-            .collect()
+    /// The missing addresses of a VIP that are probed. IPv6 addresses are probed only while a director is unheard.
+    fn targets(&self, vip: VipId) -> Vec<Target> {
+        let has_unheard = !self.neighbours.unheard().is_empty();
+        let is_probed =
+            |address: &IpAddr| (address.is_ipv4() || has_unheard) && !self.unprobed.contains(address);
+        let missing =
+            self.addresses.missing(vip).map(|address| (address.interface.clone(), address.net.addr()));
+        missing.filter(|(_, address)| is_probed(address)).collect()
     }
 
     fn status(&self) -> Status {
-        let claimed_vips = self.in_use.keys().copied().chain(self.unheard.blocked());
-        let in_use = claimed_vips.map(|vip| (vip, VipFault::AddressInUse));
+        let in_use = self.vips.iter().filter(|(_, record)| record.is_in_use());
+        let in_use = in_use.map(|(vip, _)| (*vip, VipFault::AddressInUse));
         let announced = self.addresses.acquired().map(|vip| {
             let times = self.addresses.announcements(vip);
             (vip, Announced { times, ..self.neighbours.confirmed(vip) })
@@ -568,9 +535,16 @@ impl<I: Interfaces> Takeover<I> {
         // The core must know that a VIP is served before it counts the failure of another address.
         let serving: BTreeSet<VipId> =
             self.addresses.acquired().filter(|vip| self.addresses.is_serving(*vip)).collect();
-        let changed = serving.symmetric_difference(&self.serving);
-        let mut outcomes: Vec<_> = changed.map(|vip| Outcome::Serving(*vip, serving.contains(vip))).collect();
-        self.serving = serving;
+        for vip in &serving {
+            self.vips.entry(*vip).or_default();
+        }
+        let mut outcomes = Vec::new();
+        for (vip, record) in &mut self.vips {
+            if record.is_serving != serving.contains(vip) {
+                record.is_serving = serving.contains(vip);
+                outcomes.push(Outcome::Serving(*vip, record.is_serving));
+            }
+        }
 
         for outcome in self.addresses.take_outcomes() {
             // A takeover that is tried again still needs its rules.
@@ -578,11 +552,12 @@ impl<I: Interfaces> Takeover<I> {
                 && !self.addresses.is_acquired(vip)
                 && !self.retries.contains(vip)
             {
-                self.rules_revisions.remove(&vip);
+                self.vip(vip).rules = None;
                 self.rules.remove_vip(vip);
             }
             outcomes.push(outcome);
         }
+        self.vips.retain(|_, record| !record.is_empty());
         outcomes
     }
 
@@ -597,9 +572,8 @@ impl<I: Interfaces> Takeover<I> {
         let timeouts = [
             self.addresses.poll_timeout(),
             self.neighbours.poll_timeout(),
-            self.unheard.poll_timeout(),
             self.retries.poll_timeout(),
-            self.in_use.values().map(|in_use| in_use.until).min(),
+            self.vips.values().flat_map(VipTakeover::timeouts).min(),
         ];
         timeouts.into_iter().flatten().min()
     }
@@ -615,13 +589,4 @@ impl<I: Interfaces> Takeover<I> {
         let remaining = self.addresses.clear(staying);
         self.rules.retain_vips(&remaining);
     }
-}
-
-fn ipv4<'a>(
-    addresses: impl Iterator<Item = &'a InterfaceAddress>,
-) -> impl Iterator<Item = (Interface, Ipv4Addr)> {
-    addresses.filter_map(|address| match address.net {
-        IpNet::V4(net) => Some((address.interface.clone(), net.addr())),
-        IpNet::V6(_) => None,
-    })
 }

@@ -1,12 +1,13 @@
-//! Uses ARP to find out whether an IPv4 address of a VIP is free before it is acquired. ARP and neighbour discovery also show whether
-//! neighbours have learnt a VIP's new location, and whether its interface passes packets. Claims of other hosts are passed on to the
-//! `AddressWatch`.
+//! Uses ARP and neighbour discovery to find out whether the addresses of a VIP are free, whether neighbours have learnt a VIP's new
+//! location, and whether its interface passes packets. Claims of other hosts are passed on to the `AddressWatch`.
 //!
 //! ARP is not authenticated. Its results may delay a takeover or lower a director's rank, but only a lease allows an address.
 //!
-//! `Neighbours` runs on the `takeover` thread and reports `ArpEvent`s. `requests` paces the requests, and `link_probe` tests interfaces.
+//! `Neighbours` runs on the `takeover` thread and reports `ArpEvent`s. `requests` paces all requests, `probe` judges who has an
+//! address, and `link_probe` tests interfaces.
 
 pub(crate) mod link_probe;
+mod probe;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use config::Interface;
 use failover::arp::{Arp, Operation};
-use failover::{BootTime, Network, VipId};
+use failover::{BootTime, Network, NodeId, VipId};
 use kernel::Link;
 use kernel::neighbour::MacAddr;
 use kernel::neighbour::sockets::Listeners;
@@ -27,9 +28,10 @@ use kernel::neighbour::watch::Claim;
 use crate::report::Announced;
 
 use link_probe::{LinkProbes, Segment};
-use requests::{ArpRequest, ArpRequests, Confirmation, KnownHosts, Probe};
+use probe::Probe;
+use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts};
 
-pub(crate) use requests::{BURST, BURST_INTERVAL, MAX_REPLIES, ProbeResult};
+pub(crate) use probe::{ProbeResult, Target};
 
 /// The time between two ARP requests to a neighbour that does not reply. They are sent after 0, 100 ms, 300 ms, 1 s and 3 s.
 const CONFIRM_GAPS: [Duration; 4] = [
@@ -41,14 +43,12 @@ const CONFIRM_GAPS: [Duration; 4] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ArpEvent {
-    /// The ARP probe for a VIP's addresses has ended.
+    /// The probe for a VIP's addresses has ended.
     Probed(VipId, ProbeResult),
     /// A neighbour has replied to ARP requests from all addresses of a VIP.
     Confirmed(VipId, IpAddr),
     /// Another host claims an address, which may belong to a VIP of this node.
     Claim(Claim),
-    /// A host has replied to any ARP request of this node.
-    Reply(Claim),
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +60,8 @@ pub(crate) struct Neighbours {
     requests: ArpRequests,
     link_probes: LinkProbes,
     directors: KnownHosts,
+    /// The link addresses of the directors that no node has ever heard.
+    unheard: BTreeMap<IpAddr, NodeId>,
     /// The MAC addresses of the realservers, resolved only on demand; see [`resolve_realservers`](Self::resolve_realservers).
     realservers: KnownHosts,
     probes: BTreeMap<VipId, Probe>,
@@ -119,6 +121,15 @@ impl Neighbours {
         self.directors.configure(addresses);
     }
 
+    /// Sets the link addresses of the directors that no node has ever heard. Each further probe asks for them too.
+    pub(crate) fn set_unheard(&mut self, links: BTreeMap<IpAddr, NodeId>) {
+        self.unheard = links;
+    }
+
+    pub(crate) const fn unheard(&self) -> &BTreeMap<IpAddr, NodeId> {
+        &self.unheard
+    }
+
     /// Sets the hosts that are asked to test whether each interface passes packets.
     pub(crate) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
         self.link_probes.set_segments(segments);
@@ -151,31 +162,30 @@ impl Neighbours {
         }
     }
 
-    /// Sends two ARP probes (RFC 5227) for each address of a VIP.
+    /// Asks twice who has each address of a VIP.
     ///
     /// [`ArpEvent::Probed`] follows after `timeout`, or later if the requests are delayed. An address on a missing
     /// interface counts as free.
-    pub(crate) fn probe(
-        &mut self,
-        now: BootTime,
-        vip: VipId,
-        addresses: &[(Interface, Ipv4Addr)],
-        timeout: Duration,
-    ) {
+    pub(crate) fn probe(&mut self, now: BootTime, vip: VipId, addresses: &[Target], timeout: Duration) {
         self.cancel_probe(vip);
-        let probe = Probe::new(now, addresses, timeout);
-        for (interface, address) in probe.addresses() {
-            let request = ArpRequest::Probe { vip, interface: interface.clone(), address: *address };
-            self.requests.start(now, request, vec![probe.gap()]);
+        let probe = Probe::new(now, addresses, &self.unheard, timeout);
+        for target in probe.targets() {
+            // A shared request must not delay the other probes.
+            let sharing = self.probes.values().filter(|other| other.awaits(target));
+            let gap = sharing.map(Probe::gap).fold(probe.gap(), Duration::min);
+            self.requests.start(now, probe_request(target), vec![gap]);
         }
         self.probes.insert(vip, probe);
     }
 
-    /// Cancels a VIP's ARP probe without reporting a result.
+    /// Cancels a VIP's probe without reporting a result.
     pub(crate) fn cancel_probe(&mut self, vip: VipId) {
-        self.probes.remove(&vip);
-        self.requests
-            .retain(|request| !matches!(request, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
+        let Some(probe) = self.probes.remove(&vip) else { return };
+        for target in probe.targets() {
+            if !self.probes.values().any(|other| other.awaits(target)) {
+                self.requests.stop(&probe_request(target));
+            }
+        }
     }
 
     /// Notes that this node has an address of a VIP, which allows ARP requests from that address.
@@ -226,13 +236,6 @@ impl Neighbours {
         for (interface, arp) in &frames {
             events.extend(self.handle(interface, arp));
         }
-        for (interface, arp) in frames {
-            if self.is_reply_to_us(&interface, &arp) {
-                let claim =
-                    Claim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited: true };
-                events.push(ArpEvent::Reply(claim));
-            }
-        }
 
         let advertisements: Vec<_> = self.listeners.advertisements().collect();
         for (claim, destination) in advertisements {
@@ -252,13 +255,13 @@ impl Neighbours {
         }
         self.directors.received(interface, arp);
         self.realservers.received(interface, arp);
-        self.handle_probe_reply(interface, arp);
 
         let address = arp.sender.into();
         let is_solicited = self.is_reply_to_us(interface, arp);
+        let claim = Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
+        self.answer_probes(&claim);
         let mut events = Vec::new();
         if self.own_addresses.get(&address) == Some(interface) {
-            let claim = Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
             events.push(ArpEvent::Claim(claim));
         }
         if is_solicited {
@@ -271,6 +274,7 @@ impl Neighbours {
         if self.own_macs.contains(&claim.mac) {
             return Vec::new();
         }
+        self.answer_probes(&claim);
         let mut events = Vec::new();
         if claim.is_solicited {
             self.link_probes.on_answer(&claim.interface, claim.address, claim.mac);
@@ -280,14 +284,9 @@ impl Neighbours {
         events
     }
 
-    fn handle_probe_reply(&mut self, interface: &Interface, arp: &Arp) {
-        // From a director, only an ARP reply to this node counts: its last announcement can arrive after it has released the address.
-        if self.directors.contains(arp.sender_mac) && !self.is_reply_to_us(interface, arp) {
-            return;
-        }
-        let sender = (interface.clone(), arp.sender);
+    fn answer_probes(&mut self, claim: &Claim) {
         for probe in self.probes.values_mut() {
-            probe.received(&sender, arp.sender_mac);
+            probe.received(claim);
         }
     }
 
@@ -321,21 +320,15 @@ impl Neighbours {
     }
 
     fn finish_probes(&mut self, now: BootTime) -> Vec<ArpEvent> {
-        let finished = self.probes.iter().filter(|(_, probe)| probe.end().is_some_and(|at| at <= now));
-        let classify = |address, mac| {
-            if self.directors.contains(mac) {
-                ProbeResult::Director(address, mac)
-            } else if self.realservers.contains(mac) {
-                ProbeResult::Realserver(address, mac)
-            } else {
-                ProbeResult::Unknown(address, mac)
+        let mut events = Vec::new();
+        self.probes.retain(|vip, probe| {
+            let has_ended = probe.end().is_some_and(|at| at <= now);
+            if has_ended {
+                events.push(ArpEvent::Probed(*vip, probe.result(&self.directors, &self.realservers)));
             }
-        };
-        let results: Vec<_> = finished.map(|(vip, probe)| (*vip, probe.result(classify))).collect();
-        for (vip, _) in &results {
-            self.probes.remove(vip);
-        }
-        results.into_iter().map(|(vip, result)| ArpEvent::Probed(vip, result)).collect()
+            !has_ended
+        });
+        events
     }
 
     /// Returns the ARP frames to send now, each with the index of its interface.
@@ -348,16 +341,17 @@ impl Neighbours {
 
         let requests = self.requests.poll(now);
         for request in &requests {
-            if let ArpRequest::Probe { vip, .. } = request
-                && let Some(probe) = self.probes.get_mut(vip)
-            {
-                probe.sent(now);
+            if let ArpRequest::Probe { interface, address } = request {
+                let target = (interface.clone(), *address);
+                self.probes.values_mut().for_each(|probe| probe.sent(now, &target));
             }
         }
 
         let frame = |request: &ArpRequest| {
-            let port = self.interfaces.get(request.interface())?;
-            Some((port.index, request.frame(port.mac)?))
+            let interface = request.interface();
+            // Sending on an interface that is down would cause an error event each time.
+            let port = self.interfaces.get(interface).filter(|port| port.carrier)?;
+            Some((port.index, request.frame(port.mac, self.link_probes.link_local(interface))?))
         };
         requests.iter().filter_map(frame).collect()
     }
@@ -375,6 +369,10 @@ impl Neighbours {
     pub(crate) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         self.listeners.sockets().map(|listener| listener as &dyn AsFd)
     }
+}
+
+fn probe_request((interface, address): &Target) -> ArpRequest {
+    ArpRequest::Probe { interface: interface.clone(), address: *address }
 }
 
 /// The interfaces on which takeovers need the MAC addresses of directors and realservers.

@@ -47,7 +47,7 @@ impl Retries {
     pub(super) fn schedule(&mut self, vip: VipId, now: BootTime) {
         let retry = self.entry(vip, now);
         // Other hosts are asked only once per second.
-        let shortest = if retry.last_probe == ProbeResult::Free { FIRST_DELAY } else { LONGEST_DELAY };
+        let shortest = if retry.last_probe.is_free() { FIRST_DELAY } else { LONGEST_DELAY };
         retry.delay = (retry.delay * 2).clamp(shortest, LONGEST_DELAY);
         retry.at = Some(now + retry.delay);
     }

@@ -268,3 +268,77 @@ fn an_announcement_that_was_queued_before_the_takeover_is_no_conflict() {
         assert_eq!(node.events().len(), conflicts);
     }
 }
+
+const UNHEARD_LINK: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 22);
+
+impl Node {
+    /// A node that has got the lease of `MAIL` in a handover, while a director is unheard.
+    fn beside_unheard_director() -> Self {
+        let mut node = Self::new(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["192.0.2.2/24"])]);
+        node.takeover.set_unheard([(UNHEARD_LINK.into(), NodeId::new(1).unwrap())].into());
+        node.takeover.acquire(MAIL, at(1), true, node.lease);
+        node
+    }
+
+    /// Runs while another host answers for these addresses.
+    fn run_with_answers(&mut self, start: u64, end: u64, addresses: &[Ipv4Addr]) {
+        for now in start..end {
+            self.run(now, now + 1);
+            for address in addresses {
+                self.claim(*address);
+            }
+        }
+    }
+
+    fn is_mail_in_use(&self) -> bool {
+        self.takeover.status().faults == [(MAIL, VipFault::AddressInUse)]
+    }
+}
+
+#[test]
+fn a_vip_is_left_to_an_unheard_director_until_it_has_joined_or_is_gone() {
+    let address = Ipv4Addr::new(192, 0, 2, 2);
+    // (name, whether the director is heard, for what it answers, whether it gets time to join)
+    let cases: [(&str, bool, &[Ipv4Addr], bool); 3] = [
+        ("it is heard", true, &[address, UNHEARD_LINK], true),
+        ("its daemon starts", false, &[UNHEARD_LINK], true),
+        ("it is gone", false, &[], false),
+    ];
+    for (name, is_heard, answers, gets_time) in cases {
+        let mut node = Node::beside_unheard_director();
+        node.run_with_answers(1, 200, &[address, UNHEARD_LINK]);
+        assert!(node.is_mail_in_use() && !node.fake.has(&on_eth0("192.0.2.2/24")), "{name}");
+        node.takeover.release(MAIL, at(200));
+        node.run_with_answers(200, 8000, &[address, UNHEARD_LINK]);
+        assert!(node.is_mail_in_use(), "{name}");
+        assert_eq!(node.events().len(), 1, "{name}");
+
+        if is_heard {
+            node.takeover.set_unheard(BTreeMap::new());
+        }
+        node.run_with_answers(8000, 10_500, answers);
+        assert_eq!(node.is_mail_in_use(), gets_time, "{name}");
+        node.run_with_answers(10_500, 15_500, answers);
+        assert!(!node.is_mail_in_use(), "{name}");
+    }
+}
+
+#[test]
+fn a_handover_is_delayed_by_an_unheard_director_only_for_one_probe() {
+    let mut node = Node::beside_unheard_director();
+    node.run_with_answers(1, 100, &[UNHEARD_LINK]);
+    assert!(node.fake.has(&on_eth0("192.0.2.2/24")));
+}
+
+#[test]
+fn a_corrected_address_ends_the_block_by_an_unheard_director() {
+    let mut node = Node::beside_unheard_director();
+    node.run_with_answers(1, 200, &[Ipv4Addr::new(192, 0, 2, 2), UNHEARD_LINK]);
+    node.takeover.release(MAIL, at(200));
+    for (addresses, is_in_use) in [(&["192.0.2.2/25", "192.0.2.3/25"][..], true), (&["192.0.2.3/25"], false)]
+    {
+        node.configure(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, addresses)]);
+        node.run(200, 201);
+        assert_eq!(node.is_mail_in_use(), is_in_use, "{addresses:?}");
+    }
+}

@@ -1,11 +1,8 @@
 //! Announces the addresses of acquired VIPs and detects address conflicts, using `AddressWatch`.
 
-use std::net::IpAddr;
-
-use config::Interface;
 use failover::packet::PacketError;
 use failover::{BootTime, VipId};
-use kernel::neighbour::sockets::{frames, probe_frame};
+use kernel::neighbour::sockets::frames;
 use kernel::neighbour::watch::{Claim, Transmit};
 use nix::libc;
 use support::format::error_text;
@@ -61,15 +58,6 @@ impl<I: Interfaces> VipAddresses<I> {
                     self.send(interface, &frame);
                 }
             }
-        }
-    }
-
-    /// Asks by ARP or neighbour discovery which host has an address.
-    pub(crate) fn send_probe(&mut self, interface: &Interface, address: IpAddr) {
-        if let Some(link) = self.links.get(interface).filter(|link| link.carrier)
-            && let Some(frame) = probe_frame(address, interface, link, &self.own_addresses)
-        {
-            self.send(link.index, &frame);
         }
     }
 

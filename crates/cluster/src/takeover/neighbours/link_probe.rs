@@ -55,12 +55,15 @@ impl Segment {
         self.routers.union(&self.others).copied().filter(|host| self.source(*host).is_some())
     }
 
+    fn link_local(&self) -> Option<IpAddr> {
+        let mut sources = self.sources.iter().map(IpNet::addr);
+        sources.find(|source| matches!(source, IpAddr::V6(source) if source.is_unicast_link_local()))
+    }
+
     /// The source address of requests to `host`. `None` for an IPv6 host if the interface has no link-local address.
     fn source(&self, host: IpAddr) -> Option<IpAddr> {
         if host.is_ipv6() {
-            let mut sources = self.sources.iter().map(IpNet::addr);
-            return sources
-                .find(|source| matches!(source, IpAddr::V6(source) if source.is_unicast_link_local()));
+            return self.link_local();
         }
 
         let mut ipv4_sources = self.sources.iter().filter(|net| net.addr().is_ipv4());
@@ -146,6 +149,11 @@ impl LinkProbes {
         let is_silent = matches!(self.network(interface), Network::Lost | Network::Silent);
         let is_asked = |segment: &Segment| segment.hosts().any(|asked| asked == host);
         is_silent && self.answered.contains(interface) && self.segments.get(interface).is_some_and(is_asked)
+    }
+
+    /// The link-local address of an interface.
+    pub(super) fn link_local(&self, interface: &Interface) -> Option<IpAddr> {
+        self.segments.get(interface)?.link_local()
     }
 
     /// Whether an interface is tested only because it leads to a fallback.

@@ -1,4 +1,4 @@
-//! The ARP requests and neighbour solicitations that this node sends: their pacing, and what their replies mean.
+//! The ARP requests and neighbour solicitations that this node sends, their pacing, and the neighbours that have replied.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,18 +14,16 @@ use kernel::neighbour::MacAddr;
 use crate::report::Announced;
 
 /// At most this many requests are sent within [`BURST_INTERVAL`], since switches limit the rate of ARP.
-pub(crate) const BURST: usize = 16;
-pub(crate) const BURST_INTERVAL: Duration = Duration::from_millis(10);
-/// How many replies to one ARP probe are kept.
-pub(crate) const MAX_REPLIES: usize = 256;
+pub(super) const BURST: usize = 16;
+pub(super) const BURST_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the MAC addresses of [`KnownHosts`] are requested.
 const REFRESH: Duration = Duration::from_secs(60);
 
 /// An ARP request to send, or a neighbour solicitation for IPv6. The variants are in the order of their priority: `Probe` delays a takeover.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ArpRequest {
-    /// Asks whether any host has an address of a VIP that this node wants to acquire.
-    Probe { vip: VipId, interface: Interface, address: Ipv4Addr },
+    /// Asks whether any host has an address. The probes of several VIPs can share one request.
+    Probe { interface: Interface, address: IpAddr },
     /// Asks a neighbour for its own address. The request comes from the address of a VIP, so the neighbour learns
     /// where that is, and its reply confirms it.
     Confirm { vip: VipId, interface: Interface, address: IpAddr, neighbour: IpAddr },
@@ -45,12 +43,14 @@ impl ArpRequest {
         }
     }
 
-    /// Builds the request's frame for an interface with this MAC address. `None` if the addresses have different families.
-    pub(super) fn frame(&self, own_mac: MacAddr) -> Option<Vec<u8>> {
+    /// Builds the request's frame for an interface with these addresses. `None` if the addresses of the request have different families,
+    /// or if a probe for IPv6 lacks the link-local address that its answer needs.
+    pub(super) fn frame(&self, own_mac: MacAddr, link_local: Option<IpAddr>) -> Option<Vec<u8>> {
         let (from, to, target_mac) = match *self {
-            Self::Probe { address, .. } | Self::Resolve { address, .. } => {
+            Self::Probe { address: IpAddr::V4(address), .. } | Self::Resolve { address, .. } => {
                 return Some(Arp::probe(own_mac, address).broadcast());
             }
+            Self::Probe { address, .. } => (link_local?, address, None),
             Self::Confirm { address, neighbour, .. } => (address, neighbour, None),
             Self::Test { source, host, mac, .. } => (source, host, mac),
         };
@@ -124,71 +124,6 @@ impl ArpRequests {
             Some(oldest) if self.sent.len() == BURST => Some(due.max(*oldest + BURST_INTERVAL)),
             _ => Some(due),
         }
-    }
-}
-
-/// Which host has an address that this node wants to acquire. The most serious case is the greatest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ProbeResult {
-    /// No host replied to the ARP probe.
-    Free,
-    /// A direct-routing realserver replied, although it should not answer ARP for the VIP address.
-    Realserver(IpAddr, MacAddr),
-    /// Another director replied to the ARP probe, although it should have released the VIP address.
-    Director(IpAddr, MacAddr),
-    /// A host that is not known as a director or realserver replied to the ARP probe.
-    Unknown(IpAddr, MacAddr),
-}
-
-/// An ARP probe of all addresses of a VIP. Each address is requested twice.
-#[derive(Debug)]
-pub(super) struct Probe {
-    addresses: BTreeSet<(Interface, Ipv4Addr)>,
-    /// The time between the two requests of an ARP probe, and the time to wait for replies after the second.
-    gap: Duration,
-    unsent: usize,
-    end: BootTime,
-    replies: BTreeSet<(Ipv4Addr, MacAddr)>,
-}
-
-impl Probe {
-    pub(super) fn new(now: BootTime, addresses: &[(Interface, Ipv4Addr)], timeout: Duration) -> Self {
-        let addresses: BTreeSet<_> = addresses.iter().cloned().collect();
-        let end = if addresses.is_empty() { now } else { now + timeout };
-        let unsent = 2 * addresses.len();
-        Self { addresses, gap: timeout / 2, unsent, end, replies: BTreeSet::new() }
-    }
-
-    pub(super) const fn addresses(&self) -> &BTreeSet<(Interface, Ipv4Addr)> {
-        &self.addresses
-    }
-
-    pub(super) const fn gap(&self) -> Duration {
-        self.gap
-    }
-
-    /// Records that an ARP request was sent. If it was late, extends the probe to leave time for the reply.
-    pub(super) fn sent(&mut self, now: BootTime) {
-        self.unsent -= 1;
-        self.end = self.end.max(now + self.gap);
-    }
-
-    pub(super) fn received(&mut self, sender: &(Interface, Ipv4Addr), mac: MacAddr) {
-        if self.addresses.contains(sender) && self.replies.len() < MAX_REPLIES {
-            let (_, address) = sender;
-            self.replies.insert((*address, mac));
-        }
-    }
-
-    /// When the ARP probe ends. `None` if there are requests to send.
-    pub(super) fn end(&self) -> Option<BootTime> {
-        (self.unsent == 0).then_some(self.end)
-    }
-
-    /// The most serious of the replies to the ARP probe, each classified by `classify`.
-    pub(super) fn result(&self, classify: impl Fn(IpAddr, MacAddr) -> ProbeResult) -> ProbeResult {
-        let results = self.replies.iter().map(|(address, mac)| classify((*address).into(), *mac));
-        results.max().unwrap_or(ProbeResult::Free)
     }
 }
 

@@ -49,13 +49,12 @@ impl Node {
         bytes.try_into().unwrap()
     }
 
-    /// Sends and receives until `is_done` or for `timeout`. Leaves out the single replies, from which the results follow.
+    /// Sends and receives until `is_done` or for `timeout`.
     fn run(&mut self, timeout: Duration, is_done: impl Fn(&Self, &[ArpEvent]) -> bool) -> Vec<ArpEvent> {
         let end = Instant::now() + timeout;
         let mut all = Vec::new();
         while Instant::now() < end && !is_done(self, &all) {
-            let events = self.neighbours.receive(self.now());
-            all.extend(events.into_iter().filter(|it| !matches!(it, ArpEvent::Reply(_))));
+            all.extend(self.neighbours.receive(self.now()));
             for (index, frame) in self.neighbours.poll(self.now()) {
                 self.socket.send(index, &frame).unwrap();
             }
@@ -66,7 +65,7 @@ impl Node {
 
     fn probe(&mut self, last: u8) -> Vec<ArpEvent> {
         let now = self.now();
-        self.neighbours.probe(now, VIP, &[(interface("eth0"), address(last))], TIMEOUT);
+        self.neighbours.probe(now, VIP, &[(interface("eth0"), ip(last))], TIMEOUT);
         let events = self.run(Duration::from_secs(20), |_, events| !events.is_empty());
         assert!(now + TIMEOUT <= self.now(), "the probe ended early: {events:?}");
         events

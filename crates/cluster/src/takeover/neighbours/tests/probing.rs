@@ -6,7 +6,7 @@ use super::*;
 const TIMEOUT: Duration = Duration::from_millis(200);
 
 fn probe(neighbours: &mut Neighbours, now: u64, vip: VipId, last: &[u8]) {
-    let addresses: Vec<_> = last.iter().map(|last| (on("eth0"), address(*last))).collect();
+    let addresses: Vec<_> = last.iter().map(|last| (on("eth0"), ip(*last))).collect();
     neighbours.probe(at(now), vip, &addresses, TIMEOUT);
 }
 
@@ -25,7 +25,7 @@ fn a_probe_requests_each_address_twice() {
 #[test]
 fn a_probe_ends_after_its_timeout() {
     let mut neighbours = neighbours();
-    neighbours.probe(at(0), VIP, &[(on("eth0"), address(205))], Duration::from_millis(6));
+    neighbours.probe(at(0), VIP, &[(on("eth0"), ip(205))], Duration::from_millis(6));
     let trace = run(&mut neighbours, 0, 1000, no_replies);
     assert_eq!(trace.sent.iter().map(|(time, ..)| *time).collect::<Vec<_>>(), [0, 3]);
     assert_eq!(trace.events, [(6, ArpEvent::Probed(VIP, ProbeResult::Free))]);
@@ -112,7 +112,7 @@ fn a_probe_that_sends_nothing_finds_nothing() {
     // (name, addresses, when the probe ends)
     let cases = [
         ("none, as for a VIP with only IPv6 addresses", vec![], 0),
-        ("on a missing interface", vec![(on("eth7"), address(205))], 200),
+        ("on a missing interface", vec![(on("eth7"), ip(205))], 200),
     ];
     for (name, addresses, expected) in cases {
         let mut neighbours = neighbours();
@@ -150,7 +150,7 @@ fn a_second_probe_replaces_the_first() {
 fn a_probe_ends_later_if_its_requests_are_delayed() {
     let mut neighbours = neighbours();
     for vip in 0..64 {
-        let addresses = (0..4).map(|it| (on("eth0"), Ipv4Addr::new(10, 0, vip, it)));
+        let addresses = (0..4).map(|it| (on("eth0"), IpAddr::from([10, 0, vip, it])));
         let addresses: Vec<_> = addresses.collect();
         neighbours.probe(at(0), VipId::from_bits(vip.into()), &addresses, Duration::from_millis(100));
     }
@@ -188,6 +188,54 @@ fn probes_have_priority() {
     assert!(sent[1..].iter().all(|arp| arp.sender == address(205)), "{sent:?}");
 }
 
+#[test]
+fn probes_share_their_requests_for_an_unheard_director() {
+    let node = NodeId::new(1).unwrap();
+    let other_vip = VipId::from_bits(2);
+    let mut neighbours = neighbours();
+    neighbours.set_unheard([(ip(22), node)].into());
+    probe(&mut neighbours, 0, VIP, &[205]);
+    probe(&mut neighbours, 0, other_vip, &[206]);
+    neighbours.probe(at(0), VipId::from_bits(3), &[(on("eth0"), ip(207))], TIMEOUT * 10);
+    neighbours.cancel_probe(VipId::from_bits(3));
+
+    let director = |_, arp: &Arp| {
+        let has_address = [address(22), address(205)].contains(&arp.target);
+        has_address.then(|| ("eth0", reply(DIRECTOR, arp.target, OURS, arp.sender))).into_iter().collect()
+    };
+    let trace = run(&mut neighbours, 0, 1000, director);
+    assert_eq!(trace.sent.len(), 2 * 3, "{trace:?}");
+    let expected = [
+        (200, ArpEvent::Probed(VIP, ProbeResult::Unheard(ip(205), DIRECTOR, node))),
+        (200, ArpEvent::Probed(other_vip, ProbeResult::UnheardRuns)),
+    ];
+    assert_eq!(trace.events, expected);
+}
+
+#[test]
+fn only_an_unheard_director_keeps_an_ipv6_address() {
+    let node = NodeId::new(1).unwrap();
+    let [vip, link, link_local]: [IpAddr; 3] =
+        ["fd00::205", "fd00::22", "fe80::1"].map(|it| it.parse().unwrap());
+    for (mac, expected) in
+        [(DIRECTOR, ProbeResult::Unheard(vip, DIRECTOR, node)), (UNKNOWN_HOST, ProbeResult::UnheardRuns)]
+    {
+        let mut neighbours = neighbours();
+        let segment = Segment { sources: vec![link_local.into()], has_vip: true, ..Segment::default() };
+        neighbours.set_segments([(on("eth0"), segment)].into());
+        neighbours.set_unheard([(link, node)].into());
+        neighbours.probe(at(0), VIP, &[(on("eth0"), vip)], TIMEOUT);
+        for time in [0, 100] {
+            assert_eq!(neighbours.poll(at(time)).len(), 2, "a solicitation for each address");
+        }
+        for (address, mac) in [(link, DIRECTOR), (vip, mac)] {
+            let claim = Claim { interface: on("eth0"), address, mac, is_solicited: true };
+            neighbours.handle_advertisement(claim, link_local);
+        }
+        assert_eq!(neighbours.receive(at(200)), [ArpEvent::Probed(VIP, expected)]);
+    }
+}
+
 proptest! {
     #[test]
     fn requests_are_paced_and_end(
@@ -206,7 +254,7 @@ proptest! {
                 let (vip, _, is_probe) = vips.remove(0);
                 let id = VipId::from_bits(vip.into());
                 if is_probe {
-                    neighbours.probe(now, id, &[(on("eth0"), address(100 + vip))], TIMEOUT);
+                    neighbours.probe(now, id, &[(on("eth0"), ip(100 + vip))], TIMEOUT);
                 } else {
                     neighbours.add_address(ip(100 + vip), on("eth1"));
                     neighbours.confirm(now, id, ip(100 + vip), &confirming);
