@@ -21,7 +21,7 @@
 //! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `expiries`, `trust` (flap damping) and
 //! `coordinator` (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost
 //! its stored state out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs.
-//! `resignation` replaces a DC that cannot reach a director that is needed.
+//! `resignation` replaces a DC that cannot reach a director that is needed. `reunion` merges the placements of a divided pair.
 
 mod abstention;
 mod addresses;
@@ -45,6 +45,7 @@ mod reach;
 mod recovery;
 mod replica;
 mod resignation;
+mod reunion;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -452,8 +453,7 @@ impl Core {
         }
         self.announce_to_outdated(from, &heartbeat);
         self.grantor.retain_requested(from, &heartbeat.lease_requests);
-        let dc_term = self.election.is_dc().then(|| self.election.term());
-        self.placements.merge(&heartbeat.placements, dc_term, &mut self.out);
+        self.merge_placements(from, &heartbeat);
 
         let context = self.election_context();
         let answer = self.election.receive(&self.env, from, &heartbeat, &context, &mut self.out);
@@ -573,6 +573,9 @@ impl Core {
         let old_status = std::mem::replace(&mut self.status, status);
         if old_status.faults.keys().any(|vip| !self.status.faults.contains_key(vip)) {
             self.membership.reconnected(self.env.now);
+        }
+        if old_status.connectivity.pings == 0 && self.status.connectivity.pings > 0 {
+            self.membership.pings_returned(self.env.now);
         }
         self.out.urgent = true;
     }

@@ -122,6 +122,12 @@ impl Leases {
         self.0.get(&vip).map(|lease| lease.state)
     }
 
+    /// Whether `node` has ever granted the present lease on a VIP. A resumed lease counts as granted by all nodes.
+    pub(super) fn was_granted_by(&self, vip: VipId, node: NodeId) -> bool {
+        let grant = self.0.get(&vip).and_then(|lease| lease.grants.get(node.index()));
+        grant.is_some_and(Option::is_some)
+    }
+
     /// Whether any requested lease is still waiting for a majority of grants.
     pub(super) fn await_acquisition(&self) -> bool {
         self.0.values().any(|lease| lease.state == State::Requested)

@@ -57,7 +57,7 @@ impl Core {
         self.leaving.is_some() && self.leases.requests().into_iter().all(|vip| self.stays(vip))
     }
 
-    fn depends_on_required_monitor(&self, vip: VipId) -> bool {
+    pub(super) fn depends_on_required_monitor(&self, vip: VipId) -> bool {
         self.constraints
             .vip(vip)
             .is_some_and(|vip| self.constraints.leader_of(vip).declared.has_required_monitor())

@@ -20,6 +20,8 @@ pub(super) struct Membership {
     peers: Vec<PeerLiveness>,
     /// When this node started, or last recovered from a fault that may have kept it from hearing its peers.
     connected_since: BootTime,
+    /// When a ping host last began to answer.
+    pings_since: BootTime,
     /// Whether a majority of the voters is connected; `None` until the first time that a majority is.
     has_majority: Option<bool>,
     /// When this node last continued after a pause, see [`Self::resumed`].
@@ -38,6 +40,8 @@ pub(super) struct PeerLiveness {
     document_sequence: u64,
     pub(super) heartbeat: Option<Heartbeat>,
     pub(super) heard: Option<BootTime>,
+    /// When the peer was last heard after a silence.
+    returned: Option<BootTime>,
     /// When the peer last asked for an acknowledgement, which renews its leases.
     requested: Option<BootTime>,
     /// The end of the grace period in which a restarted peer counts as connected although it has not heard this node yet.
@@ -126,6 +130,7 @@ impl Membership {
         Self {
             peers: vec![PeerLiveness::new(env); MAX_NODES],
             connected_since: env.now,
+            pings_since: env.now,
             has_majority: None,
             resumed: None,
         }
@@ -173,6 +178,9 @@ impl Membership {
             if peer.reconnecting_until.is_none() {
                 peer.connection = Connection::Starting;
             }
+        }
+        if peer.is_silent || !peer.is_alive {
+            peer.returned = Some(env.now);
         }
         peer.heard = Some(env.now);
         let mut was_heard = peer.is_alive;
@@ -237,6 +245,11 @@ impl Membership {
     /// Records that this node has just recovered from a fault or partition.
     pub(super) const fn reconnected(&mut self, now: BootTime) {
         self.connected_since = now;
+    }
+
+    /// Records that a ping host answers after none did.
+    pub(super) const fn pings_returned(&mut self, now: BootTime) {
+        self.pings_since = now;
     }
 
     /// Records that this node has not run for so long that its peers may have declared it dead, for example after SIGSTOP.
@@ -321,6 +334,11 @@ impl Membership {
     /// Whether a peer's process may be younger than `time`.
     pub(super) fn has_started_within(&self, env: &Env, node: NodeId, time: Duration) -> bool {
         self.peer(node).is_some_and(|peer| env.now < peer.started + time)
+    }
+
+    /// Whether a silence of a peer has ended within `time`.
+    pub(super) fn has_returned_within(&self, env: &Env, node: NodeId, time: Duration) -> bool {
+        self.peer(node).and_then(|peer| peer.returned).is_some_and(|returned| env.now < returned + time)
     }
 
     /// When this node and a peer began to hear each other, or this node last recovered from a fault, whichever is later. The value is kept
@@ -447,14 +465,14 @@ impl Membership {
         Quorum { voters: voters.nodes, acquire, keep: if has_tie_break { 1 } else { acquire } }
     }
 
-    /// Whether all voters but one have been silent for longer than they may rely on a grant. Silence before this node's last recovery does
-    /// not count.
+    /// Whether all voters but one have been silent for longer than they may rely on a grant. Silence counts only while this node's network
+    /// works: a switch port that begins to forward can pass the answer of a ping host before the first heartbeat.
     fn has_sole_survivor(&self, env: &Env) -> bool {
         let silence = longest_grant(env.settings.deadtime);
+        let listening_since = self.connected_since.max(self.pings_since);
         let heard = |node: NodeId| self.peer(node).and_then(|peer| peer.heard).unwrap_or(env.started);
-        let survives = |node: &NodeId| {
-            *node == env.settings.me || env.now < heard(*node).max(self.connected_since) + silence
-        };
+        let survives =
+            |node: &NodeId| *node == env.settings.me || env.now < heard(*node).max(listening_since) + silence;
         env.voters.nodes.iter().filter(survives).count() <= 1
     }
 

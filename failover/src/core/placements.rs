@@ -50,6 +50,14 @@ impl LatestPlacements {
         out.urgent = true;
     }
 
+    /// Publishes the merged placements of a divided pair under a revision that is higher than that of either half.
+    pub(super) fn supersede(&mut self, other: PlacementRevision, vips: Vec<Placement>, out: &mut Outbox) {
+        let latest = self.revision.max(other);
+        let revision = PlacementRevision { number: latest.number + 1, ..latest };
+        self.replace(Placements { revision, vips }, out);
+        out.urgent = true;
+    }
+
     fn replace(&mut self, placements: Placements, out: &mut Outbox) {
         let old_placements = std::mem::replace(&mut self.0, placements);
         for placement in &self.vips {

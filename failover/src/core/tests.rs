@@ -8,6 +8,7 @@ mod faults;
 mod heartbeats;
 mod monitors;
 mod net;
+mod pairs;
 mod reachability;
 mod returns;
 mod voters;

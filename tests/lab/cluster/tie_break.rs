@@ -1,7 +1,10 @@
 //! Two directors: the one that reaches the ping host has quorum.
 
-use harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
+use harness::three_directors::{
+    BOTH_WAYS, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
+};
 use harness::wait::until;
+use nix::sys::signal::Signal;
 
 /// The first two directors, with the router as their ping host.
 fn two() -> String {
@@ -38,4 +41,54 @@ fn the_director_that_reaches_the_ping_host_keeps_quorum() {
     cluster.until_settled();
     until("one director has the VIP", || cluster.owners() == [0]);
     assert!(!watcher.stop().two_owners().is_zero());
+}
+
+/// A settled pair whose first director owns the VIP.
+fn pair() -> ThreeDirectors {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_first(2, &config(&two(), VIPS));
+    cluster.until_settled();
+    cluster
+}
+
+fn decides_alone(cluster: &ThreeDirectors, index: usize) -> bool {
+    cluster.status(index).cluster.is_some_and(|view| view.quorate && view.votes == 1)
+}
+
+#[test]
+fn the_owner_keeps_the_vip_when_a_standby_returns_that_has_decided_alone() {
+    let cluster = pair();
+    let releases =
+        || cluster.directors[0].events().iter().filter(|event| event.kind == "vip_released").count();
+    let releases_before = releases();
+
+    cluster.cut_off(1);
+    until("the standby has not missed its ping host yet", || decides_alone(&cluster, 1));
+    cluster.reconnect(1);
+    cluster.until_settled();
+    assert_eq!(releases(), releases_before, "after a lost carrier");
+
+    cluster.drop_heartbeats(1, BOTH_WAYS);
+    until("both directors have the VIP", || cluster.owners() == [0, 1]);
+    cluster.restore_heartbeats();
+    until("one director has the VIP", || cluster.owners().len() == 1);
+    cluster.until_settled();
+    assert_eq!(releases(), releases_before, "after two owners");
+}
+
+#[test]
+fn a_standby_that_starts_without_a_network_listens_before_it_decides_alone() {
+    let mut cluster = pair();
+    cluster.stop(1, Signal::SIGKILL);
+    cluster.drop_heartbeats(0, BOTH_WAYS);
+    drop_packets(&cluster.nodes[1], "output", "icmp type echo-request");
+    cluster.start_again(1);
+    until("the ping host is missing", || cluster.has_event(1, "connectivity_changed", "down"));
+
+    accept_all(&cluster.nodes[1]);
+    until("the standby decides alone", || decides_alone(&cluster, 1));
+    let events = cluster.directors[1].events();
+    let last = |kind| events.iter().filter(|event| event.kind == kind).map(|event| event.at).max().unwrap();
+    let listened = last("dc_elected").duration_since(last("connectivity_changed"));
+    assert!(listened.as_millis() >= 900, "{listened:?}");
 }

@@ -135,6 +135,8 @@ pub(super) struct Net {
     pub(super) write_times: Vec<Duration>,
     /// The time that each message takes.
     pub(super) delay: Duration,
+    /// Whether two owners are expected, as in a divided pair with a tie-break.
+    pub(super) allows_two_owners: bool,
     /// The number of failed acquisitions.
     pub(super) failed_acquisitions: usize,
     /// The senders and receivers between which all messages are lost.
@@ -174,6 +176,7 @@ impl Net {
             retries: Vec::new(),
             write_times: vec![STEP; count],
             delay: STEP,
+            allows_two_owners: false,
             failed_acquisitions: 0,
             cut: BTreeSet::new(),
             in_flight: VecDeque::new(),
@@ -361,7 +364,7 @@ impl Net {
                     self.deliver(id, Event::Timeout);
                 }
             }
-            assert!(self.owners().len() <= 1, "two owners at {:?}", self.now);
+            assert!(self.allows_two_owners || self.owners().len() <= 1, "two owners at {:?}", self.now);
         }
     }
 
