@@ -23,6 +23,7 @@ use super::members;
 use crate::cluster::ClusterReport;
 use crate::cluster::peers::node_key;
 use crate::config::{Cluster, Config, MAX_BYTES, Purpose, read_limited};
+use crate::doctor::dynamic_links;
 use crate::kernel::interface_names;
 use crate::reconcile::state::read_discovered;
 use crate::rollout::Rollout;
@@ -164,16 +165,21 @@ impl Founder {
         Ok(Progress::Starting)
     }
 
-    async fn progress_after_restart(&self, cluster: &Cluster, view: &View) -> Progress {
+    async fn progress_after_restart(self: &Arc<Self>, cluster: &Cluster, view: &View) -> Progress {
         let awaits_version =
             self.started.elapsed() <= VERSION_TIMEOUT && members::check_ready(&self.rollout).await.is_err();
         if awaits_version || !view.quorate {
             return Progress::Starting;
         }
-        Progress::Complete(format!(
+        let mut message = vec![format!(
             "{} is the only member of the cluster {}; there is no failover yet",
             self.node, cluster.name
-        ))
+        )];
+        // Unlike the warnings of a draft, this one needs no confirmation, which scripts for earlier releases would not give.
+        let links = cluster.node(&self.node).map(|me| me.links.clone()).unwrap_or_default();
+        let warnings = self.in_background(move |_| Ok(dynamic_links(&links))).await;
+        message.extend(warnings.unwrap_or_default());
+        Progress::Complete(message.join("\n"))
     }
 
     async fn in_background<T: Send + 'static>(

@@ -15,7 +15,7 @@
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
 //! - `routing` examines local routes and reverse path filtering, and `exposure` and `buckets` write the notes.
 //! - `flowtables` finds rules that take flows away from IPVS.
-//! - `peers` compares the nodes' configurations and probes the heartbeat links.
+//! - `peers` compares the nodes' configurations and probes the heartbeat links. `links` warns about link addresses from DHCP.
 //!
 //! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
 //! client of `lvsd vip drill`.
@@ -26,6 +26,7 @@ pub mod drill;
 pub mod exposure;
 pub mod findings;
 mod flowtables;
+mod links;
 pub mod managers;
 mod mtu;
 mod network;
@@ -55,6 +56,7 @@ use support::threads;
 
 use findings::{host, services};
 
+pub use links::dynamic_links;
 pub use paths::change::{ChangedPath, PathTest, PathVerdict, test_paths};
 
 /// Whether a diagnosed problem may cost clients their connections while a VIP moves.
@@ -138,6 +140,9 @@ impl DoctorRun {
         diagnosis.findings.extend(problems);
         if !diagnosis.findings.iter().any(|finding| finding.topic == Topic::Redundancy) {
             diagnosis.notes.extend(LostRedundancy::of(&self.status).and_then(|loss| loss.note()));
+        }
+        if let Some(me) = self.config.cluster.as_ref().and_then(|cluster| cluster.node(&self.status.node)) {
+            diagnosis.notes.extend(dynamic_links(&me.links));
         }
         diagnosis.notes.extend(self.exposure());
         diagnosis.notes.extend(self.small_connection_table());

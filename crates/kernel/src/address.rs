@@ -67,6 +67,12 @@ impl Addresses {
         self.read().map(|state| state.addresses)
     }
 
+    /// The addresses that have a limited lifetime.
+    pub fn dynamic(&mut self) -> Result<BTreeSet<IpAddr>, Error> {
+        let entries = self.entries()?.into_iter().map(|(entry, _)| entry);
+        Ok(entries.filter(|entry| entry.dynamic).map(|entry| entry.net.addr()).collect())
+    }
+
     /// Reads all interfaces and their IPv4 and IPv6 addresses into an otherwise empty `KernelState`.
     pub fn read(&mut self) -> Result<KernelState, Error> {
         let links = self.links()?;

@@ -140,6 +140,8 @@ pub(super) struct AddressEntry {
     pub(super) network: IpNet,
     /// Whether this is a secondary IPv4 address: the interface already had an address in the same network.
     pub(super) secondary: bool,
+    /// Whether the address has a limited lifetime, as those from DHCP and router advertisements have.
+    pub(super) dynamic: bool,
 }
 
 /// Parses an `RTM_NEWADDR` message. Returns `None` for an address that is neither IPv4 nor IPv6.
@@ -163,6 +165,7 @@ pub(super) fn parse_address(body: &[u8]) -> io::Result<Option<AddressEntry>> {
         net,
         network,
         secondary: local.is_ipv4() && flags & libc::IFA_F_SECONDARY != 0,
+        dynamic: flags & libc::IFA_F_PERMANENT == 0,
     }))
 }
 

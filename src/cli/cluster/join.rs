@@ -20,6 +20,7 @@ use lvsd::cluster::peers::{Identity, pin_keys_of};
 use lvsd::config::text::{decode, operand};
 use lvsd::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use lvsd::daemon::node_name;
+use lvsd::doctor::dynamic_links;
 use lvsd::kernel::interface_names;
 use lvsd::membership::joining::{Applicant, Joiner, Welcome};
 use lvsd::membership::token::Token;
@@ -151,9 +152,11 @@ fn run(
     let next = next_step(&cluster);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let started = start.run().map_err(|error| unfinished(&name, &error))?;
-    Ok(format!(
-        "{name} has joined the cluster {cluster_name} as a {role_name}, at {links}\n{started}\n{next}"
-    ))
+    let mut output =
+        vec![format!("{name} has joined the cluster {cluster_name} as a {role_name}, at {links}"), started];
+    output.extend(dynamic_links(&applicant.links));
+    output.push(next.to_owned());
+    Ok(output.join("\n"))
 }
 
 /// Sets the state of a retired node aside. Returns this machine's identity, which is new if the retired node had it.

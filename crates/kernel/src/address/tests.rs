@@ -10,7 +10,7 @@ fn secondary_addresses_depend_on_the_primary_address() {
     let entry = |interface, net: &str, secondary| {
         let net: IpNet = net.parse().unwrap();
         let network = net.trunc();
-        (AddressEntry { interface, net, network, secondary }, Vec::new())
+        (AddressEntry { interface, net, network, secondary, dynamic: false }, Vec::new())
     };
     let entries = [
         entry(2, "192.0.2.1/24", false),

@@ -40,14 +40,20 @@ fn addresses_are_parsed() {
         attribute(8, &0x201_u32.to_ne_bytes()),
     ];
     let peer = parse_address(&peer.concat()).unwrap().unwrap();
-    // name, entry, address, network, secondary
+    // name, entry, address, network, secondary and dynamic
     let cases = [
         ("IPv4", address(ETH0_IPV4), "192.0.2.2/24", "192.0.2.0/24", false),
         ("IPv6", address(ETH0_IPV6), "fd00::2/64", "fd00::/64", false),
-        ("peer, secondary", peer, "192.0.2.2/24", "198.51.100.0/24", true),
+        ("peer, secondary, dynamic", peer, "192.0.2.2/24", "198.51.100.0/24", true),
     ];
-    for (name, entry, address, network, secondary) in cases {
-        let expected = AddressEntry { interface: 2, net: net(address), network: net(network), secondary };
+    for (name, entry, address, network, flags) in cases {
+        let expected = AddressEntry {
+            interface: 2,
+            net: net(address),
+            network: net(network),
+            secondary: flags,
+            dynamic: flags,
+        };
         assert_eq!(entry, expected, "{name}");
     }
 

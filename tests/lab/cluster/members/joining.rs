@@ -68,6 +68,30 @@ fn a_token_admits_one_machine_in_one_role() {
     assert_refused(&third, &token, "without an open token");
 }
 
+#[test]
+fn init_join_and_the_doctor_warn_about_a_link_address_from_dhcp() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, second, third] = [1, 2, 3].map(|number| Machine::new(&network, number));
+    for (machine, address) in [(&first, "192.168.68.211/24"), (&second, "192.168.68.212/24")] {
+        machine.node.run(
+            format!("ip address change {address} dev eth1 valid_lft 3600 preferred_lft 3600").split(' '),
+        );
+    }
+    let warning = |number| format!("The link address 192.168.68.21{number} has a limited lifetime");
+
+    first.lvsd.write(ALONE);
+    first.start();
+    let output = first.lvsd.expect_exit(0, "cluster init --link 192.168.68.211");
+    assert!(output.contains(&warning(1)), "{output}");
+    let diagnosis = String::from_utf8(first.lvsd.lvsd(["doctor"]).stdout).unwrap();
+    assert!(diagnosis.contains(&warning(1)), "{diagnosis}");
+
+    for (machine, number, is_dynamic) in [(&second, 2, true), (&third, 3, false)] {
+        let output = machine.try_join(0, &first.lvsd.token(""));
+        assert_eq!(output.contains(&warning(number)), is_dynamic, "{output}");
+    }
+}
+
 /// Only `scripts/test --long` runs this test.
 #[test]
 fn a_token_expires() {
