@@ -241,8 +241,8 @@ impl ClusterMember {
         }
 
         for monitor in expired.difference(&self.expired_monitors) {
-            let what = "expired: no check has passed for `fall` intervals".to_owned();
-            self.events.record_fault(Kind::VipMonitorFailed, monitor.clone(), what, Cause::Check.into());
+            let what = "expired: no check has passed for `fall` intervals";
+            self.events.record(Kind::VipMonitorFailed, monitor.clone(), what, Cause::Check);
         }
         for monitor in self.expired_monitors.difference(&expired) {
             // A monitor that has failed or was removed is in neither collection.

@@ -28,6 +28,14 @@ impl Pair {
     const fn events(start: Kind, end: Kind, ending: Ending) -> Self {
         Self { start: Occasion::Event(start), end: Occasion::Event(end), ending }
     }
+
+    /// The events of a kind of lasting fault. Without an event for the end, the start also resolves the incident.
+    const fn of_fault(kind: FaultKind, ending: Ending) -> Self {
+        match kind.end() {
+            Some((end, _)) => Self::events(kind.start(), end, ending),
+            None => Self::events(kind.start(), kind.start(), ending),
+        }
+    }
 }
 
 const PAIRS: [Pair; 13] = [
@@ -37,8 +45,8 @@ const PAIRS: [Pair; 13] = [
     Pair::events(Kind::NodeStandby, Kind::NodeOnline, Ending::Possible),
     Pair::events(Kind::QuorumLost, Kind::QuorumGained, Ending::Certain),
     Pair::events(Kind::LinkDown, Kind::LinkUp, Ending::Certain),
-    Pair::events(Kind::KernelError, Kind::KernelRecovered, Ending::Never),
-    Pair::events(Kind::RulesError, Kind::RulesChanged, Ending::Possible),
+    Pair::of_fault(FaultKind::Kernel, Ending::Never),
+    Pair::of_fault(FaultKind::Rules, Ending::Possible),
     Pair::events(Kind::RealserverDown, Kind::RealserverUp, Ending::Certain),
     Pair::events(Kind::VipFault, Kind::VipFault, Ending::Certain),
     Pair::events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, Ending::Certain),

@@ -293,7 +293,8 @@ impl Entry {
             // A new daemon knows the errors of the kernel from its start, but finds other problems only later.
             return message.occasion == Occasion::Event(Kind::KernelError);
         }
-        message.is_of_fault
+        // The director samples the health of monitors, which is not in the registry of faults.
+        message.is_of_fault || message.occasion == Occasion::Event(Kind::VipMonitorFailed)
     }
 
     fn resolution(&self, now: &Moment) -> Delivery {

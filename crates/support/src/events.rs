@@ -206,8 +206,8 @@ impl Events {
         self.add(Event { subkind, ..Event::new(kind, object, what, cause) });
     }
 
-    /// Records the start of a fault that the director lists while it lasts. Usually [`Faults`](crate::faults::Faults) does both.
-    pub fn record_fault(&self, kind: Kind, object: Object, what: String, cause: &'static str) {
+    /// Records the start of a fault that the director lists while it lasts.
+    pub(crate) fn record_fault(&self, kind: Kind, object: Object, what: String, cause: &'static str) {
         self.add(Event { is_of_fault: true, ..Event::new(kind, object, what, cause) });
     }
 

@@ -145,11 +145,7 @@ impl Realservers {
                 }
                 None => (format!("{effect}{lasted}"), "check"),
             };
-            if kind == Kind::VipMonitorFailed {
-                self.events.record_fault(kind, change.key.object(), what, check);
-            } else {
-                self.events.record(kind, change.key.object(), what, check);
-            }
+            self.events.record(kind, change.key.object(), what, check);
         }
 
         for (kind, count) in counts {

@@ -284,7 +284,7 @@ fn a_kernel_error_that_a_release_has_saved_is_resolved() {
 fn the_incident_of_a_removed_monitor_is_resolved() {
     let mut daemon = Machine::new().start(&format!("{PAGERDUTY}\non = ['vip_monitor_failed']"));
     let monitor = Object::from("monitor /bin/primary of vip db");
-    daemon.alerts.events.record_fault(Kind::VipMonitorFailed, monitor.clone(), "down".into(), "exec");
+    daemon.alerts.events.record(Kind::VipMonitorFailed, monitor.clone(), "down", "exec");
     daemon.alerts.set_lasting_problems(&[(Kind::VipMonitorFailed, monitor)]);
     assert_eq!(daemon.due(0, &[]), ["vip_monitor_failed"]);
     assert!(daemon.due(1, &[]).is_empty());
