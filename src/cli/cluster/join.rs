@@ -126,7 +126,7 @@ fn run(
     let role_name = role.name();
     let past = checks::past(&machine, &joiner, &welcome)?;
     if past == Past::Joined {
-        checks::same_links(&machine, &options.links)?;
+        let links = checks::same_links(&machine, &options.links)?;
         let mut output = vec![format!("{name} is a {role_name} of the cluster {cluster_name} already")];
         if let Some(host) = options.tie_break {
             pair::add_tie_break(&machine.file, &joiner, host)?;
@@ -135,6 +135,7 @@ fn run(
         start.prepare()?;
         let started = start.run()?;
         output.push(started);
+        output.extend(dynamic_links(&links));
         return Ok(output.join("\n"));
     }
 

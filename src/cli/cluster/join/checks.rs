@@ -113,18 +113,19 @@ fn past_without_file(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Pas
     Ok(Past::LostFile)
 }
 
-/// Refuses a repeated join with other links, which would change nothing.
-pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<()> {
+/// Refuses a repeated join with other links, which would change nothing. Returns the links in the file.
+pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<Vec<IpAddr>> {
     let nodes = edit::nodes(&read_limited(&machine.file, MAX_BYTES)?).unwrap_or_default();
+    let own = nodes.into_iter().find(|node| node.name.as_str() == machine.name);
+    let links = own.map(|node| node.links).unwrap_or_default();
     ensure!(
-        given.is_empty()
-            || nodes.iter().any(|node| node.name.as_str() == machine.name && node.links == given),
+        given.is_empty() || links == given,
         "{0} is a member with other links; to change them, run `lvsd cluster replace {1}` on another director first. With several \
          links, `lvsd cluster change-address OLD=NEW` needs no join",
         machine.name,
         operand(&machine.name)
     );
-    Ok(())
+    Ok(links)
 }
 
 /// Returns this machine's address on each link: those that were `given`, or else the source of its route to the `director`.
