@@ -503,7 +503,7 @@ impl Core {
     }
 
     fn on_acquire_failed(&mut self, vip: VipId) {
-        let has_lease = matches!(self.leases.state(vip), Some(lease::State::Held { .. }));
+        let has_lease = self.leases.is_held(vip);
         // For these failures, a DC of an earlier release would bar all directors from a VIP that is served.
         let is_mixed = !self.membership.format_level(&self.env).has(Feature::LastCandidate);
         if !has_lease || (is_mixed && self.confirmations.is_serving(vip)) {

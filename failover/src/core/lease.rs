@@ -122,6 +122,10 @@ impl Leases {
         self.0.get(&vip).map(|lease| lease.state)
     }
 
+    pub(super) fn is_held(&self, vip: VipId) -> bool {
+        self.0.get(&vip).is_some_and(Lease::is_held)
+    }
+
     /// Whether `node` has ever granted the present lease on a VIP. A resumed lease counts as granted by all nodes.
     pub(super) fn was_granted_by(&self, vip: VipId, node: NodeId) -> bool {
         let grant = self.0.get(&vip).and_then(|lease| lease.grants.get(node.index()));

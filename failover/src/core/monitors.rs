@@ -1,7 +1,6 @@
 //! A node obeys the monitors of its VIPs by itself, because the DC learns their results later, or not at all.
 
 use super::Core;
-use super::lease::State;
 use crate::guard::Guard;
 use crate::types::VipId;
 use crate::verdicts::Verdicts;
@@ -16,9 +15,7 @@ impl Core {
             let verdicts = Verdicts::find(&self.status.verdicts, id, leader);
             let followers = vips.iter().filter(|vip| vip.with.as_ref() == Some(&leader.name));
             let group = followers.map(|vip| VipId::of(&vip.name)).chain([id]);
-            group.filter(move |vip| {
-                !verdicts.permit(matches!(self.leases.state(*vip), Some(State::Held { .. })))
-            })
+            group.filter(move |vip| !verdicts.permit(self.leases.is_held(*vip)))
         })
     }
 }

@@ -46,15 +46,18 @@ impl LatestPlacements {
         } else {
             PlacementRevision { number: latest.number + 1, ..latest }
         };
-        self.replace(Placements { revision, vips }, out);
-        out.urgent = true;
+        self.publish(Placements { revision, vips }, out);
     }
 
     /// Publishes the merged placements of a divided pair under a revision that is higher than that of either half.
     pub(super) fn supersede(&mut self, other: PlacementRevision, vips: Vec<Placement>, out: &mut Outbox) {
         let latest = self.revision.max(other);
         let revision = PlacementRevision { number: latest.number + 1, ..latest };
-        self.replace(Placements { revision, vips }, out);
+        self.publish(Placements { revision, vips }, out);
+    }
+
+    fn publish(&mut self, placements: Placements, out: &mut Outbox) {
+        self.replace(placements, out);
         out.urgent = true;
     }
 

@@ -16,7 +16,6 @@
 //! Placements allow no address, so these rules do not affect safety.
 
 use super::Core;
-use super::lease::State;
 use crate::message::Heartbeat;
 use crate::reachability::Network;
 use crate::types::{NodeId, Placement, VipId};
@@ -36,7 +35,7 @@ impl Core {
             if heartbeat.status.peers_heard.contains(me) {
                 return self.keep_served_vips(from, heartbeat);
             }
-            let holds_vip = self.placements.vips.iter().any(|placement| self.holds(placement.vip));
+            let holds_vip = self.placements.vips.iter().any(|placement| self.leases.is_held(placement.vip));
             if holds_vip && self.awaits_answer(from) {
                 return;
             }
@@ -59,17 +58,13 @@ impl Core {
         self.membership.has_returned_within(&self.env, partner, self.env.settings.keepalive * ANSWER_TIME)
     }
 
-    fn holds(&self, vip: VipId) -> bool {
-        matches!(self.leases.state(vip), Some(State::Held { .. }))
-    }
-
     fn concede_vips(&mut self, partner: NodeId, heartbeat: &Heartbeat) {
         let me = self.env.settings.me;
         let is_unheard = !heartbeat.status.peers_heard.contains(me) && !self.awaits_answer(partner);
         let gives_way = is_unheard && heartbeat.leader == Some(partner);
         let merge = |own: &Placement| {
             let can_concede =
-                own.owner.is_none_or(|owner| owner == me) && (gives_way || !self.holds(own.vip));
+                own.owner.is_none_or(|owner| owner == me) && (gives_way || !self.leases.is_held(own.vip));
             let is_requested = heartbeat.lease_requests.contains(&own.vip);
             match heartbeat.placements.get(own.vip) {
                 Some(other) if other.owner == Some(partner) && is_requested && can_concede => *other,
@@ -102,7 +97,7 @@ impl Core {
         let me = Some(self.env.settings.me);
         let keeps = |vip: VipId| {
             let is_requested = heartbeat.lease_requests.contains(&vip);
-            self.holds(vip) && (!is_requested || self.has_better_claim(vip, partner, heartbeat))
+            self.leases.is_held(vip) && (!is_requested || self.has_better_claim(vip, partner, heartbeat))
         };
         let merge = |other: &Placement| match self.placements.get(other.vip) {
             Some(own) if own.owner == me && other.owner != me && keeps(own.vip) => *own,

@@ -87,27 +87,17 @@ fn the_owner_keeps_the_vip_after_the_standby_was_unplugged() {
 }
 
 #[test]
-fn the_earlier_of_two_owners_keeps_the_vip() {
-    for (owner, _, first_to_hear) in ROLES {
-        let mut net = pair(owner);
-        net.allows_two_owners = true;
-        net.cut(0, 1);
-        net.run(LONG);
-        assert_eq!(net.owners(), [0, 1]);
-        meet(&mut net, first_to_hear, owner);
-    }
-}
-
-#[test]
-fn of_two_owners_the_one_whose_network_has_answered_keeps_the_vip() {
+fn of_two_owners_the_one_whose_network_has_answered_keeps_the_vip_and_otherwise_the_earlier() {
     for (owner, successor, first_to_hear) in ROLES {
-        let mut net = pair(owner);
-        net.allows_two_owners = true;
-        net.change_status(successor, |status| status.reachability.usual.network = Network::Reached);
-        net.cut(0, 1);
-        net.run(LONG);
-        assert_eq!(net.owners(), [0, 1]);
-        meet(&mut net, first_to_hear, successor);
+        for (network, keeper) in [(Network::Reached, successor), (Network::default(), owner)] {
+            let mut net = pair(owner);
+            net.allows_two_owners = true;
+            net.change_status(successor, |status| status.reachability.usual.network = network);
+            net.cut(0, 1);
+            net.run(LONG);
+            assert_eq!(net.owners(), [0, 1]);
+            meet(&mut net, first_to_hear, keeper);
+        }
     }
 }
 
