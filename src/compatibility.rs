@@ -70,9 +70,12 @@ fn every_default_of_a_release_stays() {
     for release in releases() {
         let [implicit, explicit] = ["defaults.toml", "explicit.toml"].map(|file| {
             let mut config = Config::load(&release.join(file)).unwrap_or_else(|report| panic!("{report}"));
-            // This list has the keys that the file spells out, whatever their values are.
+            // These fields say which keys the file spells out, whatever their values are.
             for vip in &mut config.vips {
                 vip.new_keys.clear();
+            }
+            if let Some(ping) = config.cluster.as_mut().and_then(|cluster| cluster.ping.as_mut()) {
+                ping.is_dampen_set = false;
             }
             Config {
                 text: Vec::new().into(),

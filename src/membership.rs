@@ -7,5 +7,5 @@ pub mod admission;
 pub mod founding;
 pub mod joining;
 pub mod members;
-pub mod ping_host;
+pub mod tie_break_host;
 pub mod token;

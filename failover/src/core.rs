@@ -21,10 +21,12 @@
 //! `replica` (the document), `confirmations` (whether an owner has its addresses), `fail_counts`, `expiries`, `trust` (flap damping) and
 //! `coordinator` (the DC's decisions). Majorities count only the voters, which `voting` changes. `abstention` keeps a node that has lost
 //! its stored state out of all majorities. `addresses` settles conflicts between files that give an address to different VIPs.
-//! `resignation` replaces a DC that cannot reach a director that is needed. `reunion` merges the placements of a divided pair.
+//! `resignation` replaces a DC that cannot reach a director that is needed. `pair` and `claims` let one of two voters decide alone,
+//! and `reunion` merges their placements afterwards.
 
 mod abstention;
 mod addresses;
+mod claims;
 mod confirmations;
 mod coordinator;
 mod election;
@@ -38,6 +40,7 @@ mod lease;
 mod leave;
 mod membership;
 mod monitors;
+mod pair;
 mod placements;
 mod proposals;
 mod quorum;
@@ -67,9 +70,10 @@ use crate::types::{
 };
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
+pub use pair::PairView;
 pub use recovery::Missing;
 pub use replica::StoredDocuments;
-pub use settings::Settings;
+pub use settings::{Settings, TieBreak};
 pub use view::{LeaseState, LinkView, NodeView, View, VipView};
 
 use abstention::Abstention;
@@ -84,6 +88,7 @@ use fail_counts::FailCounts;
 use heartbeat::{AckRequest, Heartbeats};
 use lease::{Grantor, Leases};
 use membership::{Arrival, Membership};
+use pair::Pair;
 use placements::LatestPlacements;
 use quorum::{Electorate, Quorum};
 use replica::Replica;
@@ -119,6 +124,7 @@ pub struct Core {
     trust: FlapDamping,
     coordinator: Coordinator,
     resignation: Resignation,
+    pair: Pair,
     out: Outbox,
     /// When the earliest timer of the failover state machine expires.
     timeout: Option<BootTime>,
@@ -177,6 +183,7 @@ impl Core {
             trust: FlapDamping::default(),
             coordinator: Coordinator::default(),
             resignation: Resignation::default(),
+            pair: Pair::new(&env),
             out: Outbox::new(),
             timeout: Some(now),
             env,
@@ -233,6 +240,8 @@ impl Core {
                     self.replica.receive(&self.env, origin.from, &message, leadership, &mut self.out);
                 }
             }
+            Event::Claim(from, claim) => self.on_claim(from, claim),
+            Event::GatewayAnswered => self.on_gateway_answer(),
             Event::HardStateStored(stored) => {
                 if let Some((to, vote)) = self.election.stored(&self.env, stored, &mut self.out) {
                     let heartbeat = Heartbeat { election: Some(vote), ..self.heartbeat() };
@@ -267,6 +276,7 @@ impl Core {
         self.update_replica();
         self.update_confirmations();
         self.notify_faults();
+        self.update_ceded();
         self.coordinate();
         self.revise_voters();
         self.update_resignation();
@@ -275,6 +285,7 @@ impl Core {
         self.confirmations.follow(&self.env, &self.leases);
         self.election.update_quorum(&self.env, &mut self.out);
         self.send_heartbeats();
+        self.send_claim();
         self.timeout = self.next_timeout();
     }
 
@@ -299,7 +310,7 @@ impl Core {
         let timeouts =
             timeouts.chain(self.coordinator.timeouts(env, &self.constraints)).chain(self.next_broadcast());
         let timeouts = timeouts.chain(self.trust.timeouts()).chain(self.resignation.timeout(env));
-        let timeouts = timeouts.chain(self.expiries.timeout(env));
+        let timeouts = timeouts.chain(self.expiries.timeout(env)).chain(self.pair_timeouts());
         timeouts.filter(|at| *at > env.now).min()
     }
 
@@ -371,7 +382,8 @@ impl Core {
     }
 
     fn quorum(&self) -> Quorum {
-        self.membership.quorum(&self.env, self.status.connectivity.pings > 0)
+        let majority = self.membership.quorum(&self.env);
+        if self.env.quorum_rule().breaks_tie() { self.break_tie(majority) } else { majority }
     }
 
     fn leadership(&self) -> Leadership {
@@ -381,6 +393,7 @@ impl Core {
     fn election_context(&self) -> ElectionContext {
         let settings = &self.env.settings;
         let leader_lease = leader_lease(settings.deadtime, settings.keepalive);
+        let quorum = self.quorum();
         ElectionContext {
             recently_heard: self.membership.heard_within(&self.env, leader_lease),
             directors: if self.election.is_succession(&self.env) {
@@ -390,13 +403,14 @@ impl Core {
             },
             heard: self.membership.alive(&self.env),
             alive: self.env.voters.among(self.membership.alive(&self.env)),
-            majority: self.quorum().acquire,
+            majority: quorum.acquire,
             may_vote: self.abstention.is_none() && self.grantor.may_grant(self.env.now),
             document: self.replica.accepted(),
             may_stand: self.leaving.is_none()
                 && (self.env.voters.nodes.contains(settings.me) || self.replica.has_uncommitted()),
             handed_over: self.is_handed_over(),
             has_odd_file: self.other_majority_file().is_some(),
+            is_alone: quorum.partner.is_some() && quorum.acquire == 1,
         }
     }
 
@@ -420,6 +434,8 @@ impl Core {
         let has_other_routed_vips = former_routed_vips.unwrap_or_default() != heartbeat.status.routed_vips;
         let former_lacks = self.membership.last_heartbeat(from).map(|last| &last.status.lacks[..]);
         let has_other_lacks = former_lacks.unwrap_or_default() != heartbeat.status.lacks;
+        let former_reachability = self.membership.last_heartbeat(from).map(|last| &last.status.reachability);
+        let has_other_reachability = former_reachability != Some(&heartbeat.status.reachability);
         let arrival = self.membership.receive(&self.env, origin, &heartbeat, &mut self.out);
         match arrival {
             Arrival::Copy => return arrival,
@@ -451,12 +467,24 @@ impl Core {
         if has_other_lacks {
             self.out.push(Output::LacksChanged);
         }
+        if has_other_reachability {
+            self.out.push(Output::ReachabilityChanged);
+        }
         self.announce_to_outdated(from, &heartbeat);
         self.grantor.retain_requested(from, &heartbeat.lease_requests);
-        self.merge_placements(from, &heartbeat);
+        if !self.is_from_deaf_partner(from, &heartbeat) {
+            self.follow_decisions(from, &heartbeat);
+        }
+        self.membership.record(&self.env, from, heartbeat);
+        arrival
+    }
+
+    /// Processes the placements, the election and the document in a peer's heartbeat.
+    fn follow_decisions(&mut self, from: NodeId, heartbeat: &Heartbeat) {
+        self.merge_placements(from, heartbeat);
 
         let context = self.election_context();
-        let answer = self.election.receive(&self.env, from, &heartbeat, &context, &mut self.out);
+        let answer = self.election.receive(&self.env, from, heartbeat, &context, &mut self.out);
         if answer.is_some() {
             let heartbeat = Heartbeat { election: answer, ..self.heartbeat() };
             self.heartbeats.send(&self.env, from, heartbeat, &mut self.out);
@@ -468,13 +496,11 @@ impl Core {
         }
         if self.abstention != Some(Abstention::Learning) {
             let leadership = self.leadership();
-            let has_committed = self.replica.observe(&self.env, from, &heartbeat, leadership, &mut self.out);
+            let has_committed = self.replica.observe(&self.env, from, heartbeat, leadership, &mut self.out);
             if has_committed {
                 self.on_committed();
             }
         }
-        self.membership.record(from, heartbeat);
-        arrival
     }
 
     /// Processes the acknowledgement in a peer's heartbeat, which extends this node's VIP leases and leader lease.
@@ -557,10 +583,12 @@ impl Core {
                 self.grantor.forget(node);
                 self.trust.forget(node);
                 self.coordinator.forget(node);
+                self.pair = Pair::new(&self.env);
                 self.out.urgent = true;
             }
         }
         self.configured = configured(&self.env.settings);
+        self.pair.reconfigure(&self.env);
         self.update_address_conflicts();
         self.constraints = constraints(&self.replica, &self.env.settings);
         self.election.store_lease(self.env.settings.deadtime, &mut self.out);
@@ -693,7 +721,9 @@ impl Core {
         let nodes = Nodes { reports: &reports, trust: &self.trust, majority, fenced };
         let vips =
             self.coordinator.place(&self.env, &nodes, &self.constraints, &self.placements, has_uncommitted);
-        if let Some(vips) = vips.filter(|vips| *vips != self.placements.vips) {
+        let Some(mut vips) = vips else { return };
+        self.respect_claims(&mut vips);
+        if vips != self.placements.vips {
             self.placements.write(vips, leadership.term, &mut self.out);
         }
     }
@@ -707,6 +737,7 @@ impl Core {
         let is_wanted = |vip: &VipId| {
             self.configured.contains(vip)
                 && !barred.contains(vip)
+                && !self.cedes(*vip)
                 && !self.status.faults.contains_key(vip)
                 && (self.env.guards(Guard::LastCandidate) || !self.fail_counts.is_exceeded(*vip))
         };
@@ -720,9 +751,12 @@ impl Core {
         wanted.retain(is_wanted);
 
         let quorum = self.quorum();
-        let is_unmanaged_here =
-            |id| self.constraints.vip(id).is_some_and(|vip| vip.reserved_for == Some(me) && vip.unmanaged);
-        self.leases.update_endless(self.env.now, quorum, self.is_sole_voter(), is_unmanaged_here);
+        let reserved_here =
+            self.constraints.vips.iter().filter(|vip| vip.reserved_for == Some(me) && vip.unmanaged);
+        let unmanaged: Vec<VipId> =
+            reserved_here.map(|vip| vip.id).filter(|vip| self.may_be_endless(*vip)).collect();
+        self.leases
+            .update_endless(self.env.now, quorum, self.is_sole_voter(), |vip| unmanaged.contains(&vip));
         // The lease on a VIP that is managed again may have ended long ago.
         self.leases.expire(&self.env, quorum, &mut self.out);
         wanted.extend(self.leases.requests().into_iter().filter(|vip| self.leases.is_unmanaged(*vip)));
@@ -794,8 +828,14 @@ impl Core {
         }
         let mut vips = self.grantor.grantable(&self.env, to, requested, &self.placements);
         vips.retain(|vip| self.replica.allows(&self.env, *vip, to) && !self.is_fenced(to));
-        if to != self.env.settings.me && self.replica.accepted_cib().voters.is_some() {
-            // The lease of a sole voter can outlast its grant to itself.
+        let is_gateway_partner = self.gateway_partner() == Some(to);
+        if is_gateway_partner && !self.membership.connected(&self.env).contains(to) {
+            // The grant would not arrive, and would delay a failover by one more lease.
+            return Vec::new();
+        }
+        if to != self.env.settings.me && (self.replica.accepted_cib().voters.is_some() || is_gateway_partner)
+        {
+            // The lease of a sole voter, or of a director of a pair, can outlast its grant to itself.
             vips.retain(|vip| self.leases.state(*vip).is_none_or(|state| state == lease::State::Requested));
         }
         vips

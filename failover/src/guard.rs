@@ -108,6 +108,26 @@ pub enum Guard {
     MajorityFile,
     /// Prevents a node with bad links from winning each election, only to be deposed again. In `core/election.rs`.
     UnstableLeader,
+    /// Prevents a director of a pair from acquiring a VIP before it has listened for a whole lease. In `core/claims.rs`.
+    ClaimWait,
+    /// Prevents such a director from acquiring a VIP that its partner has claimed during the wait. In `core/claims.rs`.
+    HeardClaim,
+    /// Prevents a wait from counting the time in which the director was cut off. In `core/claims.rs`.
+    MissedAnswer,
+    /// Prevents a wait from counting the time in which the director was frozen. In `core/claims.rs`.
+    PausedWait,
+    /// Prevents a late or unrelated answer of the gateway from renewing a lease. In `core/claims.rs`.
+    SecondAnswer,
+    /// Prevents a director that receives no broadcasts from missing all claims. In `core/claims.rs`.
+    ClaimCopy,
+    /// Prevents a director that decides alone from placing a VIP that its partner holds. In `core/pair.rs`.
+    Veto,
+    /// Prevents a director that serves no client from keeping a VIP from its partner. In `core/pair.rs`.
+    BetterPartner,
+    /// Prevents two directors from waiting for each other for ever. In `core/pair.rs`.
+    ClaimOrder,
+    /// Prevents a director that gets no answers from keeping its partner waiting. In `core/pair.rs`.
+    DeafClaim,
 }
 
 impl Guard {

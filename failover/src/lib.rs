@@ -7,10 +7,11 @@
 //! - `core`: the protocol of one node, as the state machine `Core`. Start reading there.
 //! - `cib` and `placement`: the document, and the choice of an owner for each VIP.
 //! - `message`, `wire`, `channel` and `keys`: the messages between nodes, their encoding and their authentication.
+//! - `claim`: what the directors of a pair broadcast while their heartbeats are lost.
 //! - `format_level`: what the nodes of each release can read.
 //! - `rollout`: the agreement on one configuration file, on top of the document.
 //! - `stream`: authenticated framing for TCP connections between nodes.
-//! - `arp`, `neighbour_discovery`, `announcement_frames` and `packet`: frames and sockets that probe and announce addresses.
+//! - `arp`, `neighbour_discovery`, `announcement_frames`, `claim_frames` and `packet`: frames and sockets that probe and announce addresses.
 //!
 //! The crate starts no threads. The daemon drives `Channel` and `Core` from its real-time `cluster` thread.
 //!
@@ -25,6 +26,9 @@ mod boot_id;
 mod boot_time;
 pub mod channel;
 pub mod cib;
+pub mod claim;
+#[cfg(feature = "io")]
+pub mod claim_frames;
 pub mod core;
 mod coverage;
 mod format_level;
@@ -53,8 +57,9 @@ pub use core::Core;
 pub use coverage::{Coverage, Deficit};
 pub use format_level::{Feature, FormatLevel};
 pub use guard::Guard;
+pub use lease_duration::claim_interval;
 pub use quorum_rule::QuorumRule;
-pub use reachability::{Assignment, Network, Reachabilities, Reachability};
+pub use reachability::{Assignment, Evidence, Network, Reachabilities, Reachability};
 pub use score::Score;
 pub use types::*;
 pub use verdicts::{MAX_MONITORS, Verdicts};

@@ -44,6 +44,17 @@ pub fn solicitation(source: Ipv6Addr, mac: [u8; 6], address: Ipv6Addr) -> Vec<u8
     frame(mac, source, solicited_node, Icmpv6Type::NeighborSolicitation, &payload)
 }
 
+/// Builds a neighbour solicitation that all nodes receive, with a further `option`.
+pub(crate) fn solicitation_to_all(
+    source: Ipv6Addr,
+    mac: [u8; 6],
+    address: Ipv6Addr,
+    option: &[u8],
+) -> Vec<u8> {
+    let payload = [&address.octets()[..], &SOURCE_LINK_LAYER_ADDRESS, &mac, option].concat();
+    frame(mac, source, ALL_NODES, Icmpv6Type::NeighborSolicitation, &payload)
+}
+
 /// Returns the target address, the MAC address and the "solicited" flag of a neighbour advertisement, or `None` for any other message.
 /// `message` begins after the IPv6 header.
 #[must_use]

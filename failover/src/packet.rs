@@ -9,6 +9,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use socket2::{Domain, Protocol, SockAddr, SockAddrStorage, SockFilter, Socket, Type};
 
+use crate::claim::SenderTag;
+use crate::claim_frames::{OFFSET_IN_ARP, OFFSET_IN_SOLICITATION};
+
 /// An error of a packet socket. `interface` is an interface index.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -71,23 +74,64 @@ impl PacketListener {
     /// Listens on all interfaces for ARP frames with one of these target addresses, which announcements have too.
     pub fn arp_for(targets: impl Iterator<Item = Ipv4Addr>) -> Result<Self, PacketError> {
         const TARGET_ADDRESS: u32 = 38;
-        let mut filter = vec![SockFilter::new(LOAD_WORD, 0, 0, TARGET_ADDRESS)];
-        for target in targets {
-            filter.push(SockFilter::new(JUMP_IF_EQUAL, 0, 1, target.to_bits()));
-            filter.push(SockFilter::new(RETURN, 0, 0, u32::MAX));
-        }
-        filter.push(SockFilter::new(RETURN, 0, 0, 0));
-        Self::open(0, ARP, &filter)
+        Self::open(0, ARP, &any_word_filter(TARGET_ADDRESS, targets.map(Ipv4Addr::to_bits)))
     }
 
     /// Listens for neighbour advertisements on the named interface. The messages arrive without their IPv6 header.
     ///
     /// Uses a raw `ICMPv6` socket, because a packet socket would slow down all IPv6 traffic of the interface.
     pub fn advertisements(interface: &str) -> Result<Self, PacketError> {
+        Self::icmpv6(interface, &advertisement_filter())
+    }
+
+    /// Listens for the ARP requests with claims of `senders`, and for the replies of `gateway`.
+    pub fn ipv4_claims(interface: u32, gateway: IpAddr, senders: &[SenderTag]) -> Result<Self, PacketError> {
+        const OPERATION: u32 = 20;
+        const SENDER_ADDRESS: u32 = 28;
+        let reply = 2;
+        let mut filter = vec![
+            SockFilter::new(LOAD_BYTE, 0, 0, PACKET_TYPE),
+            SockFilter::new(JUMP_IF_AT_LEAST, 5, 0, OTHER_HOST),
+            SockFilter::new(LOAD_HALF, 0, 0, OPERATION),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 4, reply),
+            SockFilter::new(LOAD_WORD, 0, 0, SENDER_ADDRESS),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 1, last_word(gateway)),
+            SockFilter::new(RETURN, 0, 0, u32::MAX),
+            SockFilter::new(RETURN, 0, 0, 0),
+        ];
+        filter.extend(any_word_filter(OFFSET_IN_ARP.into(), senders.iter().map(|sender| sender.0)));
+        Self::open(interface, ARP, &filter)
+    }
+
+    /// Listens for the neighbour solicitations with claims of `senders`, and for the advertisements of `gateway` to a link-local address.
+    /// The messages arrive as with [`advertisements`](Self::advertisements).
+    #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
+    pub fn ipv6_claims(interface: &str, gateway: IpAddr, senders: &[SenderTag]) -> Result<Self, PacketError> {
+        const DESTINATION: u32 = libc::SKF_NET_OFF as u32 + 24;
+        const END_OF_TARGET: u32 = 20;
+        let link_local = 0xfe80;
+        let mut filter = vec![
+            SockFilter::new(LOAD_BYTE, 0, 0, HOP_LIMIT),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 8, UNCHANGED_HOP_LIMIT),
+            SockFilter::new(LOAD_BYTE, 0, 0, ICMP_TYPE),
+            SockFilter::new(JUMP_IF_EQUAL, 7, 0, SOLICITATION),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 5, ADVERTISEMENT),
+            SockFilter::new(LOAD_HALF, 0, 0, DESTINATION),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 3, link_local),
+            SockFilter::new(LOAD_WORD, 0, 0, END_OF_TARGET),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 1, last_word(gateway)),
+            SockFilter::new(RETURN, 0, 0, u32::MAX),
+            SockFilter::new(RETURN, 0, 0, 0),
+        ];
+        filter.extend(any_word_filter(OFFSET_IN_SOLICITATION.into(), senders.iter().map(|sender| sender.0)));
+        Self::icmpv6(interface, &filter)
+    }
+
+    fn icmpv6(interface: &str, filter: &[SockFilter]) -> Result<Self, PacketError> {
         let open = || {
             let socket = Socket::new(Domain::IPV6, Type::RAW, Some(Protocol::ICMPV6))?;
             socket.set_nonblocking(true)?;
-            socket.attach_filter(&advertisement_filter())?;
+            socket.attach_filter(filter)?;
             socket.bind_device(Some(interface.as_bytes()))?;
             Ok(Self(socket))
         };
@@ -193,6 +237,15 @@ const NEXT_HEADER: u32 = 20;
 /// `ETH_P_ALL`. Only a socket with this protocol receives the frames that this host sends.
 const ALL: [u8; 2] = [0, 3];
 
+// Offsets and values for a raw `ICMPv6` socket.
+#[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
+const HOP_LIMIT: u32 = libc::SKF_NET_OFF as u32 + 7;
+/// A router would have decreased the hop limit.
+const UNCHANGED_HOP_LIMIT: u32 = 255;
+const ICMP_TYPE: u32 = 0;
+const SOLICITATION: u32 = 135;
+const ADVERTISEMENT: u32 = 136;
+
 // The packet types of `linux/if_packet.h`. Types below `OTHER_HOST` are addressed to this host.
 /// `PACKET_OTHERHOST`: a frame of a VLAN that this host is not in, or a frame for another host that is seen in promiscuous mode.
 const OTHER_HOST: u32 = 3;
@@ -220,18 +273,34 @@ fn packet_type_filter(accepted: Range<u32>) -> [SockFilter; 5] {
     ]
 }
 
-/// A filter that accepts only neighbour advertisements from the same network: a router would have decreased the hop limit.
-#[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
+/// A filter that accepts the frames that have one of these four-byte `words` at an offset.
+fn any_word_filter(offset: u32, words: impl Iterator<Item = u32>) -> Vec<SockFilter> {
+    let mut filter = vec![SockFilter::new(LOAD_WORD, 0, 0, offset)];
+    for word in words {
+        filter.push(SockFilter::new(JUMP_IF_EQUAL, 0, 1, word));
+        filter.push(SockFilter::new(RETURN, 0, 0, u32::MAX));
+    }
+    filter.push(SockFilter::new(RETURN, 0, 0, 0));
+    filter
+}
+
+const fn last_word(address: IpAddr) -> u32 {
+    match address {
+        IpAddr::V4(address) => address.to_bits(),
+        IpAddr::V6(address) => {
+            let [.., a, b, c, d] = address.octets();
+            u32::from_be_bytes([a, b, c, d])
+        }
+    }
+}
+
+/// A filter that accepts only neighbour advertisements from the same network.
 fn advertisement_filter() -> [SockFilter; 6] {
-    const HOP_LIMIT: u32 = libc::SKF_NET_OFF as u32 + 7;
-    const TYPE: u32 = 0;
-    let unchanged = 255;
-    let advertisement = 136;
     [
         SockFilter::new(LOAD_BYTE, 0, 0, HOP_LIMIT),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 3, unchanged),
-        SockFilter::new(LOAD_BYTE, 0, 0, TYPE),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 1, advertisement),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 3, UNCHANGED_HOP_LIMIT),
+        SockFilter::new(LOAD_BYTE, 0, 0, ICMP_TYPE),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 1, ADVERTISEMENT),
         SockFilter::new(RETURN, 0, 0, u32::MAX),
         SockFilter::new(RETURN, 0, 0, 0),
     ]

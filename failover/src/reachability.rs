@@ -9,7 +9,7 @@ use crate::types::VipId;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::FromRepr)]
 #[repr(u8)]
 pub enum Network {
-    /// No host answers, although a gateway or a ping host has answered before.
+    /// No host answers, although a gateway or a ping host has answered before. Or the node is [cut off](Evidence::CutOff).
     Lost,
     /// No host answers. That is normal where the node knows no host that is running.
     Silent,
@@ -33,6 +33,25 @@ impl Network {
     }
 }
 
+/// What the latest requests of a director show. Directors exchange this to tell the failure of one from a failure that they share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::FromRepr)]
+#[repr(u8)]
+pub enum Evidence {
+    /// Nobody has doubts, or the node has an earlier release.
+    #[default]
+    None,
+    /// Neighbours answer, but the gateway does not.
+    NoGateway,
+    /// No host has answered the latest request.
+    NoAnswer,
+    /// A neighbour has answered a request that was sent after another director had reported no answer.
+    Neighbour,
+    /// The gateway has answered a request that was sent after another director had reported its doubt.
+    Gateway,
+    /// The director has stayed without an answer that another director has got since.
+    CutOff,
+}
+
 /// Whether a provider sends the packets of a VIP to a node. Greater is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::FromRepr)]
 #[repr(u8)]
@@ -50,15 +69,29 @@ pub enum Assignment {
 pub struct Reachability {
     pub network: Network,
     pub assignment: Assignment,
+    pub evidence: Evidence,
 }
 
 impl Reachability {
     pub(crate) fn best(self, other: Self) -> Self {
-        Self { network: self.network.max(other.network), assignment: self.assignment.max(other.assignment) }
+        Self {
+            network: self.network.max(other.network),
+            assignment: self.assignment.max(other.assignment),
+            evidence: Evidence::None,
+        }
     }
 
     pub(crate) fn worst(self, other: Self) -> Self {
-        Self { network: self.network.min(other.network), assignment: self.assignment.min(other.assignment) }
+        Self {
+            network: self.network.min(other.network),
+            assignment: self.assignment.min(other.assignment),
+            evidence: Evidence::None,
+        }
+    }
+
+    /// Replaces a dampened network by a loss that the `latest` evidence proves.
+    pub(crate) fn unless_cut_off(self, latest: Self) -> Self {
+        if latest.evidence == Evidence::CutOff { Self { network: latest.network, ..self } } else { self }
     }
 }
 
@@ -72,7 +105,11 @@ pub struct Reachabilities {
 impl Reachabilities {
     /// What applies to a node that reports nothing.
     pub const UNKNOWN: &'static Self = &Self {
-        usual: Reachability { network: Network::Unknown, assignment: Assignment::Holds },
+        usual: Reachability {
+            network: Network::Unknown,
+            assignment: Assignment::Holds,
+            evidence: Evidence::None,
+        },
         exceptions: Vec::new(),
     };
 
@@ -93,6 +130,15 @@ impl Reachabilities {
     pub fn of(&self, vip: VipId) -> Reachability {
         let exception = self.exceptions.iter().find(|(id, _)| *id == vip);
         exception.map_or(self.usual, |(_, reachability)| *reachability)
+    }
+
+    /// The usual value, and then the exceptions.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Reachability> {
+        [&self.usual].into_iter().chain(self.exceptions.iter().map(|(_, reachability)| reachability))
+    }
+
+    pub(crate) fn has_evidence(&self) -> bool {
+        self.values().any(|reachability| reachability.evidence != Evidence::None)
     }
 
     /// Combines two reports VIP by VIP.

@@ -42,6 +42,7 @@
 //! have to be upgraded through each release that changes the version, one director after the other.
 
 mod body;
+mod claim;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ use crate::types::{ClusterId, LinkId, NodeId};
 use reader::Reader;
 
 pub use body::Hello;
+pub use claim::{decode_claim, encode_claim};
 pub use reader::WireError;
 
 /// The maximum size of a datagram in bytes, chosen to avoid fragmentation even on tunnels.

@@ -147,7 +147,10 @@ test_floating_address() {
     machine=proxy1
     start_machine proxy1 debian12 192.0.2.21
     start_machine proxy2 debian12 192.0.2.22
-    for name in proxy1 proxy2; do cp "$packages/lvsd_1.0.0-1_amd64.deb" "$MACHINES_DIRECTORY/$name/root/root"; done
+    for name in proxy1 proxy2; do
+        ip -n "$name" route add default via 192.0.2.1
+        cp "$packages/lvsd_1.0.0-1_amd64.deb" "$MACHINES_DIRECTORY/$name/root/root"
+    done
     open_guide docs/start/floating-address.md
     follow_guide "Form the pair"
     check "the file has no warnings" fails grep warning "$work/output"

@@ -13,11 +13,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::joining::{Applicant, Request, Step, TIMEOUT, Welcome};
 use super::members::{self, NewMember};
-use super::ping_host;
+use super::tie_break_host;
 use super::token::{Bearer, Refusal, Token, Tokens};
 use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
 use crate::kernel::random;
-use crate::rollout::text::keys_after_0_4;
+use crate::rollout::text::{describe, keys_after_0_4};
 use crate::rollout::{Rollout, link_test};
 use crate::support::events::{Cause, Kind};
 use crate::support::threads::lock;
@@ -149,7 +149,9 @@ impl Admission {
                 };
                 Ok((serde_json::to_value(welcome)?, Vec::new()))
             }
-            Step::Try(Applicant { name, links, tie_break, knows_keys_after_0_4 }) => {
+            Step::Try(applicant) => {
+                let tie_break = applicant.tie_break_host();
+                let Applicant { name, links, knows_keys_after_0_4, .. } = applicant;
                 let new = NewMember { name, role, links, key, tie_break };
                 let file = members::try_adding(&self.rollout, &new).await?;
                 if !knows_keys_after_0_4
@@ -161,12 +163,15 @@ impl Admission {
                     );
                 }
                 if let Some(host) = tie_break {
-                    ping_host::check(host, "the director").await?;
+                    let config = describe(self.rollout.file(), file.as_slice().into()).await?;
+                    tie_break_host::check(host, &config, "the director").await?;
                 }
                 self.record(Kind::OperatorCommand, format!("{} at {from} has fetched the file", new.name));
                 Ok((Value::Null, file))
             }
-            Step::Add(Applicant { name, links, tie_break, .. }) => {
+            Step::Add(applicant) => {
+                let tie_break = applicant.tie_break_host();
+                let Applicant { name, links, .. } = applicant;
                 let new = NewMember { name, role, links, key, tie_break };
                 let added = members::add(&self.rollout, &new).await;
                 // A change that has not completed everywhere can still have made the machine a member, which spends the token.

@@ -18,6 +18,7 @@ use super::members::Vacancy;
 use super::token::{LIFETIME_MINUTES, Secret, Token};
 use crate::cluster::peers::{CallError, Identity, JoinStream};
 use crate::config::MAX_BYTES;
+use crate::config::edit::TieBreakHost;
 
 /// The time for the handshake, and again for the request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,10 +47,33 @@ pub struct Applicant {
     pub links: Vec<IpAddr>,
     /// The ping host of `--tie-break`. Earlier releases ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tie_break: Option<IpAddr>,
+    tie_break: Option<IpAddr>,
+    /// The gateway of `--tie-break` without a ping host. Earlier releases ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    gateway: Option<IpAddr>,
     /// Whether the machine accepts the keys that version 0.4.0 refuses. Earlier releases neither send nor read this field.
     #[serde(default, rename = "knows_stored_version")]
     pub knows_keys_after_0_4: bool,
+}
+
+impl Applicant {
+    #[must_use]
+    pub const fn new(name: String, links: Vec<IpAddr>) -> Self {
+        Self { name, links, tie_break: None, gateway: None, knows_keys_after_0_4: true }
+    }
+
+    #[must_use]
+    pub fn with_tie_break(self, host: TieBreakHost) -> Self {
+        match host {
+            TieBreakHost::Ping(host) => Self { tie_break: Some(host), gateway: None, ..self },
+            TieBreakHost::Gateway(gateway) => Self { tie_break: None, gateway: Some(gateway), ..self },
+        }
+    }
+
+    #[must_use]
+    pub fn tie_break_host(&self) -> Option<TieBreakHost> {
+        self.gateway.map(TieBreakHost::Gateway).or_else(|| self.tie_break.map(TieBreakHost::Ping))
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -19,6 +19,7 @@ mod disks;
 mod drains;
 mod drill;
 mod failures;
+mod gateway;
 mod handshakes;
 mod lease;
 mod local_programs;

@@ -12,14 +12,16 @@ use std::time::Duration;
 use anyhow::Context;
 use failover::channel::{Channel, Received};
 use failover::cib::{Document, Version};
+use failover::claim::{Claim, Pace};
 use failover::core::{
     Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown, View, VipView,
 };
 use failover::{
-    BootId, BootTime, LinkId, NodeId, NodeSet, NotReady, Reachabilities, Reachability, Role, VipId,
+    BootId, BootTime, Evidence, LinkId, NodeId, NodeSet, NotReady, Reachabilities, Reachability, Role, VipId,
 };
 use kernel::lease_filter::{DROP_RESETS, LeaseFilter, Leases};
 use kernel::nat::Rules;
+use kernel::neighbour::gateway::GatewayPath;
 use kernel::{BOOT_ID, boot_id, random};
 use model::vip_monitors::MonitorResults;
 use support::format::error_text;
@@ -27,6 +29,7 @@ use support::watchdog::{Component, Watchdog};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::claims::Claims;
 use super::first_placements::FirstPlacements;
 use super::handovers::{FinishedHandover, Handovers};
 use super::leases::{HeldLeases, not_enforced_text};
@@ -57,11 +60,14 @@ pub(super) struct Driver {
     core: Core,
     channel: Channel,
     links: Links,
+    claims: Claims,
     /// The thread that adds and removes VIP addresses. `None` on a witness.
     takeover: Option<TakeoverThread>,
     takeover_status: takeover::Status,
     /// The VIPs that the takeover thread believes to be on other nodes.
     elsewhere: BTreeSet<VipId>,
+    /// The evidence of the other directors, as last sent to the takeover thread.
+    peer_evidence: BTreeSet<(VipId, Evidence)>,
     /// The yielded addresses last sent to the takeover thread.
     yielded: BTreeSet<IpAddr>,
     handovers: Handovers,
@@ -97,6 +103,8 @@ pub(super) struct Driver {
     timer: Timer,
     /// Which sockets of [`Links::fds`] were readable when the thread woke; `None` if they were not polled.
     readable: Option<Vec<bool>>,
+    /// Whether a socket of [`Claims::fds`] may be readable.
+    may_have_claims: bool,
     /// The end of the pause in reading datagrams during a flood.
     paused_until: BootTime,
 
@@ -128,7 +136,7 @@ impl Driver {
         } else {
             BTreeSet::new()
         };
-        let StartedTakeover { leases, takeover, lease_filter_error } =
+        let StartedTakeover { leases, takeover, lease_filter_error, claim_path } =
             start_takeover(&settings, &foreign, rules, waker.clone(), watchdog.clone())?;
 
         let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
@@ -146,6 +154,8 @@ impl Driver {
             handovers.acquired(vip, lease);
         }
         let channel = new_channel(&settings)?;
+        let mut claims = Claims::default();
+        claims.configure(settings.claims.as_ref(), claim_path.as_ref(), &relay);
 
         let resumed: Vec<_> = leases.iter().map(|(vip, _)| (vip, Announced::default())).collect();
         let report = ClusterReport {
@@ -172,9 +182,15 @@ impl Driver {
             core,
             channel,
             links: Links::open(now, settings.port, &settings.own, &settings.peers),
+            claims,
             takeover,
-            takeover_status: takeover::Status { announced: resumed, ..takeover::Status::default() },
+            takeover_status: takeover::Status {
+                announced: resumed,
+                claim_path,
+                ..takeover::Status::default()
+            },
             elsewhere: BTreeSet::new(),
+            peer_evidence: BTreeSet::new(),
             yielded: BTreeSet::new(),
             handovers,
             first_placements: FirstPlacements::default(),
@@ -201,6 +217,7 @@ impl Driver {
             waker,
             timer: Timer::new().context("create a timer")?,
             readable: None,
+            may_have_claims: false,
             paused_until: now,
             relay,
             events,
@@ -249,7 +266,7 @@ impl Driver {
         // their senders must not be declared dead.
         let start = now();
         let is_paused = start < self.paused_until;
-        let flooded = if is_paused { false } else { self.receive() };
+        let flooded = if is_paused { false } else { self.receive() | self.receive_claims() };
         self.links.maintain(start);
 
         if self.process_commands().is_break() {
@@ -301,14 +318,17 @@ impl Driver {
         fds.push(&self.waker);
         if !is_paused {
             fds.extend(self.links.fds());
+            fds.extend(self.claims.fds());
         }
         let readable = os::poll(&fds).context("wait")?;
 
-        if let [_timer, is_woken, links @ ..] = readable.as_slice() {
+        if let [_timer, is_woken, sockets @ ..] = readable.as_slice() {
             if *is_woken {
                 self.waker.reset();
             }
+            let (links, claims) = sockets.split_at_checked(self.links.fds().count()).unwrap_or_default();
             self.readable = if is_paused { None } else { Some(links.to_vec()) };
+            self.may_have_claims = is_paused || claims.contains(&true);
         }
         Ok(())
     }
@@ -336,6 +356,7 @@ impl Driver {
                         self.links.send(to, link, &datagram);
                     }
                 }
+                Output::Claim(claim, pace) => self.send_claim(claim, pace),
                 Output::StoreHardState(hard_state) => self.storage.hard_state.write(hard_state),
                 Output::StoreDocument(document) => {
                     // The leases of a sole voter must be finite before a second voter is on disk.
@@ -353,7 +374,9 @@ impl Driver {
                 Output::Release(vip) => self.stop_serving(vip),
                 Output::Probe(vip) => self.send_to_takeover(takeover::Command::Probe(vip)),
                 Output::Announce => self.send_to_takeover(takeover::Command::AnnounceAll),
-                Output::RoutedVipsChanged | Output::LacksChanged => self.request_report(),
+                Output::RoutedVipsChanged | Output::LacksChanged | Output::ReachabilityChanged => {
+                    self.request_report()
+                }
                 Output::Notice(notice) => self.on_notice(notice),
             }
         }
@@ -484,6 +507,39 @@ impl Driver {
         more
     }
 
+    /// Reads and handles a batch of claims and answers of the gateway. Returns whether more may be waiting.
+    fn receive_claims(&mut self) -> bool {
+        if !self.may_have_claims {
+            return false;
+        }
+        let (events, more) = self.claims.receive();
+        for event in events {
+            self.handle(event);
+        }
+        more
+    }
+
+    fn send_claim(&mut self, claim: Claim, pace: Pace) {
+        // This opens the sockets if that has failed before.
+        self.configure_claims();
+        self.change_claims(|driver| driver.claims.send(claim, pace));
+    }
+
+    fn configure_claims(&mut self) {
+        self.change_claims(|Self { claims, settings, takeover_status, relay, .. }| {
+            claims.configure(settings.claims.as_ref(), takeover_status.claim_path.as_ref(), relay);
+        });
+    }
+
+    /// Tells the takeover thread if quick claims begin or end with a change.
+    fn change_claims(&mut self, change: impl FnOnce(&mut Self)) {
+        let before = self.claims.claiming();
+        change(self);
+        if self.claims.claiming() != before {
+            self.send_to_takeover(takeover::Command::SetClaiming(self.claims.claiming()));
+        }
+    }
+
     /// Tells the takeover thread which directors can have VIPs without a lease.
     fn update_unheard(&mut self) {
         let heard = self.channel.ever_heard();
@@ -535,6 +591,7 @@ impl Driver {
         self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
         let core = Box::new(settings.core.clone());
         self.settings = settings;
+        self.configure_claims();
         self.first_placements.on_reload(now());
         let config_digest = self.settings.config_digest;
         self.core.handle(now(), Event::Reconfigured { settings: core, config_digest });
@@ -567,7 +624,9 @@ impl Driver {
     fn update_reachability(&mut self) {
         let assignments = &self.director_status.reachability;
         let networks = self.takeover_status.networks.iter();
-        let vips = networks.map(|&(vip, network)| (vip, Reachability { network, ..assignments.of(vip) }));
+        let vips = networks.map(|&(vip, (network, evidence))| {
+            (vip, Reachability { network, evidence, ..assignments.of(vip) })
+        });
         self.reachability = Reachabilities::new(vips.collect());
     }
 
@@ -580,6 +639,7 @@ impl Driver {
             status.not_ready = Some(NotReady::Hung);
         }
         status.is_sync_hung = self.watchdog.is_hung(Component::Sync);
+        status.enforces_leases = self.enforcement_error().is_none();
         status.incomplete.clone_from(&self.takeover_status.without_ipv6);
         status.incomplete.extend(self.takeover_status.refused.iter().map(|(vip, _)| *vip));
         status.verdicts = self.monitors.verdicts(now());
@@ -619,7 +679,8 @@ impl Driver {
                     if have_acquired_vips_changed || status.refused != self.takeover_status.refused {
                         self.request_report();
                     }
-                    self.takeover_status = status;
+                    self.takeover_status = *status;
+                    self.configure_claims();
                     self.update_reachability();
                 }
             }
@@ -653,6 +714,21 @@ impl Driver {
         if elsewhere != self.elsewhere {
             self.elsewhere.clone_from(&elsewhere);
             self.send_to_takeover(takeover::Command::SetElsewhere(elsewhere));
+        }
+    }
+
+    fn follow_evidence(&mut self, view: &View) {
+        let mut evidence = BTreeSet::new();
+        for (_, peer) in
+            view.nodes().filter(|(id, node)| *id != self.settings.core.me && node.state.is_heard())
+        {
+            evidence
+                .extend(view.vips.iter().map(|vip| (vip.id, peer.status.reachability.of(vip.id).evidence)));
+        }
+        evidence.retain(|(_, evidence)| *evidence != Evidence::None);
+        if evidence != self.peer_evidence {
+            self.peer_evidence.clone_from(&evidence);
+            self.send_to_takeover(takeover::Command::SetPeerEvidence(evidence));
         }
     }
 
@@ -700,6 +776,7 @@ impl Driver {
         };
 
         self.follow_placement(&report.view);
+        self.follow_evidence(&report.view);
         let reported_duplicates = self.steady_report.duplicates;
         for node in report.duplicates.iter().filter(|node| !reported_duplicates.contains(*node)) {
             self.send_event(ClusterEvent::Duplicate(node));
@@ -743,6 +820,7 @@ struct StartedTakeover {
     takeover: Option<TakeoverThread>,
     /// Why the kernel cannot enforce any lease.
     lease_filter_error: Option<String>,
+    claim_path: Option<GatewayPath>,
 }
 
 /// Starts the thread that adds and removes addresses, unless this node is a witness.
@@ -755,7 +833,7 @@ fn start_takeover(
 ) -> anyhow::Result<StartedTakeover> {
     if settings.is_witness() {
         let leases = HeldLeases::new(Leases::unenforced(), Vec::new());
-        return Ok(StartedTakeover { leases, takeover: None, lease_filter_error: None });
+        return Ok(StartedTakeover { leases, takeover: None, lease_filter_error: None, claim_path: None });
     }
 
     let opened = LeaseFilter::open();
@@ -784,6 +862,7 @@ fn start_takeover(
         })
         .context("remove the addresses of all vips")?;
     let leases = HeldLeases::new(lease_table, takeover.leases());
+    let claim_path = takeover.claim_path();
     let thread = TakeoverThread::start(takeover, waker, watchdog).context("start a thread")?;
-    Ok(StartedTakeover { leases, takeover: Some(thread), lease_filter_error })
+    Ok(StartedTakeover { leases, takeover: Some(thread), lease_filter_error, claim_path })
 }

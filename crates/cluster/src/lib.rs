@@ -28,10 +28,12 @@
 //! 3. If the owner falls silent, the designated coordinator (DC) places the VIP on another node. While that node waits for its lease,
 //!    `takeover` probes by ARP whether a host still answers for the addresses. It then adds and announces them.
 //!
-//! In a planned move, `handovers` delays the release of the VIP until the next owner has its connections.
+//! In a planned move, `handovers` delays the release of the VIP until the next owner has its connections. In a pair with a tie-break,
+//! `claims` carries the broadcasts that replace lost heartbeats.
 
 mod batch;
 pub mod cib;
+mod claims;
 mod driver;
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake;

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use config::{Cluster, Config, Interface, Node, Server, VirtualService};
-use failover::core::Settings;
+use failover::claim::SenderTag;
+use failover::core::{Settings, TieBreak};
 use failover::keys::{self, KeyRing};
 use failover::{NodeId, Role, VipId};
 use ipnet::IpNet;
@@ -39,6 +40,9 @@ pub struct ClusterSettings {
     gateways: BTreeSet<(Interface, IpAddr)>,
     /// See [`TakeoverConfig::unprobed`].
     pub(super) unprobed: BTreeSet<IpAddr>,
+    tie_break: Option<config::TieBreak>,
+    /// `None` without a tie-break.
+    pub(super) claims: Option<ClaimSettings>,
     /// `tcx` of `[host]`.
     pub(super) tcx: Option<bool>,
     pub(super) config_digest: u64,
@@ -115,6 +119,21 @@ pub(super) struct TakeoverConfig {
     pub(super) tcx: Option<bool>,
     /// A node that is silent for so long is considered dead.
     pub(super) deadtime: Duration,
+    pub(super) keepalive: Duration,
+    pub(super) tie_break: Option<config::TieBreak>,
+}
+
+/// The configuration of the claims of a pair.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ClaimSettings {
+    pub(super) own_tag: SenderTag,
+    pub(super) peer_tags: Vec<(NodeId, SenderTag)>,
+    /// The host whose answers count: the gateway of the tie-break, or the only ping host.
+    pub(super) witness: Option<IpAddr>,
+    /// Whether its answers renew leases.
+    pub(super) renews_leases: bool,
+    /// With ping hosts, the VIPs for which there is no veto: those of a group with `arp_probe = false`.
+    pub(super) unclaimed: BTreeSet<VipId>,
 }
 
 impl ClusterSettings {
@@ -162,6 +181,8 @@ impl ClusterSettings {
             fallbacks: routed_fallbacks(config),
             gateways: routes.filter_map(|route| Some((route.interface.clone(), route.via?))).collect(),
             unprobed: config.unprobed_addresses(),
+            tie_break: cluster.tie_break,
+            claims: claim_settings(config, cluster, member),
             tcx: config.host.tcx,
             config_digest: config_digest(config),
             sync,
@@ -202,6 +223,8 @@ impl ClusterSettings {
             ping_hosts: self.ping_hosts.clone(),
             tcx: self.tcx,
             deadtime: self.core.deadtime,
+            keepalive: self.core.keepalive,
+            tie_break: self.tie_break,
         }
     }
 
@@ -266,10 +289,43 @@ fn core_settings(config: &Config, cluster: &Cluster, member: &Node) -> Settings 
         initdead: cluster.initdead,
         declaration: cluster.declares(&config.vips),
         ids,
-        tie_break: cluster.tie_break.is_some(),
+        tie_break: cluster.tie_break.map(|tie_break| match tie_break {
+            config::TieBreak::Ping => TieBreak::Ping,
+            config::TieBreak::Gateway(_) => TieBreak::Gateway,
+        }),
         pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
         dampen: cluster.dampen(),
+        dampens_lost_network: cluster.ping.as_ref().is_some_and(|ping| ping.is_dampen_set),
     }
+}
+
+fn claim_settings(config: &Config, cluster: &Cluster, member: &Node) -> Option<ClaimSettings> {
+    // A key is unique, and outlasts a new name of the cluster, with which the directors would ignore each other's heartbeats.
+    let identity = |node: &Node| node.key_text().unwrap_or_else(|| format!("{} {}", cluster.name, node.name));
+    let tag = |node: &Node| SenderTag::of(&identity(node));
+    let others = cluster.nodes.iter().filter(|node| node.id != member.id);
+    let mut settings = ClaimSettings {
+        own_tag: tag(member),
+        peer_tags: others.map(|node| (node.id.slot(), tag(node))).collect(),
+        witness: None,
+        renews_leases: false,
+        unclaimed: BTreeSet::new(),
+    };
+    if let config::TieBreak::Gateway(gateway) = cluster.tie_break? {
+        settings.witness = Some(gateway);
+        settings.renews_leases = true;
+        return Some(settings);
+    }
+
+    // A passing monitor breaks the tie like a further ping host.
+    if let ([host], []) = (cluster.ping.as_ref()?.hosts.as_slice(), cluster.monitors.as_slice()) {
+        settings.witness = Some(*host);
+    }
+    let leader = |vip: &config::Vip| vip.with.clone().unwrap_or_else(|| vip.name.clone());
+    let unprobed: BTreeSet<_> = config.vips.iter().filter(|vip| !vip.arp_probe).map(leader).collect();
+    let unclaimed = config.vips.iter().filter(|vip| unprobed.contains(&leader(vip)));
+    settings.unclaimed = unclaimed.map(|vip| VipId::of(vip.name.as_str())).collect();
+    Some(settings)
 }
 
 pub(super) fn sync_settings(

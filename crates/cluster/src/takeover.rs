@@ -28,10 +28,11 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use config::Interface;
-use failover::{BootTime, NodeId, VipFault, VipId};
+use failover::{BootTime, Evidence, NodeId, VipFault, VipId};
 use kernel::InterfaceAddress;
 use kernel::lease_filter::Lease;
 use kernel::nat::{Outcome as RulesOutcome, Rules};
+use kernel::neighbour::gateway::GatewayPath;
 use kernel::neighbour::watch::Claim;
 use kernel::rtnetlink::Error;
 
@@ -69,6 +70,7 @@ pub(super) struct Takeover<I = Linux> {
     /// See [`VipAddresses::vips_without_ipv6`].
     without_ipv6: BTreeSet<VipId>,
     hosts: Hosts,
+    claim_path: Option<GatewayPath>,
     next_gateway_lookup: BootTime,
     /// See [`TakeoverConfig::unprobed`].
     unprobed: BTreeSet<IpAddr>,
@@ -93,10 +95,13 @@ impl<I: Interfaces> Takeover<I> {
             retries: Retries::default(),
             without_ipv6: BTreeSet::new(),
             hosts: Hosts::default(),
+            claim_path: None,
             next_gateway_lookup: BootTime::default(),
             unprobed: BTreeSet::new(),
             events: Vec::new(),
         };
+        // A restarted owner without its partner has less than a lease for its first claims.
+        takeover.hosts.default_gateways = takeover.addresses.default_gateways();
         takeover.set_config(config);
 
         for (vip, lease) in takeover.leases() {
@@ -116,6 +121,10 @@ impl<I: Interfaces> Takeover<I> {
     /// The acquired VIPs with their leases.
     pub(super) fn leases(&self) -> Vec<(VipId, Lease)> {
         self.addresses.leases()
+    }
+
+    pub(super) fn claim_path(&self) -> Option<GatewayPath> {
+        self.claim_path.clone()
     }
 
     /// Applies a reloaded configuration.
@@ -147,6 +156,7 @@ impl<I: Interfaces> Takeover<I> {
     fn set_config(&mut self, config: &TakeoverConfig) {
         self.probe_timeout = (config.deadtime / 15).clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         self.hosts.configure(config);
+        self.neighbours.link_probes.set_timers(config.keepalive, config.deadtime);
         self.update_segments();
         self.unprobed.clone_from(&config.unprobed);
         self.peers.clone_from(&config.peers);
@@ -162,6 +172,18 @@ impl<I: Interfaces> Takeover<I> {
         self.set_directors();
     }
 
+    /// Passes the evidence of the other directors to the tests of the interfaces.
+    fn set_peer_evidence(&mut self, evidence: &BTreeSet<(VipId, Evidence)>, now: BootTime) {
+        let interfaces: BTreeMap<_, _> = self.addresses.vip_interfaces().collect();
+        let mut by_interface = BTreeMap::<Interface, BTreeSet<Evidence>>::new();
+        for (vip, evidence) in evidence {
+            if let Some(&interface) = interfaces.get(vip) {
+                by_interface.entry(interface.clone()).or_default().insert(*evidence);
+            }
+        }
+        self.neighbours.link_probes.set_peers(now, by_interface);
+    }
+
     /// Tells the ARP probes which hosts cannot prevent a takeover, since leases limit them.
     fn set_directors(&mut self) {
         let unheard = self.neighbours.unheard();
@@ -174,6 +196,7 @@ impl<I: Interfaces> Takeover<I> {
         let mut interfaces = self.addresses.interfaces();
         interfaces.extend(self.hosts.fallback_interfaces().cloned());
         self.neighbours.listen(self.addresses.links(), &interfaces);
+        self.claim_path = self.hosts.claim_path(self.addresses.links(), self.addresses.own_addresses());
     }
 
     /// Chooses the interfaces to test, and the hosts to ask on each.
@@ -181,6 +204,7 @@ impl<I: Interfaces> Takeover<I> {
         let own_addresses = self.addresses.own_addresses();
         let have_fallbacks_moved = self.hosts.locate_fallbacks(own_addresses);
         self.neighbours.set_segments(self.hosts.segments(own_addresses));
+        self.claim_path = self.hosts.claim_path(self.addresses.links(), own_addresses);
         if have_fallbacks_moved {
             self.listen();
         }
@@ -290,6 +314,8 @@ impl<I: Interfaces> Takeover<I> {
         for attempt in self.retries.take_due(now) {
             self.retry(attempt, now + start.elapsed());
         }
+        let owned = self.addresses.vip_interfaces().filter(|(vip, _)| self.addresses.is_acquired(*vip));
+        self.neighbours.link_probes.set_owned(owned.map(|(_, interface)| interface.clone()).collect());
         for (index, frame) in self.neighbours.poll(now + start.elapsed()) {
             self.addresses.send(index, &frame);
         }
@@ -523,11 +549,14 @@ impl<I: Interfaces> Takeover<I> {
             announced: announced.collect(),
             enforced: self.addresses.acquired().filter(|vip| self.addresses.is_enforced(*vip)).collect(),
             enforcement_error: self.addresses.enforcement_error().cloned(),
-            networks: interfaces.map(|(vip, interface)| (vip, self.neighbours.network(interface))).collect(),
+            networks: interfaces
+                .map(|(vip, interface)| (vip, self.neighbours.link_probes.network(interface)))
+                .collect(),
             unreachable_fallbacks: self
                 .hosts
                 .unreachable_fallbacks(|interface, host| self.is_disconnected(interface, host)),
             has_untested_link: self.neighbours.has_untested_link(),
+            claim_path: self.claim_path(),
         }
     }
 

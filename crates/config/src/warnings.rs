@@ -14,6 +14,7 @@ use std::os::unix::fs::MetadataExt;
 
 use crate::config::Config;
 use crate::diagnostic::{Diagnostic, Place};
+use crate::tables::cluster::TieBreak;
 use crate::tables::service::VirtualService;
 use crate::tables::sync;
 use crate::text;
@@ -28,6 +29,9 @@ impl Config {
         let mut warnings = Vec::new();
         if let Some(cluster) = &self.cluster {
             warnings.extend(cluster.warnings());
+            if let (Some(TieBreak::Gateway(gateway)), 2) = (cluster.tie_break, cluster.nodes.len()) {
+                warnings.extend(self.gateway_warnings(gateway));
+            }
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
             warnings.extend(
                 self.services.iter().filter_map(|service| self.director_as_realserver_warning(service)),

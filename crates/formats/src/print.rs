@@ -92,11 +92,16 @@ fn cluster(cluster: &Cluster) -> Keys {
             .with_some("id", has_ids.then(|| node.id.get()))
             .with_some("key", node.key_text())
     });
-    let ping = ping.as_ref().map(|config::Ping { hosts, dampen, multiplier }| {
+    let ping = ping.as_ref().map(|config::Ping { hosts, dampen, is_dampen_set, multiplier }| {
         Keys::default()
             .with("hosts", Value::texts(hosts))
-            .with("dampen", *dampen)
+            // A written `dampen` would also delay the move after a lost network.
+            .with_some("dampen", is_dampen_set.then_some(*dampen))
             .with("multiplier", *multiplier)
+    });
+    let tie_break = tie_break.map(|tie_break| match tie_break {
+        config::TieBreak::Ping => Value::from("ping"),
+        config::TieBreak::Gateway(gateway) => Keys::default().with("gateway", gateway.to_string()).into(),
     });
     named(name)
         .with("nodes", nodes.collect::<Value>())
@@ -107,7 +112,7 @@ fn cluster(cluster: &Cluster) -> Keys {
         .with("deadtime", *deadtime)
         .with("initdead", *initdead)
         .with("no_quorum_policy", policy.name())
-        .with_some("tie_break", tie_break.map(<&str>::from))
+        .with_some("tie_break", tie_break)
         .with_some("ping", ping)
         .with_some("monitor", (!director_monitors.is_empty()).then(|| monitors(director_monitors)))
         .with_some("start_with_stored_version", start_with_stored_version.then_some(true))

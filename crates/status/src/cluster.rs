@@ -29,8 +29,11 @@ pub struct Cluster {
     /// `no_quorum_policy`: stop, freeze or ignore.
     #[schemars(with = "String")]
     pub policy: Policy,
-    /// The tie-breaker for an evenly split cluster: ping. Null if none is configured.
+    /// The tie-breaker for an evenly split cluster: ping or gateway. Null if none is configured.
     pub tie_break: Option<String>,
+    /// Present while the tie-break applies to this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pair: Option<Pair>,
     /// Settings that allow two directors to own a VIP at the same time.
     pub risks: Vec<String>,
     /// The number of voters; 0 while a new node waits for the cluster document. Null if the nodes have no ids, and therefore all vote.
@@ -95,10 +98,36 @@ impl Cluster {
         self.votes.saturating_sub(self.abstaining.len())
     }
 
+    /// Whether a node runs, although its heartbeats are lost.
+    #[must_use]
+    pub fn is_divided_from(&self, node: &Node) -> bool {
+        self.pair.as_ref().is_some_and(|pair| pair.divided && pair.partner == node.name)
+    }
+
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name == name)
     }
+}
+
+/// What a director of a pair learns from the broadcasts that the two directors exchange beside their heartbeats.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+pub struct Pair {
+    /// The other director.
+    pub partner: String,
+    /// Whether the partner runs, although heartbeats do not pass in both directions.
+    pub divided: bool,
+    /// The VIPs that both directors own.
+    pub contested: Vec<String>,
+    /// The witness of the pair. Null with ping hosts; the following fields are then false.
+    pub gateway: Option<IpAddr>,
+    /// Whether the gateway has not answered this director's last three requests.
+    pub gateway_silent: bool,
+    /// Whether broadcasts did not pass in both directions while heartbeats did.
+    pub broadcasts_lost: bool,
+    /// Whether the partner's kernel does not enforce leases.
+    pub partner_unenforced: bool,
 }
 
 /// What else a director that hears no other node does not reach.

@@ -298,8 +298,8 @@ fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
         return Location::Here;
     }
     let Some(cluster) = &status.cluster else { return Location::Nowhere };
-    let heard_peer =
-        |name: &String| cluster.node(name).filter(|node| node.state.is_heard()).map(Location::Peer);
+    let is_heard = |node: &&Node| node.state.is_heard() || cluster.is_divided_from(node);
+    let heard_peer = |name: &String| cluster.node(name).filter(is_heard).map(Location::Peer);
 
     // An unmanaged VIP stays in the kernel without a daemon.
     if let Some(node) = &vip.unmanaged_at {

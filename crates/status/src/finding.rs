@@ -37,6 +37,8 @@ pub struct Finding {
 /// Selects the root cause and the runbook of a problem, since most problems share one released code. Causes precede their consequences.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum Topic {
+    /// The heartbeats, the broadcasts or the gateway of a pair.
+    Pair,
     Quorum,
     SilentNode,
     LateNode,

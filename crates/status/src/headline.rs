@@ -261,6 +261,9 @@ fn failing_monitors(status: &Status) -> Option<String> {
 
 /// Says which nodes have died, and where their VIPs have moved.
 fn deaths(cluster: &Cluster, failed_over: &[&Vip], now: Timestamp) -> Option<String> {
+    if let Some(pair) = cluster.pair.as_ref().filter(|pair| pair.divided) {
+        return Some(format!("{} runs, but its heartbeats are lost", pair.partner));
+    }
     let is_dead = |node: &Node| node.state == NodeState::Dead;
     let last_death = cluster.nodes.iter().filter(|node| is_dead(node)).map(|node| node.since).max()?;
     let died = clause(&node_names(cluster, is_dead), ["died", "died, the last"])?;
@@ -299,6 +302,8 @@ fn redundancy_warning(status: &Status, cluster: &Cluster) -> Option<&'static str
 
     if cluster.votes < cluster.votes_needed && rule.acquires_without_majority() {
         Some("Without a majority, another director may answer for the same VIPs")
+    } else if let Some(pair) = &cluster.pair {
+        (is_last_director && !pair.divided).then_some("No other director can take over")
     } else if needs_every_vote && all_vips_need_quorum && !has_spare {
         Some("One more failure stops all VIPs")
     } else if needs_every_vote {

@@ -297,7 +297,7 @@ pub struct Vip {
     pub with: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub monitors: Vec<VipMonitor>,
-    /// The directors to which no host answers on the VIP's interface.
+    /// The directors to which no host answers on the VIP's interface, or which alone lack the answers of the gateway.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub isolated: Vec<String>,
     /// Whether the owner still lacks the provider's assignment, which its `on_acquire` with `retry` requests.
@@ -337,7 +337,7 @@ impl Vip {
         self.changed_at.unwrap_or(self.since)
     }
 
-    /// Whether no host answers the owner on the VIP's interface.
+    /// Whether the owner does not reach the VIP's network.
     #[must_use]
     pub(crate) fn is_isolated(&self) -> bool {
         self.owner.as_ref().is_some_and(|owner| self.isolated.contains(owner))

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod owners;
+mod pair;
 mod redundancy;
 mod services;
 mod voters;
@@ -41,6 +42,11 @@ pub enum Kind {
     NotReady,
     Voters,
     Retiring,
+    Divided,
+    Contested,
+    SilentGateway,
+    LostBroadcasts,
+    AwaitsPartner,
     Redundancy,
     /// A fault that keeps a node from owning VIPs, identified by its reason and not by the affected VIPs.
     Fault(String),
@@ -81,6 +87,8 @@ impl Kind {
             Self::OtherFile | Self::OtherRealservers | Self::OtherDeadtime => Topic::FileDiffers,
             Self::NotReady | Self::Fault(_) | Self::Avoided(_) => Topic::Takeover,
             Self::Voters => Topic::Voters,
+            Self::Divided | Self::SilentGateway | Self::LostBroadcasts | Self::AwaitsPartner => Topic::Pair,
+            Self::Contested => Topic::Conflict,
             Self::LostState => Topic::Quorum,
             Self::Unmanaged | Self::Reserved => Topic::Unmanaged,
             Self::Interface | Self::MissingAddresses => Topic::Unowned,

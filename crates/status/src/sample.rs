@@ -209,6 +209,7 @@ pub(crate) fn cluster() -> Cluster {
         term: 7,
         policy: Policy::Freeze,
         tie_break: Some("ping".into()),
+        pair: None,
         risks: vec!["no_quorum_policy = \"freeze\": two may answer at once".into()],
         cib: cib("0.3.1", "5c0ffee05c0ffee0"),
         voters: None,

@@ -29,6 +29,9 @@ pub struct Voters {
     /// The voter that made the number of voters even. It loses its vote again if no further node can get one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provisional: Option<MemberId>,
+    /// The DC is about to change the two voters of a pair, so the gateway confirms no lease. Only such pairs write this, at format level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_changing: bool,
 }
 
 impl Voters {
@@ -43,6 +46,7 @@ impl Voters {
             retiring: BTreeSet::new(),
             highest,
             provisional: None,
+            is_changing: false,
         }
     }
 

@@ -181,6 +181,8 @@ pub(super) struct ElectionContext {
     pub(super) handed_over: bool,
     /// Most voters have another configuration file than this node.
     pub(super) has_odd_file: bool,
+    /// This director of a pair decides alone, so no pause need let another candidate go first.
+    pub(super) is_alone: bool,
 }
 
 impl ElectionContext {
@@ -652,7 +654,7 @@ impl Election {
             self.restart_timeout(env, context);
         }
         match &mut self.state {
-            State::Follower if self.leader.is_none() && env.now >= self.timeout => {
+            State::Follower if self.leader.is_none() && (env.now >= self.timeout || context.is_alone) => {
                 let may_stand = context.may_vote && context.may_stand && !self.is_writing(env);
                 let lets_others_stand = env.now < self.head_start_ends && context.is_replaceable();
                 if may_stand

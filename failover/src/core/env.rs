@@ -29,7 +29,7 @@ impl Env {
         QuorumRule {
             voters: self.voters.count,
             policy: settings.declaration.policy,
-            tie_break: settings.tie_break,
+            tie_break: settings.tie_break.is_some(),
         }
     }
 }

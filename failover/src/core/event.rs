@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::settings::Settings;
 use crate::boot_time::BootTime;
 use crate::cib::{Digest, Document, DocumentId, Version};
+use crate::claim::{Claim, Pace};
 use crate::coverage::Coverage;
 use crate::message::{Message, Origin};
 use crate::reachability::Reachabilities;
@@ -21,6 +22,11 @@ pub enum Event {
     Timeout,
     /// An authenticated message from a peer, which its heartbeat link has not delivered before.
     Message(Origin, Message),
+    /// A claim of a peer. Only that of the other director of a pair counts.
+    Claim(NodeId, Claim),
+    /// The gateway has answered a request like that of [`Output::Claim`]. With [`TieBreak::Ping`](super::TieBreak::Ping), only the answers
+    /// of the only ping host may be reported.
+    GatewayAnswered,
     /// The election term, vote and lease length of [`Output::StoreHardState`] are on disk, and survive a crash from now on.
     HardStateStored(HardState),
     /// The CIB document of [`Output::StoreDocument`] survives a crash from now on.
@@ -70,6 +76,8 @@ pub enum Output {
         sequence: u64,
         message: Message,
     },
+    /// Send a request for the gateway's MAC address that carries this claim.
+    Claim(Claim, Pace),
     /// Write the election term, vote and lease length to disk, then report [`Event::HardStateStored`].
     StoreHardState(HardState),
     /// Write the newly accepted CIB document to disk, then report [`Event::DocumentStored`].
@@ -89,6 +97,8 @@ pub enum Output {
     RoutedVipsChanged,
     /// The [`lacks`](crate::message::NodeStatus::lacks) of a node changed, which the status shows.
     LacksChanged,
+    /// Another node's [`reachability`](crate::message::NodeStatus::reachability) changed, which can call for a test of this node's network.
+    ReachabilityChanged,
     Notice(Notice),
 }
 
@@ -172,6 +182,7 @@ pub struct LocalStatus {
     pub incomplete: BTreeSet<VipId>,
     /// The thread that copies connections hangs.
     pub is_sync_hung: bool,
+    pub enforces_leases: bool,
     pub routed_vips: Vec<RoutedVip>,
     pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
@@ -188,6 +199,7 @@ impl Default for LocalStatus {
             faults: BTreeMap::new(),
             incomplete: BTreeSet::new(),
             is_sync_hung: false,
+            enforces_leases: true,
             routed_vips: Vec::new(),
             verdicts: Vec::new(),
             coverage: Vec::new(),

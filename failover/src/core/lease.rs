@@ -5,7 +5,9 @@
 //! A node answers for a VIP only while a majority of the voters grants it a lease on that VIP. A node grants a VIP to one node at a
 //! time, and two majorities have a node in common. `voting.rs` explains why this also holds while the voters change.
 //!
-//! There are two exceptions, and both are reported as unsafe. The policies `freeze` and `ignore`, and a tie-break between two nodes,
+//! In a pair, the gateway can take the place of a third voter; `claims.rs` has the argument.
+//!
+//! There are two exceptions, and both are reported as unsafe. The policies `freeze` and `ignore`, and a tie-break by ping hosts,
 //! let a node own VIPs without a majority. And if the kernel cannot enforce the leases, a daemon that hangs or was killed can
 //! leave addresses that answer until it runs again.
 //!
@@ -67,6 +69,8 @@ struct Lease {
     /// has made the grantors free the VIP.
     epoch: u64,
     grants: Grants,
+    /// Until when the gateway's answers replace the grant of the partner in a pair.
+    witnessed: Option<BootTime>,
     state: State,
     /// An operator has made the VIP unmanaged: the lease does not expire, so the VIP stays even if this process stops.
     unmanaged: bool,
@@ -88,7 +92,15 @@ pub(super) enum State {
 
 impl Lease {
     fn new(epoch: u64, state: State) -> Self {
-        Self { epoch, grants: Grants::default(), state, unmanaged: false, is_sole: false, former_end: None }
+        Self {
+            epoch,
+            grants: Grants::default(),
+            witnessed: None,
+            state,
+            unmanaged: false,
+            is_sole: false,
+            former_end: None,
+        }
     }
 
     fn is_held(&self) -> bool {
@@ -100,7 +112,21 @@ impl Lease {
             return Some(BootTime::MAX);
         }
         let votes = if self.is_held() { quorum.keep } else { quorum.acquire };
-        granted_by(&self.grants, quorum.voters, votes).max(self.former_end)
+        self.granted_until(quorum, votes).max(self.former_end)
+    }
+
+    fn granted_until(&self, quorum: Quorum, votes: usize) -> Option<BootTime> {
+        let Some(partner) = quorum.partner else { return granted_by(&self.grants, quorum.voters, votes) };
+        let confirmed = self.grant(partner).max(self.witnessed);
+        if self.is_held() {
+            // An owner needs no grant of its own, which it could not give just after a restart. It grants the VIP to nobody else.
+            return confirmed;
+        }
+        confirmed.min(granted_by(&self.grants, quorum.voters.without(partner), 1))
+    }
+
+    fn grant(&self, by: NodeId) -> Option<BootTime> {
+        *self.grants.get(by.index())?
     }
 }
 
@@ -128,8 +154,17 @@ impl Leases {
 
     /// Whether `node` has ever granted the present lease on a VIP. A resumed lease counts as granted by all nodes.
     pub(super) fn was_granted_by(&self, vip: VipId, node: NodeId) -> bool {
-        let grant = self.0.get(&vip).and_then(|lease| lease.grants.get(node.index()));
-        grant.is_some_and(Option::is_some)
+        self.0.get(&vip).is_some_and(|lease| lease.grant(node).is_some())
+    }
+
+    pub(super) fn is_granted_by(&self, env: &Env, vip: VipId, node: NodeId) -> bool {
+        self.0.get(&vip).is_some_and(|lease| lease.grant(node) > Some(env.now))
+    }
+
+    /// When the first of the grants of `node` for the held VIPs ends. A missing grant has ended long ago.
+    pub(super) fn first_grant_end(&self, node: NodeId) -> Option<BootTime> {
+        let held = self.0.values().filter(|lease| lease.is_held());
+        held.map(|lease| lease.grant(node).unwrap_or_default()).min()
     }
 
     /// Whether any requested lease is still waiting for a majority of grants.
@@ -169,7 +204,7 @@ impl Leases {
     /// Lets the held leases last as long as the present voters have granted them, whoever votes next.
     pub(super) fn keep_ends(&mut self, quorum: Quorum) {
         for lease in self.0.values_mut().filter(|lease| lease.is_held()) {
-            lease.former_end = lease.former_end.max(granted_by(&lease.grants, quorum.voters, quorum.acquire));
+            lease.former_end = lease.former_end.max(lease.granted_until(quorum, quorum.acquire));
         }
     }
 
@@ -218,6 +253,13 @@ impl Leases {
             if is_current && let Some(grant_end) = lease.grants.get_mut(by.index()) {
                 *grant_end = (*grant_end).max(Some(until));
             }
+        }
+    }
+
+    /// Records that the gateway replaces the partner's grant of a VIP up to the time `until`.
+    pub(super) fn witnessed(&mut self, vip: VipId, until: BootTime) {
+        if let Some(lease) = self.0.get_mut(&vip) {
+            lease.witnessed = lease.witnessed.max(Some(until));
         }
     }
 

@@ -8,7 +8,7 @@ use super::quorum::Quorum;
 use crate::boot_time::BootTime;
 use crate::format_level::{Feature, FormatLevel};
 use crate::guard::Guard;
-use crate::lease_duration::{longest_grant, release_deadline};
+use crate::lease_duration::release_deadline;
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
 use crate::types::{
     Lack, LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
@@ -40,6 +40,8 @@ pub(super) struct PeerLiveness {
     document_sequence: u64,
     pub(super) heartbeat: Option<Heartbeat>,
     pub(super) heard: Option<BootTime>,
+    /// When a heartbeat of the peer last said that the peer hears this node.
+    heard_us: Option<BootTime>,
     /// When the peer was last heard after a silence.
     returned: Option<BootTime>,
     /// When the peer last asked for an acknowledgement, which renews its leases.
@@ -216,8 +218,11 @@ impl Membership {
         }
     }
 
-    pub(super) fn record(&mut self, from: NodeId, heartbeat: Heartbeat) {
+    pub(super) fn record(&mut self, env: &Env, from: NodeId, heartbeat: Heartbeat) {
         if let Some(peer) = self.peers.get_mut(from.index()) {
+            if heartbeat.status.peers_heard.contains(env.settings.me) {
+                peer.heard_us = Some(env.now);
+            }
             peer.heartbeat = Some(heartbeat);
         }
     }
@@ -453,27 +458,31 @@ impl Membership {
         self.heard_within(env, env.settings.deadtime)
     }
 
-    /// The quorum sizes that apply now. With a tie-break, `reaches_ping_host` decides between two nodes that do not hear each other.
-    pub(super) fn quorum(&self, env: &Env, reaches_ping_host: bool) -> Quorum {
+    /// The quorum sizes that apply now, unless a tie-break lowers them.
+    pub(super) fn quorum(&self, env: &Env) -> Quorum {
         let voters = env.voters;
-        let has_tie_break = env.quorum_rule().breaks_tie() && reaches_ping_host;
-        let acquire = match env.settings.declaration.policy {
-            NoQuorumPolicy::Ignore => voters.among(self.alive(env)) / 2 + 1,
-            _ if has_tie_break && self.has_sole_survivor(env) => 1,
-            _ => voters.majority(),
-        };
-        Quorum { voters: voters.nodes, acquire, keep: if has_tie_break { 1 } else { acquire } }
+        let acquire =
+            if ignores_quorum(env) { voters.among(self.alive(env)) / 2 + 1 } else { voters.majority() };
+        Quorum { voters: voters.nodes, acquire, keep: acquire, partner: None }
     }
 
-    /// Whether all voters but one have been silent for longer than they may rely on a grant. Silence counts only while this node's network
-    /// works: a switch port that begins to forward can pass the answer of a ping host before the first heartbeat.
-    fn has_sole_survivor(&self, env: &Env) -> bool {
-        let silence = longest_grant(env.settings.deadtime);
-        let listening_since = self.connected_since.max(self.pings_since);
-        let heard = |node: NodeId| self.peer(node).and_then(|peer| peer.heard).unwrap_or(env.started);
-        let survives =
-            |node: &NodeId| *node == env.settings.me || env.now < heard(*node).max(listening_since) + silence;
-        env.voters.nodes.iter().filter(survives).count() <= 1
+    /// When a peer was last heard, or this node started.
+    pub(super) fn last_heard(&self, env: &Env, node: NodeId) -> BootTime {
+        self.peer(node).and_then(|peer| peer.heard).unwrap_or(env.started)
+    }
+
+    /// When a peer last said that it hears this node, or this node started.
+    pub(super) fn last_heard_by(&self, env: &Env, node: NodeId) -> BootTime {
+        self.peer(node).and_then(|peer| peer.heard_us).unwrap_or(env.started)
+    }
+
+    /// When this node started, or last recovered from a fault that may have kept it from hearing its peers.
+    pub(super) const fn recovered(&self) -> BootTime {
+        self.connected_since
+    }
+
+    pub(super) const fn pings_since(&self) -> BootTime {
+        self.pings_since
     }
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {

@@ -65,9 +65,10 @@ pub(super) struct Quorum {
     pub(super) voters: NodeSet,
     /// The number of voters needed to acquire a VIP, elect a cluster leader (DC) or commit a CIB document.
     pub(super) acquire: usize,
-    /// The number of voters needed to keep a VIP. Smaller than `acquire` only with a tie-break; see
-    /// [`Membership::quorum`](super::membership::Membership::quorum).
+    /// The number of voters needed to keep a VIP. Smaller than `acquire` only with a tie-break by ping hosts.
     pub(super) keep: usize,
+    /// With the gateway as the witness of a pair, the other voter. The numbers above then do not apply to leases.
+    pub(super) partner: Option<NodeId>,
 }
 
 /// Until when the holder of a lease may rely on each node's grant, indexed by node id.

@@ -4,6 +4,8 @@
 //! Nodes notice the same failure at different times. So a VIP's owner is ranked by its best connectivity within the last `dampen`, and the
 //! other nodes by their worst. A failure that all nodes notice within `dampen` moves no VIP, and a node that has just lost connectivity
 //! takes no VIP from an owner that still has connectivity.
+//!
+//! An owner that is [cut off](crate::Evidence::CutOff) has proof that the others do not share its loss, which therefore counts at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -112,6 +114,11 @@ impl Reach {
                 };
                 node.best = merged(&BEST);
                 node.worst = merged(&WORST);
+                if !env.settings.dampens_lost_network && node.latest.reachability.has_evidence() {
+                    let latest = &node.latest.reachability;
+                    node.best.reachability =
+                        node.best.reachability.merge(latest, Reachability::unless_cut_off);
+                }
             }
         }
     }

@@ -83,9 +83,10 @@ impl Core {
 
     /// Whether this node has more reason to keep a VIP than its partner, which may hold it too.
     fn has_better_claim(&self, vip: VipId, partner: NodeId, heartbeat: &Heartbeat) -> bool {
-        // A required monitor can pass on both directors, and the earlier owner is then the former primary of a database.
+        // A required monitor can pass on both directors, and the earlier owner is then the former primary of a database. With the gateway
+        // as the witness, there is no later owner of such a VIP.
         if self.depends_on_required_monitor(vip) {
-            return false;
+            return self.gateway_partner().is_some();
         }
         // After an interruption, a network counts as reached only once it has answered for two seconds.
         let is_reached = self.status.reachability.of(vip).network == Network::Reached;

@@ -24,12 +24,22 @@ pub struct Settings {
     pub declaration: Declaration,
     /// The id of each node in `declaration`. Empty if the configuration has no ids.
     pub ids: Vec<MemberId>,
-    /// Of two voters, one that reaches a ping host has quorum on its own while its peer is silent.
-    pub tie_break: bool,
+    pub tie_break: Option<TieBreak>,
     /// Whether ping hosts are configured.
     pub pings: bool,
     /// VIPs move because of connectivity only after it was stable for this long.
     pub dampen: Duration,
+    /// Whether `dampen` also delays a move after a loss of the network that is proven.
+    pub dampens_lost_network: bool,
+}
+
+/// How one of two voters decides alone while its peer is silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TieBreak {
+    /// A voter that reaches a ping host has quorum on its own.
+    Ping,
+    /// The gateway's answers to a director's claims replace the partner's grants. The policy must be `Stop`.
+    Gateway,
 }
 
 impl Settings {

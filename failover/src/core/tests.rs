@@ -5,6 +5,7 @@ mod addresses;
 mod availability;
 mod documents;
 mod faults;
+mod gateway;
 mod heartbeats;
 mod monitors;
 mod net;
@@ -16,6 +17,7 @@ mod voters;
 use std::time::Duration;
 
 use super::{HardState, LeaseState};
+use crate::core::TieBreak;
 use crate::core::{Core, LocalStatus, Output, Settings};
 use crate::message::{Heartbeat, NodeStatus};
 use crate::score::Score;
@@ -360,7 +362,7 @@ fn two_partitioned_nodes_without_a_tie_break_own_no_vip() {
 
 #[test]
 fn the_node_that_reaches_the_ping_host_wins_the_tie_break() {
-    let settings = Settings { tie_break: true, pings: true, ..two() };
+    let settings = Settings { tie_break: Some(TieBreak::Ping), pings: true, ..two() };
     let mut net = Net::new(&settings);
     (0..2).for_each(|id| net.change_status(id, |status| status.connectivity.pings = 1));
     net.run(LONG);
@@ -373,7 +375,7 @@ fn the_node_that_reaches_the_ping_host_wins_the_tie_break() {
 
 #[test]
 fn the_tie_break_keeps_the_vip_when_the_other_node_dies() {
-    let settings = Settings { tie_break: true, pings: true, ..two() };
+    let settings = Settings { tie_break: Some(TieBreak::Ping), pings: true, ..two() };
     let mut net = Net::new(&settings);
     (0..2).for_each(|id| net.change_status(id, |status| status.connectivity.pings = 1));
     net.run(LONG);
@@ -385,7 +387,7 @@ fn the_tie_break_keeps_the_vip_when_the_other_node_dies() {
 
 #[test]
 fn a_node_of_two_does_not_take_over_right_after_isolation() {
-    let settings = Settings { tie_break: true, pings: true, ..two() };
+    let settings = Settings { tie_break: Some(TieBreak::Ping), pings: true, ..two() };
     let mut net = Net::new(&settings);
     (0..2).for_each(|id| net.change_status(id, |status| status.connectivity.pings = 1));
     net.run(LONG);

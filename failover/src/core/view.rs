@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Core;
 use super::election::Leadership;
 use super::lease::State;
+use super::pair::PairView;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, DocumentId};
@@ -47,6 +48,8 @@ pub struct View {
     pub missing: Missing,
     /// The format level that all nodes can read, except those that were never heard.
     pub format_level: FormatLevel,
+    /// Set if this node is one of two voters with a tie-break.
+    pub pair: Option<PairView>,
     /// All members, in the order of their slots. Slots can be empty, so use [`Self::node`] to find a node.
     pub nodes: Vec<NodeView>,
     /// The VIPs, in the order of the configuration.
@@ -203,6 +206,7 @@ impl Core {
             returned: self.membership.returned(&self.env),
             missing: self.missing(),
             format_level: self.membership.format_level(&self.env),
+            pair: self.pair_view(),
             nodes: settings.nodes().map(|node| self.node_view(node, now)).collect(),
             vips: settings.declaration.vips.iter().map(|vip| self.vip_view(VipId::of(&vip.name))).collect(),
         }

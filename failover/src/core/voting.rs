@@ -28,6 +28,11 @@
 //! A DC never removes its own vote: it resigns, and its successor does so. A node without a vote stands for election only while its
 //! document is uncommitted, because the voters may lack that document and still need this node's vote (Ongaro's thesis, section 4.2.2).
 //!
+//! # Pairs
+//!
+//! A lease that the gateway confirms needs no grant, so the fence would not end it. The fence of such a pair therefore also sets
+//! [`Voters::is_changing`], which suspends the tie-break. When three voters become two, the tie-break begins only after the commit.
+//!
 //! # The sole voter
 //!
 //! The leases of a sole voter never end, since no other node can get a lease without its grant. They become finite when the node begins
@@ -91,6 +96,14 @@ impl Core {
             && Electorate::new(self.replica.latest().cib(), settings).is_sole(settings.me)
     }
 
+    /// Whether another node may count other voters than the two of this node's document.
+    pub(super) fn is_pair_changing(&self) -> bool {
+        let is_fenced = self.replica.accepted_cib().voters.as_ref().is_some_and(|voters| voters.is_changing);
+        let is_shrinking =
+            self.replica.committed().cib().voters.as_ref().is_some_and(|voters| voters.nodes.len() > 2);
+        is_fenced || is_shrinking
+    }
+
     /// As the DC, takes the next step towards the voters that the policy wants.
     pub(super) fn revise_voters(&mut self) {
         let settings = &self.env.settings;
@@ -120,7 +133,10 @@ impl Core {
             Preparation::None => {
                 if change.as_ref().is_some_and(protects_owners) {
                     self.coordinator.preparation = Preparation::Fencing;
-                    self.write_voters(Voters { fence: self.replica.accepted(), ..voters });
+                    let is_changing = self.gateway_partner().is_some();
+                    self.write_voters(Voters { fence: self.replica.accepted(), is_changing, ..voters });
+                } else if voters.is_changing {
+                    self.write_voters(Voters { is_changing: false, ..voters });
                 }
                 return;
             }
@@ -229,7 +245,7 @@ impl Core {
                 .find(|id| voters.retiring.contains(id) && !self.env.voters.nodes.contains(id.slot()))
                 .map(|id| id.slot()),
             provisional: voters.provisional.map(MemberId::slot),
-            tie_break: settings.tie_break,
+            tie_break: settings.tie_break.is_some(),
             connected,
             starting,
             ready: ready.with(settings.me),
@@ -256,6 +272,7 @@ impl Core {
         let settings = &self.env.settings;
         voters.generation = voters.generation.saturating_add(1);
         voters.provisional = None;
+        voters.is_changing = false;
         match change {
             Change::Promote(node) => {
                 let Some(id) = settings.member(node) else { return };

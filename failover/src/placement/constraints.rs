@@ -161,6 +161,11 @@ impl Constraints {
         }
     }
 
+    /// The VIPs without `with`.
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = &Vip> {
+        self.vips.iter().filter(|vip| vip.leader.is_none())
+    }
+
     /// The VIP that `with` names, or else the VIP itself.
     pub(crate) fn leader_of<'a>(&'a self, vip: &'a Vip) -> &'a Vip {
         vip.leader.and_then(|leader| self.vips.get(leader)).unwrap_or(vip)

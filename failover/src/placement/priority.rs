@@ -95,7 +95,7 @@ impl Constraints {
     }
 
     /// A VIP and its followers.
-    pub(super) fn group<'a>(&'a self, vip: &'a Vip) -> impl Iterator<Item = VipId> + use<'a> {
+    pub(crate) fn group<'a>(&'a self, vip: &'a Vip) -> impl Iterator<Item = VipId> + use<'a> {
         let followers = vip.followers.iter().filter_map(|index| self.vips.get(*index));
         followers.chain([vip]).map(|member| member.id)
     }

@@ -36,6 +36,7 @@
 //! | addresses        | 0 or 1     | 1 if the sender `lacks_committed_address`, otherwise 0                        |
 //! | `is_sync_hung`   | 0 or 1     | 0 or 1; present together with `lacks`                                         |
 //! | `lacks`          | 0 or n/4   | 2 bits for each placement, the lowest first: 0 none, 1 to 3 a [`Lack`]        |
+//! | evidence         | 0 or 1+n   | of the usual `reachability`, and of each exception: 0 to 5, 6+ none           |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -78,7 +79,7 @@ use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, NodeStatus, ProposalOutcome,
     ReplicaStatus, Sightings,
 };
-use crate::reachability::{Assignment, Network, Reachabilities, Reachability};
+use crate::reachability::{Assignment, Evidence, Network, Reachabilities, Reachability};
 use crate::types::{
     Connectivity, Lack, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision,
     Placements, RoutedVip, Term, VipFault, VipId,
@@ -216,6 +217,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
         heartbeat.status.is_sync_hung = reader.bool()?;
         heartbeat.status.lacks = read_lacks(reader, &heartbeat.placements)?;
     }
+    if !reader.0.is_empty() {
+        read_evidence(reader, &mut heartbeat.status.reachability)?;
+    }
     Ok(heartbeat)
 }
 
@@ -283,7 +287,9 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus, placements: &Placemen
     let room = MAX_BODY_BYTES.saturating_sub(out.len());
     let lacks = lack_bytes(&status.lacks, placements);
     let with_lacks = EMPTY_ADDITIONS_BYTES + 1 + lacks.len();
-    let has_lacks = (status.is_sync_hung || lacks.iter().any(|byte| *byte != 0)) && with_lacks <= room;
+    let has_evidence = status.reachability.has_evidence();
+    let has_lacks =
+        (has_evidence || status.is_sync_hung || lacks.iter().any(|byte| *byte != 0)) && with_lacks <= room;
     let has_addresses = has_lacks || (status.lacks_committed_address && EMPTY_ADDITIONS_BYTES <= room);
     let limit = match (has_lacks, has_addresses) {
         (true, _) => MAX_BODY_BYTES - with_lacks,
@@ -331,6 +337,20 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus, placements: &Placemen
         out.push(status.is_sync_hung.into());
         out.extend(lacks);
     }
+    if has_lacks && reachability.has_evidence() && out.len() + reachability.values().count() <= MAX_BODY_BYTES
+    {
+        out.extend(reachability.values().map(|value| value.evidence as u8));
+    }
+}
+
+fn read_evidence(
+    reader: &mut Reader<'_>,
+    Reachabilities { usual, exceptions }: &mut Reachabilities,
+) -> Result<()> {
+    for value in [usual].into_iter().chain(exceptions.iter_mut().map(|(_, value)| value)) {
+        value.evidence = Evidence::from_repr(reader.u8()?).unwrap_or_default();
+    }
+    Ok(())
 }
 
 /// Encodes the lack of each placed VIP in two bits. A fault of all VIPs would leave no room for a list with their ids.
@@ -371,7 +391,7 @@ fn read_reachabilities(reader: &mut Reader<'_>) -> Result<Reachabilities> {
     })
 }
 
-const fn reachability_byte(Reachability { network, assignment }: Reachability) -> u8 {
+const fn reachability_byte(Reachability { network, assignment, .. }: Reachability) -> u8 {
     (network as u8) << 4 | assignment as u8
 }
 
@@ -379,6 +399,7 @@ fn reachability(byte: u8) -> Reachability {
     Reachability {
         network: Network::from_repr(byte >> 4).unwrap_or_default(),
         assignment: Assignment::from_repr(byte & 15).unwrap_or_default(),
+        evidence: Evidence::None,
     }
 }
 

@@ -67,7 +67,7 @@ fn join_commands(socket: &Path) -> anyhow::Result<String> {
         "Failover needs two more machines. On the second director, run:\n\n  {for_director}\n\nOn a witness, run:\n\n  {for_witness}\n\n\
          Each token works once, for 15 minutes. A director's token amounts to root on all directors.\n\
          For a third director, `lvsd cluster token` makes another one.\n\
-         With only two machines, add `--tie-break ROUTER_ADDRESS` to the first command, at the risk of two owners of a VIP."
+         With only two machines, the gateway can be the witness. On the second director, run instead:\n\n  {for_director} --tie-break"
     ))
 }
 

@@ -17,6 +17,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 use lvsd::cluster::peers::{Identity, pin_keys_of};
+use lvsd::config::edit::TieBreakHost;
 use lvsd::config::text::{decode, operand};
 use lvsd::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use lvsd::daemon::node_name;
@@ -31,6 +32,7 @@ use crate::cli::apply::print_result;
 use crate::cli::client::block_on;
 use crate::cli::output::Format;
 use checks::Past;
+use pair::Wanted;
 use start::Start;
 use state::{Backups, StateDirectory};
 
@@ -43,11 +45,16 @@ pub(in crate::cli) struct Options {
     /// Join as a witness, which votes but serves nothing.
     #[arg(long)]
     witness: bool,
-    /// Form a pair that fails over without a third node: a director decides alone while it reaches this address, such as the router's.
+    /// Form a pair that fails over without a third node: the gateway is the witness. lvsd removes the tie-break once three nodes vote.
     ///
-    /// If both directors reach the ping host but not each other, both take the VIPs. lvsd removes the tie-break once three nodes vote.
+    /// With a ping host, a director decides alone while it reaches that host. That also works where no broadcasts pass between the
+    /// directors, but both can then take the VIPs.
     #[arg(long, value_name = "PING_HOST", conflicts_with = "witness")]
-    tie_break: Option<IpAddr>,
+    #[expect(
+        clippy::option_option,
+        reason = "the form in which clap gives an option with an optional value"
+    )]
+    tie_break: Option<Option<IpAddr>>,
     /// An address of this machine for heartbeats, once for each link of the cluster [default: chosen by routing].
     #[arg(long = "link", value_name = "ADDRESS")]
     links: Vec<IpAddr>,
@@ -124,13 +131,13 @@ fn run(
     let welcome = block_on(joiner.greet())?;
     let cluster_name = &welcome.cluster;
     let role_name = role.name();
+    let tie_break = options.tie_break.map(|host| host.map_or(Wanted::Gateway, Wanted::Ping));
     let past = checks::past(&machine, &joiner, &welcome)?;
     if past == Past::Joined {
         let links = checks::same_links(&machine, &options.links)?;
         let mut output = vec![format!("{name} is a {role_name} of the cluster {cluster_name} already")];
-        if let Some(host) = options.tie_break {
-            pair::add_tie_break(&machine.file, &joiner, host)?;
-            output.push(pair::RISK.to_owned());
+        if let Some(wanted) = tie_break {
+            output.push(pair::add_tie_break(&machine, &joiner, wanted)?);
         }
         start.prepare()?;
         let started = start.run()?;
@@ -139,25 +146,34 @@ fn run(
         return Ok(output.join("\n"));
     }
 
-    let applicant = Applicant {
-        name: name.clone(),
-        links: checks::links(&options.links, &welcome.links)?,
-        tie_break: options.tie_break,
-        knows_keys_after_0_4: true,
-    };
+    let mut applicant = Applicant::new(name.clone(), checks::links(&options.links, &welcome.links)?);
     if past == Past::Retired {
         start.stop()?;
         joiner.identity = forget_predecessor(&machine, &welcome, backups)?;
     }
-    let cluster = enter(&machine, &joiner, &applicant, past, &start, backups)?;
-    let next = next_step(&cluster);
+    if let Some(wanted) = tie_break {
+        let host = match wanted {
+            Wanted::Ping(host) => TieBreakHost::Ping(host),
+            Wanted::Gateway => find_gateway(&machine, &joiner, &applicant)?,
+        };
+        applicant = applicant.with_tie_break(host);
+    }
+    let (config, cluster) = enter(&machine, &joiner, &applicant, past, &start, backups)?;
+    let next = next_step(&config, &cluster);
     let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let started = start.run().map_err(|error| unfinished(&name, &error))?;
     let mut output =
         vec![format!("{name} has joined the cluster {cluster_name} as a {role_name}, at {links}"), started];
     output.extend(dynamic_links(&applicant.links));
-    output.push(next.to_owned());
+    output.push(next);
     Ok(output.join("\n"))
+}
+
+/// Finds the gateway of a new pair, which depends on the VIPs in the cluster's file.
+fn find_gateway(machine: &Machine, joiner: &Joiner, applicant: &Applicant) -> anyhow::Result<TieBreakHost> {
+    let draft = block_on(joiner.fetch_file(applicant))?;
+    let host = machine.parse(&draft).and_then(|(config, _)| Wanted::Gateway.host(&config));
+    host.map_err(|error| unchanged(&error))
 }
 
 /// Sets the state of a retired node aside. Returns this machine's identity, which is new if the retired node had it.
@@ -182,13 +198,13 @@ fn enter(
     past: Past,
     start: &Start<'_>,
     backups: &mut Backups,
-) -> anyhow::Result<Cluster> {
+) -> anyhow::Result<(Config, Cluster)> {
     let stores = machine.states().map(StateDirectory::lock).collect::<anyhow::Result<Vec<_>>>()?;
     let draft = block_on(joiner.fetch_file(applicant))?;
-    let fitness = machine
-        .parse(&draft)
-        .and_then(|(config, cluster)| checks::fitness(machine, config, &cluster, &applicant.links))
-        .and_then(|()| pair::check(applicant, &draft));
+    let fitness = machine.parse(&draft).and_then(|(config, cluster)| {
+        checks::fitness(machine, config.clone(), &cluster, &applicant.links)?;
+        pair::check(applicant, &draft, &config)
+    });
     fitness.map_err(|error| unchanged(&error))?;
 
     // Once the cluster lists this machine, a repetition would take a copied state for the machine's own. A member that has lost only its
@@ -200,14 +216,14 @@ fn enter(
     }
     let (keys, text) = block_on(joiner.enter(applicant))?;
     let install = || {
-        let (_, cluster) = machine.parse(&text)?;
+        let (config, cluster) = machine.parse(&text)?;
         machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
         machine.state.access(|directory| record_joined_file(directory, &text))?;
         files::write_keys(&cluster.keys, keys.to_text().as_bytes(), machine.state.owner)?;
         start.prepare()?;
         files::write_config(&machine.file, &text, machine.state.owner)?;
         machine.states().try_for_each(StateDirectory::forget_removal)?;
-        Ok(cluster)
+        Ok((config, cluster))
     };
     install().map_err(|error| unfinished(&machine.name, &error))
 }
@@ -223,17 +239,18 @@ fn unfinished(name: &str, error: &anyhow::Error) -> anyhow::Error {
     )
 }
 
-fn next_step(cluster: &Cluster) -> &'static str {
-    if cluster.nodes.iter().filter(|node| node.role == Role::Director).count() < 2 {
+fn next_step(config: &Config, cluster: &Cluster) -> String {
+    let step = if cluster.nodes.iter().filter(|node| node.role == Role::Director).count() < 2 {
         "There is no failover yet: it needs a second director. `lvsd cluster token` on the director prints the command."
-    } else if cluster.nodes.len() < 3 && cluster.tie_break.is_none() {
-        "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command.\n\
-         With only two machines, repeat this command with `--tie-break ROUTER_ADDRESS`, at the risk of two owners of a VIP."
-    } else if cluster.nodes.len() < 3 {
-        pair::RISK
-    } else {
+    } else if cluster.nodes.len() >= 3 {
         "The cluster has enough nodes for failover. `lvsd status` shows which of them vote."
-    }
+    } else if let Some(tie_break) = cluster.tie_break {
+        return pair::describe(tie_break, config);
+    } else {
+        "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command.\n\
+         With only two machines, repeat this command with `--tie-break`, which makes the gateway the witness."
+    };
+    step.to_owned()
 }
 
 fn read_token(argument: &str) -> anyhow::Result<Token> {

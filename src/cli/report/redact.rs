@@ -21,7 +21,7 @@ const QUOTED_REDACTED: &str = "\"REDACTED\"";
 const HARMLESS: &str = "\
     address addresses after alert always_up append_every append_host ca certificate checksum cluster compare count dampen deadtime \
     depends destination down_interval downtime drain_timeout enabled engine every expect failure_timeout fall \
-    fallback family fast_interval flags format forward fwmark hello host hosts id initdead interface interval ip_forward \
+    fallback family fast_interval flags format forward fwmark gateway hello host hosts id initdead interface interval ip_forward \
     keepalive limit links listen log lower_threshold masquerade max_body method migration_threshold \
     min_serving monitor multiplier name names netmask no_quorum_policy nodes on on_acquire on_failure on_release one_packet out period \
     persistent ping pool port preempt_delay prefer protocol realservers record redirects required rise role routed scheduler \

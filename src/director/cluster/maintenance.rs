@@ -46,6 +46,12 @@ impl Maintenance {
             return Err(self.refuse("the kernel here does not enforce its lease; `lvsd status` says why"));
         }
 
+        if let Some(partner) = self.missing_partner() {
+            return Err(self.refuse(&format!(
+                "{partner} is not heard, and would take the vip once lvsd stops here; bring that director back first"
+            )));
+        }
+
         let node = self.names.node(owner);
         let reserved = Reservation { node: node.clone(), unmanaged: false };
         let unmanaged = Reservation { unmanaged: true, ..reserved.clone() };
@@ -174,6 +180,14 @@ impl Maintenance {
         let report = self.report.borrow();
         let vip = report.view.vip(id)?;
         if report.view.quorate { vip.owner } else { None }
+    }
+
+    /// The silent partner of a director whose leases the gateway confirms.
+    fn missing_partner(&self) -> Option<String> {
+        let report = self.report.borrow();
+        let pair = report.view.pair.as_ref().filter(|pair| pair.has_gateway)?;
+        let is_missing = pair.is_divided || !report.view.node(pair.partner)?.state.is_heard();
+        is_missing.then(|| self.names.node(pair.partner))
     }
 
     /// Whether this node owns a VIP of the group and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.

@@ -9,6 +9,7 @@ use failover::{MAX_NODES, MemberId, Role};
 
 use super::replace::vacancy;
 use super::{Members, tie_break};
+use crate::config::edit::TieBreakHost;
 use crate::config::text::operand;
 use crate::config::{self, Name};
 use crate::rollout::text::reduced;
@@ -21,8 +22,8 @@ pub struct NewMember {
     pub role: Role,
     pub links: Vec<IpAddr>,
     pub key: [u8; 32],
-    /// The ping host, if the machine forms a pair with a tie-break.
-    pub tie_break: Option<IpAddr>,
+    /// Set if the machine forms a pair with a tie-break.
+    pub tie_break: Option<TieBreakHost>,
 }
 
 /// Tries the file with a new member on all nodes, and changes nothing. Returns the file that the new member would get.

@@ -7,7 +7,6 @@
 //! - With three voters, the tie-break has no effect, so the nodes can drop it in any order.
 //! - `lvsd cluster remove` drops a tie-break that is left before it takes a vote, since two voters would use that tie-break again.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +28,11 @@ const MAX_PAUSE: Duration = Duration::from_secs(300);
 const REPORTED_PAUSE: Duration = Duration::from_secs(16);
 
 /// Adds the tie-break to the file of `nodes`.
-pub(super) async fn add(text: Text, nodes: &[config::Node], host: IpAddr) -> anyhow::Result<Text> {
+pub(super) async fn add(
+    text: Text,
+    nodes: &[config::Node],
+    host: edit::TieBreakHost,
+) -> anyhow::Result<Text> {
     ensure!(
         nodes.len() == 2 && nodes.iter().all(|node| node.role == Role::Director),
         "--tie-break is only for a cluster of two directors and no other node; repeat the command without it"

@@ -10,10 +10,10 @@ use failover::rollout::{Directors, Obstacle, Origin};
 
 use super::supersede::RECOVERY_REMEDY;
 use super::{Proposal, conflict};
-use crate::config::{Config, Purpose, VirtualService};
+use crate::config::{Config, VirtualService};
 use crate::rollout::document;
 use crate::rollout::peers::Peers;
-use crate::rollout::text::{Text, keys_after_0_4};
+use crate::rollout::text::{Text, describe, keys_after_0_4};
 
 /// The most characters of a comment, which becomes a part of the CIB.
 const MAX_COMMENT: usize = 1000;
@@ -157,9 +157,7 @@ impl Proposal<'_> {
 
     /// The VIPs and services of a file. Empty if the file is invalid here.
     pub(super) async fn describe(&self, text: Text) -> anyhow::Result<Config> {
-        let path = self.context.path.clone();
-        let parse = move || Config::parse_for(&Purpose::Description, &path, &text);
-        Ok(tokio::task::spawn_blocking(parse).await?.unwrap_or_default())
+        describe(&self.context.path, text).await
     }
 }
 

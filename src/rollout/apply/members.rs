@@ -145,8 +145,11 @@ fn with_present_tie_break(
     if edit::tie_break_host(earlier).is_some() {
         return Ok(None);
     }
-    let text = edit::with_tie_break(earlier, host).with_context(|| {
-        format!("the pair needs its tie_break by {host}, which lvsd cannot add to that file")
-    })?;
+    let text = match edit::with_tie_break(earlier, host) {
+        Err(edit::EditError::OtherTieBreak) => return Ok(None),
+        result => result.with_context(|| {
+            format!("the pair needs its tie_break by {}, which lvsd cannot add to that file", host.address())
+        })?,
+    };
     Ok(if text == earlier { None } else { Some(text.into()) })
 }

@@ -20,7 +20,8 @@ use crate::cluster::history::{History, Subject};
 use crate::cluster::{self as thread, ClusterReport, Names, Tense, sync};
 use crate::config;
 use crate::status::cluster::{
-    Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, PlannedMove, Sync, SyncDirection, SyncState,
+    Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, Pair, PlannedMove, Sync, SyncDirection,
+    SyncState,
 };
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip, VipMonitor};
@@ -76,6 +77,7 @@ impl ClusterSnapshot<'_> {
             term: view.term.0,
             policy: cluster.policy.into(),
             tie_break: cluster.tie_break.map(|tie_break| <&str>::from(tie_break).to_owned()),
+            pair: view.pair.as_ref().map(|pair| self.pair(cluster, pair)),
             risks: cluster.risks(),
             voters: (cluster.has_ids || voters.is_some()).then_some(view.voters),
             missing_voters,
@@ -96,6 +98,23 @@ impl ClusterSnapshot<'_> {
             sync_error: self.sync.error.clone(),
             cut_off: None,
             age_seconds: self.moment.since(self.report.at).as_secs_f64(),
+        }
+    }
+
+    fn pair(&self, cluster: &config::Cluster, view: &core::PairView) -> Pair {
+        let pair = Pair {
+            partner: self.names.node(view.partner),
+            divided: view.is_divided,
+            contested: view.contested.iter().map(|vip| self.names.vip(*vip)).collect(),
+            ..Pair::default()
+        };
+        let Some(config::TieBreak::Gateway(gateway)) = cluster.tie_break else { return pair };
+        Pair {
+            gateway: Some(gateway),
+            gateway_silent: view.is_gateway_silent,
+            broadcasts_lost: view.are_broadcasts_lost,
+            partner_unenforced: view.is_partner_unenforced,
+            ..pair
         }
     }
 

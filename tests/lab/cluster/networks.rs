@@ -50,11 +50,25 @@ fn an_owner_that_loses_its_vlan_hands_the_vip_over() {
     assert_eq!(cluster.client.request(SERVICE).unwrap(), NAMES[0]);
 }
 
-/// The checks fail before the VIP moves, so the owner has removed the realserver when it counts the connections.
+#[test]
+fn a_director_that_reaches_the_gateway_outranks_one_that_reaches_only_neighbours() {
+    let (cluster, _servers) = start(&(with_witness() + VIPS));
+    // The switch passes nothing between these two ports.
+    let ports = [cluster.nodes[0].eth(0), cluster.router.eth(1)];
+    let isolate = |is_isolated| ports.each_ref().map(|port| port.set_isolated(is_isolated));
+    isolate(true);
+    until("the next owner answers", || cluster.client.request(SERVICE).is_ok_and(|name| name == NAMES[1]));
+    until("the status names the cause", || has_problem(&cluster, 1, "would be cut off on litsha21"));
+    isolate(false);
+    cluster.until_settled();
+}
+
+/// With this `dampen`, the checks fail before the VIP moves, so the owner has removed the realserver when it counts the connections.
 #[test]
 fn an_owner_that_loses_its_vlan_claims_no_count_of_connections() {
     let mut cluster = ThreeDirectors::with_realservers(1);
-    cluster.start_with(&(with_witness() + VIPS + HTTP));
+    let ping = "ping = { hosts = ['192.168.71.1'], dampen = '2s' }\n";
+    cluster.start_with(&(with_witness() + ping + VIPS + HTTP));
     cluster.until_settled();
     let mut connections = [(); 4].map(|()| cluster.client.connect(SERVICE).unwrap());
     until("the standby has all copies", || established(&cluster, 1).len() == connections.len());

@@ -1,9 +1,11 @@
 //! Two directors: the one that reaches the ping host has quorum.
 
+use std::time::Duration;
+
 use harness::three_directors::{
     BOTH_WAYS, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
 };
-use harness::wait::until;
+use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 
 /// The first two directors, with the router as their ping host.
@@ -32,14 +34,20 @@ fn the_director_that_reaches_the_ping_host_keeps_quorum() {
     cluster.reconnect(1);
     cluster.until_settled();
 
-    // The documentation warns of this case: both directors reach the ping host, but not each other.
     let watcher = cluster.watch_arp();
     cluster.drop_heartbeats(0, BOTH_WAYS);
+    until("the standby decides alone", || decides_alone(&cluster, 1));
+    throughout(Duration::from_secs(2), "the owner's claims are a veto", || cluster.owners() == [0]);
+    assert!(cluster.status(1).cluster.unwrap().pair.unwrap().divided);
+    watcher.assert_one_owner();
+
+    // The documentation warns of this case: both directors reach the ping host, but nothing passes between them.
+    let watcher = cluster.watch_arp();
+    isolate_ports(&cluster, true);
     until("both directors have the VIP", || cluster.owners() == [0, 1]);
     until("both directors answer", || watcher.take_most_owners() == 2);
-    cluster.restore_heartbeats();
-    cluster.until_settled();
-    until("one director has the VIP", || cluster.owners() == [0]);
+    isolate_ports(&cluster, false);
+    until("one director gives way", || cluster.owners() == [0]);
     assert!(!watcher.stop().two_owners().is_zero());
 }
 
@@ -49,6 +57,10 @@ fn pair() -> ThreeDirectors {
     cluster.start_first(2, &config(&two(), VIPS));
     cluster.until_settled();
     cluster
+}
+
+fn isolate_ports(cluster: &ThreeDirectors, is_isolated: bool) {
+    cluster.nodes.iter().for_each(|node| node.eth(0).set_isolated(is_isolated));
 }
 
 fn decides_alone(cluster: &ThreeDirectors, index: usize) -> bool {
@@ -63,15 +75,17 @@ fn the_owner_keeps_the_vip_when_a_standby_returns_that_has_decided_alone() {
     let releases_before = releases();
 
     cluster.cut_off(1);
-    until("the standby has not missed its ping host yet", || decides_alone(&cluster, 1));
+    until("the standby has missed its partner", || cluster.has_event(1, "node_dead", ""));
     cluster.reconnect(1);
     cluster.until_settled();
     assert_eq!(releases(), releases_before, "after a lost carrier");
 
+    isolate_ports(&cluster, true);
     cluster.drop_heartbeats(1, BOTH_WAYS);
     until("both directors have the VIP", || cluster.owners() == [0, 1]);
     cluster.restore_heartbeats();
     until("one director has the VIP", || cluster.owners().len() == 1);
+    isolate_ports(&cluster, false);
     cluster.until_settled();
     assert_eq!(releases(), releases_before, "after two owners");
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::missing_panics_doc, clippy::must_use_candidate, reason = "a check panics if it fails")]
 
 pub mod cib;
+pub mod claims;
 pub mod config;
 pub mod conntrack;
 pub mod directors;

@@ -1,7 +1,9 @@
 //! Checks I23 while faults last: if a majority can communicate and a director could serve a VIP, that VIP is served within a bounded time.
 //!
 //! The majority counts the voters that have their state and a disk that answers. Its nodes and the director hear each other without
-//! losses. All other nodes and links can have any fault.
+//! losses. All other nodes and links can have any fault. `pair` adds the demands on two directors with a tie-break.
+
+mod pair;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,6 +31,10 @@ pub(crate) struct Availability {
 
 impl Availability {
     pub(crate) fn new(world: &mut World, last_change: Duration) -> Self {
+        // The attacker delivers lost datagrams, so a pair would not be as divided as `pair` assumes.
+        if world.segment.is_some() {
+            world.attacker.attack_one_in = None;
+        }
         let keeps_faults = world.random.once_in(2);
         // Otherwise, the earlier faults end by then.
         let faults_end = if keeps_faults { world.now } else { world.now + world.config.deadtime * 4 };
@@ -44,10 +50,17 @@ impl Availability {
         let vips = if is_demanded(world) { world.vips() } else { Vec::new() };
         for vip in vips {
             let connected = majorities.iter().flat_map(|nodes| nodes.iter());
-            let directors: NodeSet = connected.filter(|id| could_serve(world, *id, vip)).collect();
+            let lone = pair::lone_directors(world, vip);
+            let mut directors: NodeSet =
+                connected.chain(lone.iter()).filter(|id| could_serve(world, *id, vip)).collect();
+            let is_contested = pair::is_contested(world, vip);
+            if is_contested {
+                directors = world.ids().collect();
+            }
             let Some(director) = directors.iter().next() else { continue };
             let known = self.outages.get(&vip).copied();
-            if is_served(world, vip, director) || follows_deaf_dc(world, director) {
+            let is_served = if lone.contains(director) { pair::is_served } else { is_served };
+            if (is_served(world, vip, director) && !is_contested) || follows_deaf_dc(world, director) {
                 let recent = known.filter(|(_, last)| world.now < *last + world.config.deadtime * 2);
                 // An owner with gaps is better than a director whose kernel lacks the services.
                 let has_relief = directors.iter().any(|id| world.node(id).local_status.not_ready.is_none());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover::cib::{Digest, Document, DocumentId, Version};
-use failover::core::{NodeView, Notice, ProposalError, Settings, View};
+use failover::core::{NodeView, Notice, ProposalError, Settings, TieBreak, View};
 use failover::message::{ElectionMessage, Heartbeat};
 use failover::{
     Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Placements,
@@ -69,6 +69,8 @@ fn voters_heard(view: &View, node: &NodeView) -> usize {
 pub(crate) struct Checks {
     /// The configuration permits decisions without a majority.
     unsafe_policy: bool,
+    /// The gateway is the witness of a pair, which allows two DCs, but not two owners.
+    has_gateway: bool,
     /// The majority in a document without voters.
     needed: usize,
     /// No lease of a member may expire.
@@ -94,6 +96,8 @@ pub(crate) struct Checks {
     served: BTreeSet<VipId>,
     /// The time at which each VIP was last removed from an interface, and the node.
     removed: BTreeMap<VipId, (NodeId, Duration)>,
+    /// The directors of a pair exchange claims.
+    pub(crate) has_segment: bool,
     /// VIPs must not move at the moment.
     pub(crate) frozen: bool,
     /// A node has lost its network or its assignment. That outranks readiness and coverage, so I15, I17 and I18 no longer apply.
@@ -170,7 +174,8 @@ impl Checks {
             ..NodeHistory::default()
         };
         Self {
-            unsafe_policy: config.declaration.policy == NoQuorumPolicy::Ignore || config.tie_break,
+            unsafe_policy: config.declaration.policy == NoQuorumPolicy::Ignore || config.tie_break.is_some(),
+            has_gateway: config.tie_break == Some(TieBreak::Gateway),
             keeps_leases: false,
             needed: config.count() / 2 + 1,
             lease: config.deadtime,
@@ -187,6 +192,7 @@ impl Checks {
             accepted: BTreeSet::new(),
             served: BTreeSet::new(),
             removed: BTreeMap::new(),
+            has_segment: false,
             frozen: false,
             has_unreachable_node: false,
             has_failed_takeover: false,
@@ -269,7 +275,7 @@ impl Checks {
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
         let with_lease = nodes.iter().filter(|node| node.answers(vip, now) && !node.has_frozen(vip, now));
         ensure!(
-            with_lease.count() < 2 || self.unsafe_policy && !self.keeps_leases,
+            with_lease.count() < 2 || self.unsafe_policy && !self.keeps_leases && !self.has_gateway,
             "I1",
             "{vip:?} is at {answering:?}"
         );
@@ -430,6 +436,10 @@ impl Checks {
             let vip = grant.vip;
             // A reserved VIP stays at its node.
             if view.document.cib().reservations.keys().any(|name| VipId::of(name) == vip) {
+                continue;
+            }
+            // The DC of a divided pair leaves VIPs to a partner that it knows only by its claims.
+            if view.pair.as_ref().is_some_and(|pair| pair.partner == owner) && self.has_segment {
                 continue;
             }
             let Some(node) = view.node(owner) else { continue };

@@ -2,6 +2,7 @@
 
 pub(crate) mod disks;
 mod network;
+mod pair;
 mod services;
 pub(crate) mod shared;
 pub(crate) mod voters;
@@ -20,6 +21,7 @@ use crate::members;
 use crate::monitors;
 use crate::node::Takeover;
 use crate::scenario::{Kind, REACH};
+use crate::segment::Segment;
 use crate::setup;
 use crate::world::{Occurrence, World};
 
@@ -34,6 +36,7 @@ pub(crate) enum Fault {
     OldFile(NodeId),
     NarrowCommit { node: NodeId, dc: NodeId },
     Stop(NodeId),
+    PausedMachine(NodeId, u64),
     Network(&'static str, u64),
     SlowDisk(NodeId),
     TornWrite(NodeId),
@@ -68,6 +71,7 @@ impl Fault {
             Self::OldFile(_) => "old file",
             Self::NarrowCommit { .. } => "narrow commit",
             Self::Stop(_) => "stopped process",
+            Self::PausedMachine(..) => "paused machine",
             Self::Network(name, _) => name,
             Self::SlowDisk(_) => "slow disk",
             Self::TornWrite(_) => "power loss while writing",
@@ -98,7 +102,10 @@ pub(crate) fn begin(world: &mut World, kind: Kind, id: u64) -> (Fault, Duration)
     world.checks.frozen = false;
     let lasts = world.random.time(Duration::ZERO..world.config.deadtime * 4);
     let fault = match kind {
-        Kind::AllFaults | Kind::Members => any_fault(world, id),
+        Kind::Pair if world.random.once_in(2) => {
+            return (pair::any_fault(world, id), lasts * 2 + pair::shortest(world));
+        }
+        Kind::AllFaults | Kind::Members | Kind::Pair => any_fault(world, id),
         Kind::MembersWithoutFaults => {
             let node = any(world);
             move_vip(world, node)
@@ -107,6 +114,10 @@ pub(crate) fn begin(world: &mut World, kind: Kind, id: u64) -> (Fault, Duration)
         Kind::Moves => move_or_network_fault(world, id),
         Kind::Election => network::election(world, id),
         Kind::NoFaults => return operator_action(world, id),
+        Kind::LostHeartbeats => {
+            world.checks.frozen = true;
+            pair::cut_heartbeats(world, id)
+        }
     };
     (fault, lasts)
 }
@@ -299,7 +310,8 @@ fn make_unreachable(world: &mut World, node: NodeId, id: u64) -> Fault {
         _ => (Network::Reached, Assignment::Failed),
     };
     world.checks.has_unreachable_node = true;
-    world.node_mut(node).local_status.reachability.usual = Reachability { network, assignment };
+    world.node_mut(node).local_status.reachability.usual =
+        Reachability { network, assignment, ..Reachability::default() };
     report_status(world, node, Duration::ZERO);
     Fault::Unreachable(node)
 }
@@ -371,7 +383,8 @@ fn leave(world: &mut World, node: NodeId) -> Fault {
 fn new_config(world: &mut World) -> Fault {
     world.config.declaration.vips = setup::vips(&mut world.random, world.nodes.len(), true);
     monitors::declare(world);
-    if world.random.once_in(2) {
+    // A director of a divided pair cannot learn of a longer lease from a partner that it does not hear.
+    if world.random.once_in(2) && world.segment.is_none() {
         world.config.deadtime = world.config.warntime * 2 * world.random.pick(&[3, 4, 5]) / 4;
         let longest = world.config.deadtime;
         world.checks.lengthen(longest);
@@ -427,7 +440,11 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
             world.after(Duration::ZERO, Occurrence::Start(node));
         }
         Fault::Stop(node) => world.resume(node)?,
-        Fault::Network(_, id) => world.network.remove(id),
+        Fault::PausedMachine(node, id) => pair::end_pause(world, node, id)?,
+        Fault::Network(_, id) => {
+            world.network.remove(id);
+            world.segment.iter_mut().for_each(|segment| segment.remove(id));
+        }
         Fault::TornWrite(node) => {
             world.node_mut(node).disk.power_loss_on_write = false;
             world.node_mut(node).disk.latency = world.config.keepalive / 10;
@@ -479,6 +496,7 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
     world.checks.frozen = false;
     world.checks.gap_limit = None;
     world.network.clear();
+    world.segment.iter_mut().for_each(Segment::clear);
     world.network.delay = (Duration::from_micros(50), world.config.keepalive / 8);
     world.attacker.attack_one_in = None;
     if world.nodes.iter().all(|node| node.local_status.reachability.usual.network == Network::Lost) {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use failover::Guard;
 
 use crate::checks::Violation;
-use crate::setup::{self, FIRST_OF_MEMBERS};
+use crate::setup::{self, FIRST_OF_MEMBERS, FIRST_OF_PAIRS};
 
 /// A seed that fails without the guard. Finding these seeds takes five times as long as the usual sweep.
 #[expect(clippy::match_same_arms, reason = "equal seeds are a coincidence")]
@@ -58,6 +58,16 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Resignation => 216,
         Guard::MajorityFile => 11,
         Guard::UnstableLeader => 601_960,
+        Guard::ClaimWait => FIRST_OF_PAIRS + 78,
+        Guard::HeardClaim => FIRST_OF_PAIRS + 1173,
+        Guard::MissedAnswer => FIRST_OF_PAIRS + 5214,
+        Guard::PausedWait => FIRST_OF_PAIRS + 78,
+        Guard::SecondAnswer => FIRST_OF_PAIRS + 2466,
+        Guard::ClaimCopy => FIRST_OF_PAIRS + 57,
+        Guard::Veto => FIRST_OF_PAIRS + 13,
+        Guard::BetterPartner => FIRST_OF_PAIRS + 172,
+        Guard::ClaimOrder => FIRST_OF_PAIRS + 725,
+        Guard::DeafClaim => FIRST_OF_PAIRS + 9,
     }
 }
 
@@ -86,7 +96,7 @@ pub(crate) fn check(guards: &[Guard], seeds: u64) -> ExitCode {
 
 fn find_violation(guard: Guard, seeds: u64) -> Option<(u64, Violation)> {
     let stored = stored_seed(guard);
-    let first = if stored >= FIRST_OF_MEMBERS { FIRST_OF_MEMBERS } else { 0 };
+    let first = stored - stored % FIRST_OF_MEMBERS;
     for seed in [stored].into_iter().chain(first..first + seeds) {
         let (mut world, mut scenario) = setup::world(seed, Some(guard));
         let Err(violation) = world.run(&mut scenario) else { continue };

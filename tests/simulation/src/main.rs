@@ -4,7 +4,8 @@
 //! long, and `SEEDS=n` runs at least this many seeds, beginning at `FIRST`. Afterwards each guard is disabled in turn,
 //! and its stored seed must then fail.
 //!
-//! The members change with one seed in 32, and with all seeds from 10^15 on.
+//! The members change with one seed in 32, and with all seeds from 10^15 on. Another seed in 32, and all seeds from 2 × 10^15 on, are pairs
+//! with a gateway.
 //!
 //! The changes of the configuration in [`rollout`] need no seeds, and run first. `SEEDS=0` runs only these.
 
@@ -21,6 +22,7 @@ mod network;
 mod node;
 mod rollout;
 mod scenario;
+mod segment;
 mod setup;
 mod sweep;
 mod trace;

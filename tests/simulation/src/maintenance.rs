@@ -30,7 +30,7 @@ enum Step {
 
 /// Begins the maintenance of a VIP's owner. Requires a majority, since nodes can write different documents without one.
 pub(crate) fn begin(world: &mut World, vip: String) {
-    if world.config.declaration.policy != NoQuorumPolicy::Stop || world.config.tie_break {
+    if world.config.declaration.policy != NoQuorumPolicy::Stop || world.config.tie_break.is_some() {
         return;
     }
     let id = VipId::of(&vip);

@@ -34,12 +34,16 @@ pub(crate) enum Kind {
     Members,
     /// Nodes join and are removed, and operators move VIPs. No lease expires (I22).
     MembersWithoutFaults,
+    /// All faults of two directors with a tie-break, and of their segment.
+    Pair,
+    /// Such a pair loses only its heartbeats, which moves no VIP (I13).
+    LostHeartbeats,
 }
 
 impl Kind {
     /// Whether the scenario checks availability (I23). The others promise that nothing happens to the DC or to the leases.
     const fn has_lasting_faults(self) -> bool {
-        matches!(self, Self::AllFaults | Self::Moves | Self::Election | Self::Members)
+        matches!(self, Self::AllFaults | Self::Moves | Self::Election | Self::Members | Self::Pair)
     }
 
     pub(crate) const fn changes_members(self) -> bool {
@@ -104,16 +108,11 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     pub(crate) fn new(kind: Kind, fault_period: Duration) -> Self {
-        let phase = match kind {
-            Kind::AllFaults | Kind::Moves | Kind::Election | Kind::Members | Kind::MembersWithoutFaults => {
-                Phase::Faults(fault_period)
-            }
-            Kind::OneFollower | Kind::NoFaults => Phase::Settling(Duration::ZERO),
-        };
+        let settles_first = matches!(kind, Kind::OneFollower | Kind::NoFaults | Kind::LostHeartbeats);
         Self {
             kind,
-            phase,
-            formed: !matches!(kind, Kind::OneFollower | Kind::NoFaults),
+            phase: if settles_first { Phase::Settling(Duration::ZERO) } else { Phase::Faults(fault_period) },
+            formed: !settles_first,
             fault_period,
             faults_ended_at: Duration::ZERO,
             faults: Vec::new(),
@@ -159,6 +158,8 @@ impl Scenario {
                 self.faults.push(fault.name());
                 step(world, lasts, Step::EndFault(fault));
                 let pause = match self.kind {
+                    Kind::Pair => world.random.time(Duration::ZERO..world.config.deadtime),
+                    Kind::LostHeartbeats => world.random.time(Duration::ZERO..world.config.deadtime * 5),
                     Kind::AllFaults | Kind::OneFollower => {
                         world.random.time(Duration::ZERO..world.config.deadtime * 2)
                     }
@@ -278,7 +279,6 @@ impl Scenario {
         self.formed = true;
         self.phase = Phase::Faults(world.now + self.fault_period);
         match self.kind {
-            Kind::AllFaults | Kind::Moves | Kind::Election | Kind::Members | Kind::MembersWithoutFaults => {}
             // The DC resigns for a VIP that only the follower can own.
             Kind::OneFollower if faults::needs_follower(world, settled.leader) => {}
             Kind::OneFollower => world.checks.expected_leader = Some((settled.leader, settled.term)),
@@ -286,6 +286,7 @@ impl Scenario {
                 let (_, slowest) = world.network.delay;
                 world.checks.gap_limit = Some(ADD_LIMIT + slowest * 6 + Duration::from_millis(2));
             }
+            _ => {}
         }
         step(world, Duration::ZERO, Step::BeginFault);
         Ok(())

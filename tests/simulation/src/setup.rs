@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use failover::cib::{Declaration, Resource};
-use failover::core::{LocalStatus, Recovery, Settings};
+use failover::core::{LocalStatus, Recovery, Settings, TieBreak};
 use failover::{Guard, MemberId, NoQuorumPolicy, NodeId, Reachabilities, Reachability, Role, Score};
 use fixtures::random::Random;
 
@@ -15,17 +15,23 @@ use crate::monitors;
 use crate::network::Network;
 use crate::node::{Disk, Node, Takeover};
 use crate::scenario::{Kind, REACH, Scenario};
-use crate::world::World;
+use crate::segment::Segment;
+use crate::world::{Occurrence, World};
 
 /// The members change with all seeds from this one on.
 pub(crate) const FIRST_OF_MEMBERS: u64 = 10_u64.pow(15);
+/// All seeds from this one on are pairs with a gateway.
+pub(crate) const FIRST_OF_PAIRS: u64 = 2 * FIRST_OF_MEMBERS;
 
 /// Returns the world and the scenario of a seed.
 pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     let mut random = Random::new(seed);
     let random = &mut random;
-    let changes_members = seed % 32 == 2 || seed >= FIRST_OF_MEMBERS;
+    let is_pair = (seed % 32 == 9 && seed < FIRST_OF_MEMBERS) || seed >= FIRST_OF_PAIRS;
+    let changes_members = !is_pair && (seed % 32 == 2 || seed >= FIRST_OF_MEMBERS);
     let kind = match random.below(10) {
+        0 if is_pair => Kind::LostHeartbeats,
+        _ if is_pair => Kind::Pair,
         0 if changes_members => Kind::MembersWithoutFaults,
         _ if changes_members => Kind::Members,
         0 => Kind::OneFollower,
@@ -44,7 +50,7 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     let attack_one_in = (kind != Kind::NoFaults && random.once_in(2)).then(|| random.pick(&[8, 32]));
     let attacker = Attacker::new(attack_one_in, config.deadtime * 3);
     let deadtimes = match kind {
-        Kind::AllFaults => 6..20,
+        Kind::AllFaults | Kind::Pair | Kind::LostHeartbeats => 6..20,
         Kind::OneFollower => 6..12,
         Kind::Moves => 10..20,
         Kind::Election | Kind::Members | Kind::MembersWithoutFaults => 15..40,
@@ -52,8 +58,16 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     };
     let fault_period = random.time(config.deadtime * deadtimes.start..config.deadtime * deadtimes.end);
     let mut world = World::new(kind, config, nodes, network, attacker, random.clone());
-    if kind == Kind::AllFaults && seed % 8 == 7 || changes_members && seed % 7 == 6 {
+    if kind == Kind::AllFaults && seed % 8 == 7
+        || changes_members && seed % 7 == 6
+        || is_pair && seed % 5 == 4
+    {
         monitors::set_up(&mut world);
+    }
+    if is_pair {
+        world.segment = Some(Segment::new(world.config.keepalive / 16));
+        world.checks.has_segment = true;
+        world.ids().for_each(|node| world.after(Duration::ZERO, Occurrence::Resolve(node)));
     }
     world.checks.keeps_leases = kind == Kind::MembersWithoutFaults;
     world.nodes.iter_mut().for_each(|node| node.boots = (seed % 3 == 1).then_some(0));
@@ -68,6 +82,7 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
 fn settings(random: &mut Random, kind: Kind) -> Settings {
     let count = match kind {
         Kind::Election | Kind::Moves => 3,
+        Kind::Pair | Kind::LostHeartbeats => 2,
         Kind::OneFollower => random.pick(&[3, 3, 4, 5]),
         Kind::Members | Kind::MembersWithoutFaults => random.pick(&[1, 1, 1, 2, 3, 3, 3, 4]),
         _ => random.pick(&[2, 3, 3, 3, 4, 5]),
@@ -95,10 +110,17 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
             ..Declaration::default()
         },
         ids: if count == 1 { vec![MemberId::FIRST] } else { Vec::new() },
-        // In a partition, a tie-break lets one voter commit alone, which can undo later changes of the voters.
-        tie_break: pair && kind == Kind::AllFaults || kind == Kind::MembersWithoutFaults && random.once_in(4),
+        tie_break: match kind {
+            Kind::Pair | Kind::LostHeartbeats if random.once_in(8) => Some(TieBreak::Ping),
+            Kind::Pair | Kind::LostHeartbeats => Some(TieBreak::Gateway),
+            Kind::AllFaults if pair => Some(TieBreak::Ping),
+            // In a partition, a tie-break lets one voter commit alone, which can undo later changes of the voters.
+            Kind::MembersWithoutFaults if random.once_in(4) => Some(TieBreak::Ping),
+            _ => None,
+        },
         pings: true,
         dampen: random.time(deadtime..deadtime * 2),
+        dampens_lost_network: false,
     }
 }
 
@@ -169,7 +191,7 @@ fn network(random: &mut Random, kind: Kind, config: &Settings) -> Network {
         let slowest = random.pick(&[slowest, config.deadtime / 2]);
         return Network::new((quick, slowest), random.pick(&[None, Some(4)]), None);
     }
-    if kind != Kind::AllFaults && (kind != Kind::Members || random.once_in(2)) {
+    if !matches!(kind, Kind::AllFaults | Kind::Pair) && (kind != Kind::Members || random.once_in(2)) {
         return Network::new((quick, slowest), None, random.pick(&[None, Some(16)]));
     }
     let slowest = match random.below(4) {

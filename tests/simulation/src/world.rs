@@ -21,6 +21,7 @@ use crate::members::File;
 use crate::network::{Network, Path};
 use crate::node::Node;
 use crate::scenario::{Kind, Scenario, Step};
+use crate::segment::{Segment, SegmentFault};
 use crate::trace::Trace;
 
 /// The longest time until an address is on the interface.
@@ -35,6 +36,12 @@ pub(crate) enum Occurrence {
     Timeout { node: NodeId, incarnation: u64, timer: u64 },
     /// A datagram arrives.
     Receive { to: NodeId, datagram: Datagram },
+    /// A claim or an answer of the gateway arrives at the port of a director.
+    Frame { to: NodeId, event: Box<Event> },
+    /// A fault of the segment gets a further part.
+    ExtendFault(u64, SegmentFault),
+    /// A director's kernel asks for the gateway's MAC address.
+    Resolve(NodeId),
     /// A node has written its hard state.
     HardStateWritten { node: NodeId, incarnation: u64, hard_state: HardState },
     /// A node has written a document.
@@ -112,6 +119,8 @@ pub(crate) struct World {
     pub(crate) random: Random,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
+    /// Only pairs have one.
+    pub(crate) segment: Option<Segment>,
     pub(crate) attacker: Attacker,
     pub(crate) checks: Checks,
     pub(crate) config: Settings,
@@ -151,6 +160,7 @@ impl World {
             checks: Checks::new(&config, nodes.len()),
             nodes,
             network,
+            segment: None,
             attacker,
             config,
             trace: Trace::default(),
@@ -183,6 +193,15 @@ impl World {
 
     pub(crate) fn node_mut(&mut self, id: NodeId) -> &mut Node {
         self.nodes.get_mut(id.index()).expect("a known node")
+    }
+
+    pub(crate) fn segment_faults(&self) -> impl Iterator<Item = SegmentFault> {
+        self.segment.iter().flat_map(Segment::faults)
+    }
+
+    /// The other director of a pair.
+    pub(crate) fn partner(&self, id: NodeId) -> NodeId {
+        self.ids().find(|other| *other != id).expect("a pair")
     }
 
     /// Returns the VIPs of the configuration.
@@ -298,6 +317,17 @@ impl World {
         match occurrence {
             Occurrence::Start(node) => self.start(node),
             Occurrence::Receive { to, datagram } => self.arrive(to, datagram),
+            Occurrence::Frame { to, event } if self.segment.as_ref().is_some_and(|it| it.receives(to)) => {
+                self.process(Occurrence::Deliver { node: to, incarnation: self.node(to).incarnation, event })
+            }
+            Occurrence::ExtendFault(id, fault) => {
+                self.segment.iter_mut().for_each(|segment| segment.extend(id, fault));
+                Ok(())
+            }
+            Occurrence::Resolve(node) => {
+                self.resolve_gateway(node);
+                Ok(())
+            }
             Occurrence::HardStateWritten { node, incarnation, hard_state } => {
                 self.hard_state_written(node, incarnation, hard_state)
             }
@@ -358,7 +388,7 @@ impl World {
                 maintenance.advance(self);
                 Ok(())
             }
-            Occurrence::Scenario(_) => Ok(()),
+            Occurrence::Frame { .. } | Occurrence::Scenario(_) => Ok(()),
         }
     }
 }

@@ -67,6 +67,7 @@ pub fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> ClusterState
         document: Document::read(Term(7), text.as_bytes()).unwrap(),
         unstored: None,
         slow_write: None,
+        pair: None,
         returned: None,
         missing: Missing::default(),
         format_level: FormatLevel(2),

@@ -1,10 +1,11 @@
-//! Chooses the hosts that test an interface, and that confirm the new location of an address.
+//! Chooses the hosts that test an interface, that confirm the new location of an address, and that the claims of a pair ask for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use config::Interface;
-use kernel::InterfaceAddress;
+use config::{Interface, TieBreak};
+use kernel::neighbour::gateway::{GatewayPath, Networks};
+use kernel::{InterfaceAddress, Link};
 
 use super::neighbours::link_probe::Segment;
 use crate::settings::TakeoverConfig;
@@ -18,6 +19,7 @@ const MAX_FALLBACKS: usize = 16;
 pub(super) struct Hosts {
     nodes: BTreeSet<IpAddr>,
     pinged: Vec<IpAddr>,
+    tie_break: Option<TieBreak>,
     /// The gateways in the `routes` of VIPs.
     configured_gateways: BTreeSet<(Interface, IpAddr)>,
     /// The gateways of this machine's default routes.
@@ -35,6 +37,7 @@ impl Hosts {
         let addresses = || config.vips.iter().flat_map(|(_, addresses)| addresses);
         self.nodes.clone_from(&config.nodes);
         self.pinged.clone_from(&config.ping_hosts);
+        self.tie_break = config.tie_break;
         self.configured_gateways.clone_from(&config.gateways);
         self.fallbacks.clone_from(&config.fallbacks);
         self.vips = addresses().map(|address| address.net.addr()).collect();
@@ -104,9 +107,10 @@ impl Hosts {
             let on_interface = own_addresses.iter().filter(|address| address.interface == *interface);
             let mut sources: Vec<_> = on_interface.map(|address| address.net).collect();
             sources.retain(|net| !self.vips.contains(&net.addr()));
+            let is_in_network = |host: &IpAddr| sources.iter().any(|net| net.contains(host));
             // Without an own address in their network, a probe could disturb realservers that are starting.
             let realservers = self.realservers.get(interface).into_iter().flatten();
-            let realservers = realservers.filter(|host| sources.iter().any(|net| net.contains(*host)));
+            let realservers = realservers.filter(|host| is_in_network(host));
             let fallbacks = self.neighbouring_fallbacks.iter();
             let fallbacks =
                 fallbacks.filter(|(_, through)| through.contains(interface)).map(|(host, _)| host);
@@ -116,9 +120,34 @@ impl Hosts {
             let routers = self.gateways(interface).chain(self.pinged.iter().copied());
             let routers = routers.filter(is_remote).collect();
             let has_vip = self.realservers.contains_key(interface);
-            segments.insert(interface.clone(), Segment { routers, others, sources, has_vip });
+            let mut near = self.gateways(interface).chain(self.pinged.iter().copied().filter(is_in_network));
+            let has_source = |host: IpAddr| sources.iter().any(|net| net.addr().is_ipv4() == host.is_ipv4());
+            let expects_router = near.any(|host| is_remote(&host) && has_source(host));
+            segments.insert(interface.clone(), Segment { routers, expects_router, others, sources, has_vip });
         }
         segments
+    }
+
+    /// How the claims of a pair travel. `None` without a tie-break, or without a suitable interface.
+    pub(super) fn claim_path(
+        &self,
+        links: &BTreeMap<Interface, Link>,
+        own_addresses: &BTreeSet<InterfaceAddress>,
+    ) -> Option<GatewayPath> {
+        let tie_break = self.tie_break?;
+        let gateways: Vec<_> =
+            self.configured_gateways.iter().chain(&self.default_gateways).cloned().collect();
+        let vip_interfaces = &self.realservers.keys().cloned().collect();
+        let networks =
+            Networks { links, own_addresses, vips: &self.vips, vip_interfaces, gateways: &gateways };
+        if let TieBreak::Gateway(gateway) = tie_break {
+            return networks.path_to(gateway);
+        }
+
+        // A veto needs no answers, so any host will do. It should travel where two owners would do harm.
+        let hosts = self.pinged.iter().chain(gateways.iter().map(|(_, gateway)| gateway)).chain(&self.nodes);
+        let paths = hosts.filter(|host| !self.vips.contains(host)).filter_map(|host| networks.path_to(*host));
+        paths.min_by_key(|path| !vip_interfaces.contains(&path.interface))
     }
 
     /// The hosts that must confirm the new location of an address.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use config::Interface;
 use failover::arp::{Arp, Operation};
-use failover::{BootTime, Network, NodeId, VipId};
+use failover::{BootTime, NodeId, VipId};
 use kernel::Link;
 use kernel::neighbour::MacAddr;
 use kernel::neighbour::sockets::Listeners;
@@ -58,7 +58,7 @@ pub(crate) struct Neighbours {
     /// The MAC addresses of all interfaces of this machine, to ignore its own frames.
     own_macs: BTreeSet<MacAddr>,
     requests: ArpRequests,
-    link_probes: LinkProbes,
+    pub(super) link_probes: LinkProbes,
     directors: KnownHosts,
     /// The link addresses of the directors that no node has ever heard.
     unheard: BTreeMap<IpAddr, NodeId>,
@@ -138,10 +138,6 @@ impl Neighbours {
     /// Whether an interface has gained a carrier, but no host has answered on it yet.
     pub(crate) fn has_untested_link(&self) -> bool {
         self.link_probes.is_any_untested()
-    }
-
-    pub(crate) fn network(&self, interface: &Interface) -> Network {
-        self.link_probes.network(interface)
     }
 
     /// Whether hosts have answered on an interface, and neither `host` nor another answers any more.

@@ -39,6 +39,8 @@ fn config(vips: &[(VipId, Vec<InterfaceAddress>)]) -> TakeoverConfig {
         unprobed: BTreeSet::new(),
         tcx: None,
         deadtime: Duration::from_secs(1),
+        keepalive: Duration::from_millis(200),
+        tie_break: None,
     }
 }
 

@@ -8,8 +8,9 @@ use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::JoinHandle;
 
 use anyhow::{Context, anyhow};
-use failover::{Network, NodeId, VipFault, VipId};
+use failover::{Evidence, Network, NodeId, VipFault, VipId};
 use kernel::lease_filter::Lease;
+use kernel::neighbour::gateway::GatewayPath;
 use support::format::error_text;
 use support::threads;
 use support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
@@ -18,6 +19,7 @@ use super::super::os::{self, Timer, Waker, now};
 use super::super::report::{Announced, ClusterEvent};
 use super::Takeover;
 use super::addresses::Outcome;
+use super::neighbours::link_probe::Claiming;
 use crate::settings::TakeoverConfig;
 
 /// The takeover thread and its queues. Dropping this removes the VIP addresses and ends the thread.
@@ -50,6 +52,9 @@ pub(crate) enum Command {
     AnnounceAll,
     SetElsewhere(BTreeSet<VipId>),
     SetUnheard(BTreeMap<IpAddr, NodeId>),
+    SetClaiming(Option<Claiming>),
+    /// What the other directors report about the networks of the VIPs.
+    SetPeerEvidence(BTreeSet<(VipId, Evidence)>),
 }
 
 #[derive(Debug)]
@@ -59,7 +64,7 @@ pub(crate) enum Reply {
     /// The thread begins to acquire a VIP.
     Begun,
     Event(ClusterEvent),
-    Status(Status),
+    Status(Box<Status>),
 }
 
 /// The state of the takeover thread, sent to the cluster thread whenever it changes.
@@ -77,11 +82,12 @@ pub(crate) struct Status {
     /// Why the kernel does not enforce a lease.
     pub(crate) enforcement_error: Option<String>,
     /// Whether hosts answer on the interface of each VIP.
-    pub(crate) networks: Vec<(VipId, Network)>,
+    pub(crate) networks: Vec<(VipId, (Network, Evidence))>,
     /// The fallbacks of routed VIPs whose network this node has lost.
     pub(crate) unreachable_fallbacks: BTreeSet<IpAddr>,
     /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(crate) has_untested_link: bool,
+    pub(crate) claim_path: Option<GatewayPath>,
 }
 
 impl TakeoverThread {
@@ -218,6 +224,10 @@ impl Worker {
                 Ok(Command::AnnounceAll) => self.takeover.addresses.announce(None, now()),
                 Ok(Command::SetElsewhere(vips)) => self.takeover.addresses.set_elsewhere(vips),
                 Ok(Command::SetUnheard(links)) => self.takeover.set_unheard(links),
+                Ok(Command::SetClaiming(claiming)) => {
+                    self.takeover.neighbours.link_probes.set_claiming(claiming)
+                }
+                Ok(Command::SetPeerEvidence(evidence)) => self.takeover.set_peer_evidence(&evidence, now()),
                 Err(TryRecvError::Empty) => return ControlFlow::Continue(()),
                 Err(TryRecvError::Disconnected) => return ControlFlow::Break(()),
             }
@@ -246,7 +256,7 @@ impl Worker {
         let status = self.takeover.status();
         if status != self.status {
             self.status.clone_from(&status);
-            replies.push(Reply::Status(status));
+            replies.push(Reply::Status(Box::new(status)));
         }
 
         if replies.is_empty() {

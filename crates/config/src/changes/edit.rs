@@ -29,7 +29,7 @@ use crate::text;
 use tokens::{Tokens, usual_newline};
 
 pub use old_file::{with_cluster_of, with_members};
-pub use tie_break::{tie_break_host, with_tie_break, without_tie_break};
+pub use tie_break::{TieBreakHost, tie_break_host, with_tie_break, without_tie_break};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
@@ -41,6 +41,8 @@ pub enum EditError {
     OtherValues,
     #[error("[cluster] has other ping hosts; name one of those, or change `ping` in the file first")]
     OtherPingHosts,
+    #[error("[cluster] has another `tie_break`; change or remove that line first")]
+    OtherTieBreak,
     #[error(
         "lvsd cannot add `tie_break` to the file; write the cluster's keys below a line [cluster], and try again"
     )]
@@ -95,6 +97,10 @@ pub fn keys_after_0_4(bytes: &[u8]) -> BTreeSet<&'static str> {
     let file = DeValue::Table(file.into_inner());
 
     let mut found = BTreeSet::new();
+    let tie_break = file.get("cluster").and_then(|cluster| cluster.get_ref().get("tie_break"));
+    if tie_break.is_some_and(|value| value.get_ref().is_table()) {
+        found.insert("tie_break.gateway");
+    }
     let mut values = vec![&file];
     while let Some(value) = values.pop() {
         match value {

@@ -40,6 +40,7 @@ fn allowed_keys(name: &str, table: &InlineTable) -> Vec<String> {
             "start_with_stored_version",
         ],
         "nodes" => &["name", "links", "role", "id", "key"],
+        "tie_break" => &["gateway"],
         "ping" => &["hosts", "dampen", "multiplier"],
         "vip" => &[
             "name",

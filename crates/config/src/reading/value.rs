@@ -208,6 +208,14 @@ pub(crate) fn address(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
     parse_address(text(value, ADDRESS_HELP)?)
 }
 
+/// Unlike other addresses of the file, a gateway can be link-local.
+pub(crate) fn gateway(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
+    match value.as_str().map(str::parse::<Ipv6Addr>) {
+        Some(Ok(address)) if address.is_unicast_link_local() => Ok(address.into()),
+        _ => address(value),
+    }
+}
+
 /// Parses a unicast address.
 pub(crate) fn parse_address(text: &str) -> Result<IpAddr, Fault> {
     let help = match socket_address(text) {

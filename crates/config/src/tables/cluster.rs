@@ -44,6 +44,12 @@ const PING: Schema = Schema {
     keys: &["hosts", "dampen", "multiplier"],
 };
 
+const TIE_BREAK: Schema = Schema {
+    title: "tie_break",
+    help: "write tie_break = { gateway = \"192.0.2.1\" }, or tie_break = \"ping\"",
+    keys: &["gateway"],
+};
+
 const POLICIES: [NoQuorumPolicy; 3] = [NoQuorumPolicy::Stop, NoQuorumPolicy::Freeze, NoQuorumPolicy::Ignore];
 
 /// The UDP port that Linux-HA Heartbeat uses.
@@ -81,7 +87,7 @@ pub struct Cluster {
     pub initdead: Duration,
     /// What a director does with its VIPs when it has no majority.
     pub policy: NoQuorumPolicy,
-    /// How quorum is decided when the only two voters lose contact. Only set if there is a ping host.
+    /// How quorum is decided when the only two voters lose contact.
     pub tie_break: Option<TieBreak>,
     pub ping: Option<Ping>,
     /// Checks that each director runs for itself. A passing monitor adds to the director's connectivity like a reachable ping host.
@@ -91,11 +97,13 @@ pub struct Cluster {
 }
 
 /// Decides which half of a partitioned two-node cluster has quorum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr, strum::VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum TieBreak {
     /// The node that reaches the ping hosts has quorum. This is unsafe, since both nodes may reach them.
     Ping,
+    /// This host, usually the router, is the witness: its answers to a director's claims replace the partner's grants.
+    Gateway(IpAddr),
 }
 
 /// The hosts that directors ping to measure their connectivity, as Pacemaker's pingd does.
@@ -105,6 +113,8 @@ pub struct Ping {
     pub hosts: Vec<IpAddr>,
     /// How long a change in the reachability of ping hosts must last before it takes effect.
     pub dampen: Duration,
+    /// Whether the file has `dampen`, which then also applies to a lost network.
+    pub is_dampen_set: bool,
     /// What each reachable host adds to the attribute `pingd` of a node.
     pub multiplier: u32,
 }
@@ -183,7 +193,7 @@ fn read_cluster(
         section.optional("no_quorum_policy", value::word(&POLICIES.map(|policy| (policy.name(), policy))));
     let ping = ping(section, context);
     let monitors = director_monitor::of_cluster(section, monitor_context);
-    let tie_break = tie_break(section, &nodes, context.has_ids, &ping);
+    let tie_break = tie_break(section, &nodes, context, &ping, policy);
     let start_with_stored_version = start_with_stored_version(section, &nodes, context.has_ids);
 
     let Timers { keepalive, warntime, deadtime, initdead } = timers?;
@@ -294,6 +304,7 @@ fn ping(section: &Section<'_>, context: &mut ClusterContext) -> Result<Option<Pi
     Ok(Some(Ping {
         hosts: hosts?,
         dampen: dampen?.unwrap_or(DEFAULT_DAMPEN),
+        is_dampen_set: dampen?.is_some(),
         // A multiplier of 1 is the default of pingd(8).
         multiplier: multiplier?.unwrap_or(1),
     }))
@@ -322,22 +333,41 @@ fn ping_hosts(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
 fn tie_break(
     section: &Section<'_>,
     nodes: &Result<Vec<Node>, Reported>,
-    has_ids: bool,
+    context: &mut ClusterContext,
     ping: &Result<Option<Ping>, Reported>,
+    policy: Result<Option<NoQuorumPolicy>, Reported>,
 ) -> Result<Option<TieBreak>, Reported> {
-    let Some(at) = section.optional_at("tie_break", value::variant)? else {
-        return Ok(None);
+    let Some(value) = section.get("tie_break") else { return Ok(None) };
+    let problems = section.problems;
+    let at = match section.open_if_table(&TIE_BREAK, value) {
+        Some(table) => {
+            let gateway = table.required_at("gateway", TIE_BREAK.help, value::gateway)?;
+            context.set_gateway(problems, gateway)?;
+            At { value: TieBreak::Gateway(gateway.value), span: gateway.span }
+        }
+        None => read(problems, value, |value| match value::text(value, TIE_BREAK.help)? {
+            "ping" => Ok(TieBreak::Ping),
+            text => Err(Fault::new(format!("{} is not known here", quoted(text)), TIE_BREAK.help)),
+        })?,
     };
+
     let voters = nodes.as_ref()?.len();
-    if voters != 2 && !has_ids {
+    if voters != 2 && !context.has_ids {
         let what = format!("a tie is broken between two voters, and here are {voters}");
-        return Err(section.problems.add(at.span, what, "take it out: the majority decides"));
+        return Err(problems.add(at.span, what, "take it out: the majority decides"));
     }
-    if ping.as_ref()?.is_none() {
-        let what = "there is no ping host to break a tie";
-        return Err(section.problems.add(at.span, what, "add ping = { hosts = [\"192.0.2.1\"] }"));
+    match at.value {
+        TieBreak::Ping if ping.as_ref()?.is_none() => {
+            let what = "there is no ping host to break a tie";
+            Err(problems.add(at.span, what, "add ping = { hosts = [\"192.0.2.1\"] }"))
+        }
+        TieBreak::Gateway(_) if policy?.unwrap_or_default() != NoQuorumPolicy::Stop => {
+            let what =
+                "the gateway cannot be the witness of directors that keep their vips without a majority";
+            Err(problems.add(at.span, what, "take no_quorum_policy out"))
+        }
+        tie_break => Ok(Some(tie_break)),
     }
-    Ok(Some(at.value))
 }
 
 /// Without ids, operators change the members by restarts, and a node that kept its former members could form a second majority.

@@ -70,12 +70,20 @@ pub(crate) struct ClusterContext {
     nodes: Result<Option<Vec<(Name, Role)>>, Reported>,
     links: Unique<IpAddr>,
     ping_hosts: Unique<IpAddr>,
+    /// The gateway of the tie-break.
+    gateway: Unique<IpAddr>,
     pub(crate) has_ids: bool,
 }
 
 impl ClusterContext {
     pub(crate) fn without_cluster() -> Self {
-        Self { nodes: Ok(None), links: Unique::new(), ping_hosts: Unique::new(), has_ids: false }
+        Self {
+            nodes: Ok(None),
+            links: Unique::new(),
+            ping_hosts: Unique::new(),
+            gateway: Unique::new(),
+            has_ids: false,
+        }
     }
 
     pub(crate) fn invalid(reported: Reported) -> Self {
@@ -102,9 +110,30 @@ impl ClusterContext {
         })
     }
 
-    /// Checks that a VIP address is neither a heartbeat link nor a ping host, which must not move in a failover.
+    pub(crate) fn set_gateway(&mut self, problems: &Problems, gateway: At<IpAddr>) -> Result<(), Reported> {
+        let At { value: address, span } = gateway;
+        if let Some(link) = self.links.get(&address) {
+            let what = format!("{address} is a link of a node");
+            return Err(problems.add_collision(
+                span,
+                link,
+                what,
+                "name the router of the directors' network",
+            ));
+        }
+        // There is only one gateway, so the address is free.
+        let _ = self.gateway.claim(address, span);
+        Ok(())
+    }
+
+    /// Checks that a VIP address is no heartbeat link, ping host or gateway, which must not move in a failover.
     pub(crate) fn check_vip_address(&self, problems: &Problems, vip: At<IpAddr>) -> Result<(), Reported> {
-        for (addresses, kind) in [(&self.links, "a link of a node"), (&self.ping_hosts, "a ping host")] {
+        let fixed = [
+            (&self.links, "a link of a node"),
+            (&self.ping_hosts, "a ping host"),
+            (&self.gateway, "the gateway of tie_break"),
+        ];
+        for (addresses, kind) in fixed {
             if let Some(earlier) = addresses.get(&vip.value) {
                 let what = format!("{} is {kind}, and would move with the vip", vip.value);
                 return Err(problems.add_collision(vip.span, earlier, what, "use an address of its own"));

@@ -250,6 +250,42 @@ fn host_names_are_checked() {
 }
 
 #[test]
+fn a_gateway_is_a_third_host_and_no_risk() {
+    let with = |gateway: &str| format!("{TWO_NODES}\ntie_break = {{ gateway = '{gateway}' }}");
+    let pair = cluster(&with("fe80::1"));
+    assert_eq!(pair.tie_break, Some(TieBreak::Gateway("fe80::1".parse().unwrap())));
+    assert!(pair.risks().is_empty());
+
+    let vip = config(TWO_NODES).vips[0].addresses[0].addr().to_string();
+    for (keys, expected) in [
+        (with("192.0.2.22"), "192.0.2.22 is a link of a node"),
+        (with(&vip), "is the gateway of tie_break, and would move with the vip"),
+        (with("192.0.2.1") + "\nno_quorum_policy = 'freeze'", "the gateway cannot be the witness"),
+        (format!("{TWO_NODES}\ntie_break = {{}}"), "tie_break has no `gateway`"),
+        (format!("{TWO_NODES}\ntie_break = 'gateway'"), "\"gateway\" is not known here"),
+    ] {
+        assert!(refusal(&file(&keys)).contains(expected), "{keys}");
+    }
+}
+
+#[test]
+fn check_names_the_vips_that_a_gateway_does_not_protect_or_move() {
+    let text = file(&format!("{TWO_NODES}\ntie_break.gateway = '192.0.2.1'"));
+    for (key, expected) in [
+        ("arp_probe = false", "can then have two owners"),
+        (
+            "monitor = { type = 'tcp', address = '127.0.0.1', port = 80, required = true }",
+            "only while the other director runs",
+        ),
+    ] {
+        let warns =
+            |text: &str| parse(text).unwrap().warnings().iter().any(|it| it.message.contains(expected));
+        assert!(!warns(&text));
+        assert!(warns(&text.replace("[[vip]]", &format!("[[vip]]\n{key}"))), "{key}");
+    }
+}
+
+#[test]
 fn a_tie_break_needs_two_voters_and_a_ping_host() {
     let ping = "ping.hosts = ['192.0.2.1']";
     let keys = format!("{TWO_NODES}\ntie_break = 'ping'\n{ping}");

@@ -1,12 +1,14 @@
 //! Warnings about clusters that are valid, but unsafe or unreliable.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::NoQuorumPolicy;
 use failover::cib::Time;
 
+use crate::config::Config;
 use crate::diagnostic::{Diagnostic, Place};
-use crate::tables::cluster::Cluster;
+use crate::tables::cluster::{Cluster, TieBreak};
 
 /// A quarter of the longest `deadtime`. Above this `keepalive`, no valid `deadtime` covers four heartbeats.
 const MAX_SAFE_KEEPALIVE: Duration = Duration::from_secs(15);
@@ -33,6 +35,36 @@ impl QuorumRisk {
     }
 }
 
+impl Config {
+    /// Warns about the VIPs that a pair with this `gateway` as its witness does not protect, or does not move.
+    #[must_use]
+    pub fn gateway_warnings(&self, gateway: IpAddr) -> Vec<Diagnostic> {
+        let mut warnings = Vec::new();
+        for vip in &self.vips {
+            let mut warn = |what: String| {
+                let place = Place::Named(format!("vip {}", vip.name));
+                warnings.push(
+                    Diagnostic::warning(place, what, "a third node with role = \"witness\" avoids that")
+                        .into_advice(),
+                );
+            };
+            if !vip.arp_probe {
+                warn(format!(
+                    "with arp_probe = false, the network itself answers ARP, probably also for the gateway {gateway}; the pair can then \
+                     have two owners"
+                ));
+            }
+            if vip.monitors.iter().any(|monitor| monitor.required) {
+                warn(
+                    "it has a required monitor, so a director acquires it only while the other director runs"
+                        .to_owned(),
+                );
+            }
+        }
+        warnings
+    }
+}
+
 impl Cluster {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Diagnostic> {
         let quorum = self.quorum_risks().map(|risk| self.quorum_warning(risk));
@@ -55,8 +87,9 @@ impl Cluster {
     /// With ids, the DC keeps the number of voters odd, except for two nodes with a tie-break. The status reports too few voters.
     fn quorum_risks(&self) -> impl Iterator<Item = QuorumRisk> {
         let all_vote = !self.has_ids || (self.nodes.len() == 2 && self.tie_break.is_some());
+        let has_gateway = matches!(self.tie_break, Some(TieBreak::Gateway(_)));
         QuorumRisk::of(self.nodes.len(), self.policy)
-            .filter(move |risk| all_vote || !matches!(risk, QuorumRisk::EvenVoters(_)))
+            .filter(move |risk| (all_vote && !has_gateway) || !matches!(risk, QuorumRisk::EvenVoters(_)))
     }
 
     fn single_link(&self) -> Option<Diagnostic> {

@@ -184,6 +184,7 @@ impl<'a> Effects<'a> {
 
 const fn usual_effect(topic: Topic) -> &'static str {
     match topic {
+        Topic::Pair => "A further fault can stop the VIPs, or give them two owners.",
         Topic::LateNode => "Clients notice nothing yet. If the node stays silent, its VIPs move.",
         Topic::Link => "Clients notice nothing while another link works.",
         Topic::FileDiffers => "After a failover, clients can get other services or realservers.",

@@ -28,6 +28,9 @@ impl ProblemList<'_> {
         let has_vips = !is_witness && !vips.is_empty();
         self.membership(cluster, has_vips);
         self.voters(cluster);
+        if let Some(pair) = &cluster.pair {
+            self.pair(cluster, pair, vips);
+        }
         for node in &cluster.nodes {
             self.node(cluster, node, vips, file);
         }
@@ -94,7 +97,7 @@ impl ProblemList<'_> {
             NodeState::Unknown => Some("unknown: not heard since this director started"),
             _ => None,
         };
-        if let Some(what) = silence {
+        if let Some(what) = silence.filter(|_| !cluster.is_divided_from(node)) {
             let topic = if node.is_lost() { Topic::SilentNode } else { Topic::LateNode };
             self.add(
                 topic,
@@ -272,14 +275,11 @@ impl ProblemList<'_> {
         for node in &vip.isolated {
             // The texts do not name the interface, since it can have another name on that node.
             let (severity, what) = if vip.owner.as_ref() == Some(node) {
-                (Health::Critical, format!("is cut off: no host answers its owner {node} in its network"))
+                (Health::Critical, format!("is cut off: its owner {node} does not reach its network"))
             } else {
-                (
-                    Health::Degraded,
-                    format!("would be cut off on {node}: no host answers there in its network"),
-                )
+                (Health::Degraded, format!("would be cut off on {node}, which does not reach its network"))
             };
-            let what = format!("{what}; check the VLAN of the switch port");
+            let what = format!("{what}; check the VLAN of the switch port, and the way to the gateway");
             let command = format!("ssh {} ip neighbour show", operand(node));
             self.add_detected(Kind::Isolated(node.clone()), severity, object(), what, command);
         }

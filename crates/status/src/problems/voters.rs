@@ -43,6 +43,9 @@ fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
         }
         // The operator has chosen this risk, and the status lists it.
         2 if has_tie_break && cluster.nodes.len() == 2 => return None,
+        2 if cluster.pair.as_ref().is_some_and(|pair| pair.gateway.is_some()) => {
+            ("only two nodes vote, so the gateway is still their witness".to_owned(), 3)
+        }
         2 if has_tie_break => ("only two nodes vote, so the unsafe tie_break applies".to_owned(), 3),
         2 => ("only two nodes vote: if one of them fails, the other has no majority".to_owned(), 3),
         _ => return None,

@@ -322,7 +322,8 @@ struct VipEntry<'a> {
 
 /// A minority cannot tell dead nodes from a broken network.
 fn node_state(cluster: &Cluster, node: &Node) -> Cell {
-    let state = if node.is_lost() && !cluster.quorate { "not heard" } else { node.state.into_str() };
+    let may_run = !cluster.quorate || cluster.is_divided_from(node);
+    let state = if node.is_lost() && may_run { "not heard" } else { node.state.into_str() };
     Cell::coloured(node.level(), state)
 }
 

@@ -10,7 +10,7 @@ use crate::types::{NodeSet, Placement, PlacementReason, PlacementRevision, Role}
 
 const VIP: VipId = VipId::from_bits(1);
 const LEASE: Duration = Duration::from_secs(1);
-const MAJORITY: Quorum = Quorum { voters: NodeSet::from_bits(0b111), acquire: 2, keep: 2 };
+const MAJORITY: Quorum = Quorum { voters: NodeSet::from_bits(0b111), acquire: 2, keep: 2, partner: None };
 
 fn node(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
@@ -28,9 +28,10 @@ fn env(milliseconds: u64) -> Env {
         deadtime: LEASE,
         initdead: LEASE * 5,
         declaration: Declaration { nodes, ..Declaration::default() },
-        tie_break: false,
+        tie_break: None,
         pings: false,
         dampen: LEASE * 2,
+        dampens_lost_network: false,
     };
     let now = at(milliseconds);
     let voters = Electorate::new(&Cib::default(), &settings);

@@ -3,6 +3,7 @@
 use super::LONG;
 use super::net::{Net, ms, name, node, three, with_ids};
 use super::voters::{grown, grown_from, retire};
+use crate::core::TieBreak;
 use crate::core::{Settings, StoredDocuments};
 use crate::types::NoQuorumPolicy;
 
@@ -60,7 +61,7 @@ fn a_node_without_state_forms_no_majority_with_an_outdated_node() {
 
 #[test]
 fn a_node_that_hears_all_members_catches_up_at_once() {
-    let pair = Settings { tie_break: true, ..with_ids(&[1]) };
+    let pair = Settings { tie_break: Some(TieBreak::Ping), ..with_ids(&[1]) };
     for mut net in [grown(&[1, 2, 3]), grown_from(&pair, &[1, 2])] {
         net.change_status(0, |status| status.connectivity.pings = 1);
         let since = net.held_since(0);
@@ -94,7 +95,7 @@ fn beside_a_dead_member_a_voter_waits_for_its_hold_off_and_a_spare_does_not() {
 fn one_of_two_voters_returns_beside_a_retired_member_or_with_a_tie_break() {
     let mut replacing = grown(&[1, 2, 3]);
     retire(&mut replacing, 3);
-    let mut pair = grown_from(&Settings { tie_break: true, ..with_ids(&[1]) }, &[1, 2]);
+    let mut pair = grown_from(&Settings { tie_break: Some(TieBreak::Ping), ..with_ids(&[1]) }, &[1, 2]);
     pair.set_members(&[1, 2, 3]);
     for mut net in [replacing, pair] {
         net.kill(2);

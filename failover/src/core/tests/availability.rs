@@ -7,6 +7,7 @@ use super::LONG;
 use super::net::{Net, Takeover, VIP, ms, name, node, three, two};
 use crate::cib::DeclaredMonitor;
 use crate::core::Settings;
+use crate::core::TieBreak;
 use crate::{Coverage, Deficit, Lack, NodeId, NotReady, Role, Verdicts, VipFault, VipId};
 
 fn with_witness() -> Settings {
@@ -100,7 +101,7 @@ fn an_election_ends_soon_even_if_a_round_trip_is_longer_than_keepalive() {
 
 #[test]
 fn the_last_node_of_a_pair_takes_over_at_once_although_it_was_just_deposed() {
-    let mut net = Net::new(&Settings { tie_break: true, pings: true, ..two() });
+    let mut net = Net::new(&Settings { tie_break: Some(TieBreak::Ping), pings: true, ..two() });
     (0..2).for_each(|id| net.change_status(id, |status| status.connectivity.pings = 1));
     net.run(LONG);
     net.move_vip(0, Some(1));

@@ -42,9 +42,10 @@ pub(super) fn three() -> Settings {
         initdead: ms(5_000),
         declaration: declared(3),
         ids: Vec::new(),
-        tie_break: false,
+        tie_break: None,
         pings: false,
         dampen: ms(2_000),
+        dampens_lost_network: false,
     }
 }
 
@@ -141,6 +142,8 @@ pub(super) struct Net {
     pub(super) failed_acquisitions: usize,
     /// The senders and receivers between which all messages are lost.
     pub(super) cut: BTreeSet<(usize, usize)>,
+    /// The directors whose claims reach each other and the gateway.
+    pub(super) plugged: BTreeSet<usize>,
     in_flight: VecDeque<(BootTime, usize, Event)>,
     /// The sender and the receiver of each heartbeat.
     pub(super) heartbeats: Vec<(usize, usize)>,
@@ -179,6 +182,7 @@ impl Net {
             allows_two_owners: false,
             failed_acquisitions: 0,
             cut: BTreeSet::new(),
+            plugged: BTreeSet::new(),
             in_flight: VecDeque::new(),
             heartbeats: Vec::new(),
             probes: Vec::new(),
@@ -427,6 +431,14 @@ impl Net {
                     self.hard_states[id] = Some(hard_state);
                     self.schedule(self.write_times[id], id, Event::HardStateStored(hard_state));
                 }
+                Output::Claim(claim, _) if self.plugged.contains(&id) => {
+                    if !claim.is_unicast {
+                        self.schedule(self.delay * 2, id, Event::GatewayAnswered);
+                    }
+                    for to in self.plugged.clone().into_iter().filter(|to| *to != id) {
+                        self.schedule(self.delay, to, Event::Claim(node(id), claim.clone()));
+                    }
+                }
                 Output::Acquire(vip) => replies.extend(self.add_addresses(id, vip)),
                 Output::Release(vip) => {
                     self.retries.retain(|retry| (retry.1, retry.2) != (id, vip));
@@ -443,7 +455,12 @@ impl Net {
                 Output::ProposalDone(ticket, answer) => self.answers.push((ticket, answer)),
                 Output::Notice(Notice::Placed { vip, to, .. }) => self.granted.push((id, vip, to)),
                 Output::Notice(Notice::VipFault(_, fault)) => self.faults.push(fault),
-                Output::Announce | Output::RoutedVipsChanged | Output::LacksChanged | Output::Notice(_) => {}
+                Output::Claim(..)
+                | Output::Announce
+                | Output::RoutedVipsChanged
+                | Output::LacksChanged
+                | Output::ReachabilityChanged
+                | Output::Notice(_) => {}
             }
         }
         for reply in replies {

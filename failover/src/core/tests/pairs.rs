@@ -3,6 +3,7 @@
 use super::LONG;
 use super::net::{Net, VIP, node, two};
 use crate::core::Settings;
+use crate::core::TieBreak;
 use crate::{Network, VipFault};
 
 /// The owner and the standby, and the director that hears its partner first when the halves meet.
@@ -10,7 +11,7 @@ const ROLES: [(usize, usize, usize); 4] = [(0, 1, 0), (0, 1, 1), (1, 0, 0), (1, 
 
 /// A pair whose VIP has no reason to leave its owner.
 fn pair(owner: usize) -> Net {
-    let mut settings = Settings { tie_break: true, pings: true, ..two() };
+    let mut settings = Settings { tie_break: Some(TieBreak::Ping), pings: true, ..two() };
     settings.declaration.vips[0].prefer.clear();
     let mut net = Net::new(&settings);
     (0..2).for_each(|id| set_pings(&mut net, id, 1));

@@ -2,7 +2,8 @@
 
 use super::LONG;
 use super::net::{Net, VIP, ms, node, three};
-use crate::reachability::{Assignment, Network, Reachability};
+use crate::core::Settings;
+use crate::reachability::{Assignment, Evidence, Network, Reachability};
 use crate::types::{PlacementReason, VipFault};
 
 use Network::{Lost, Reached, Recovering, Silent, Unknown};
@@ -38,6 +39,21 @@ fn an_isolated_owner_gives_way_only_to_a_director_that_reaches_the_network() {
         assert_eq!(net.owners(), [0], "{networks:?} within dampen");
         net.run(LONG);
         assert_eq!(net.owners(), [owner], "{networks:?}");
+    }
+}
+
+#[test]
+fn a_proven_loss_waits_only_for_a_dampen_that_the_file_sets() {
+    for (dampens_lost_network, owner) in [(false, 1), (true, 0)] {
+        let mut net = Net::new(&Settings { dampens_lost_network, ..three() });
+        set_networks(&mut net, [Reached; 3]);
+        net.run(LONG);
+        let cut_off = Reachability { network: Lost, evidence: Evidence::CutOff, ..Reachability::default() };
+        net.change_status(0, |status| status.reachability.usual = cut_off);
+        net.run(ms(50));
+        assert_eq!(net.owners(), [owner]);
+        net.run(LONG);
+        assert_eq!(net.owners(), [1]);
     }
 }
 
@@ -87,7 +103,8 @@ fn an_isolated_director_takes_a_vip_that_has_no_other_candidate() {
 #[test]
 fn failed_assignments_lower_the_rank_and_leave_an_owner() {
     let fail = |net: &mut Net, id| {
-        let failed = Reachability { network: Reached, assignment: Assignment::Failed };
+        let failed =
+            Reachability { network: Reached, assignment: Assignment::Failed, ..Reachability::default() };
         net.change_status(id, |status| status.reachability.exceptions = vec![(VIP, failed)]);
         net.run(LONG);
     };

@@ -4,6 +4,7 @@ use super::LONG;
 use super::net::{Net, VIP, ms, name, node, three, with_ids};
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, Voters};
+use crate::core::TieBreak;
 use crate::core::{ProposalError, Settings, Shutdown};
 use crate::types::{MemberId, NoQuorumPolicy, VipFault};
 
@@ -34,7 +35,7 @@ pub(super) fn retire(net: &mut Net, member: u16) {
     net.edit(0, |cib| cib.voters.as_mut().unwrap().retiring.extend([id(member)]));
 }
 
-fn run_until(net: &mut Net, condition: impl Fn(&Net) -> bool) {
+pub(super) fn run_until(net: &mut Net, condition: impl Fn(&Net) -> bool) {
     let end = net.now() + LONG;
     while !condition(net) {
         assert!(net.now() < end);
@@ -227,7 +228,7 @@ fn voters_do_not_change_without_a_real_majority() {
     let mut ignore = with_ids(&[1]);
     ignore.declaration.policy = NoQuorumPolicy::Ignore;
     for (settings, ids) in
-        [(ignore, &[1, 2, 3][..]), (Settings { tie_break: true, ..with_ids(&[1]) }, &[1, 2])]
+        [(ignore, &[1, 2, 3][..]), (Settings { tie_break: Some(TieBreak::Ping), ..with_ids(&[1]) }, &[1, 2])]
     {
         let mut net = grown_from(&settings, ids);
         net.change_status(0, |status| status.connectivity.pings = 1);

@@ -80,8 +80,10 @@ fn unknown_kinds_are_dropped() {
 fn the_reachability_follows_all_that_earlier_releases_read() {
     use crate::{Assignment, Network, Reachabilities, Reachability};
 
-    let reached = Reachability { network: Network::Reached, assignment: Assignment::Holds };
-    let lost = Reachability { network: Network::Lost, assignment: Assignment::Pending };
+    let reached =
+        Reachability { network: Network::Reached, assignment: Assignment::Holds, ..Reachability::default() };
+    let lost =
+        Reachability { network: Network::Lost, assignment: Assignment::Pending, ..Reachability::default() };
     let vips = (1..).map(VipId::from_bits).zip([reached, lost, reached]).collect();
     let mut heartbeat = small();
     heartbeat.status.reachability = Reachabilities::new(vips);
@@ -114,4 +116,19 @@ fn a_full_heartbeat_still_reports_a_lacking_address() {
         };
         assert!(read.status.lacks_committed_address, "{owned} VIPs");
     }
+}
+
+#[test]
+fn the_evidence_follows_the_lacks() {
+    use crate::{Evidence, Reachabilities, Reachability};
+
+    let with = |evidence| Reachability { evidence, ..Reachability::default() };
+    let vips =
+        (1..).map(VipId::from_bits).zip([Evidence::Gateway, Evidence::CutOff, Evidence::Gateway].map(with));
+    let mut heartbeat = small();
+    heartbeat.status.reachability = Reachabilities::new(vips.collect());
+
+    let body = body::write_heartbeat(&heartbeat);
+    assert!(body.ends_with(&[4, 5]));
+    assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }

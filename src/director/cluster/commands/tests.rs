@@ -75,6 +75,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
         document: Document::read(Term(1), TEXT.as_bytes()).unwrap(),
         unstored: None,
         slow_write: None,
+        pair: None,
         returned: None,
         missing: Missing::default(),
         format_level: FormatLevel(1),

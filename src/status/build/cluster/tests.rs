@@ -127,6 +127,7 @@ fn report() -> ClusterReport {
             document: Document::read(Term(7), DOCUMENT.as_bytes()).unwrap(),
             unstored: None,
             slow_write: None,
+            pair: None,
             returned: None,
             missing: Missing::default(),
             format_level: FormatLevel(1),

@@ -8,7 +8,7 @@ use std::{
 
 use super::{namespace::Namespace, process::succeed};
 
-/// Faults affect both directions.
+/// Faults affect both directions, unless their name says otherwise.
 pub struct Link {
     ends: [End; 2],
     impairment: Mutex<Impairment>,
@@ -24,6 +24,7 @@ pub(super) struct End {
 struct Impairment {
     delay: Duration,
     loss_percent: u8,
+    loses_reception: bool,
 }
 
 impl Link {
@@ -39,9 +40,35 @@ impl Link {
 
     /// Restores the link, without delay and loss.
     pub fn restore(&self) {
+        self.plug_in();
+        self.impair(|impairment| *impairment = Impairment::default());
+    }
+
+    /// Gives the node's interface its carrier back.
+    pub fn plug_in(&self) {
         let [port, _] = &self.ends;
         port.namespace.rtnl.set_up(&port.name);
-        self.impair(|impairment| *impairment = Impairment::default());
+    }
+
+    /// Drops all packets on their way to the node.
+    pub fn lose_reception(&self) {
+        self.impair(|impairment| impairment.loses_reception = true);
+    }
+
+    /// The switch passes nothing between isolated ports.
+    pub fn set_isolated(&self, is_isolated: bool) {
+        let [port, _] = &self.ends;
+        let mut ip = Command::new("ip");
+        ip.args([
+            "link",
+            "set",
+            &port.name,
+            "type",
+            "bridge_slave",
+            "isolated",
+            if is_isolated { "on" } else { "off" },
+        ]);
+        succeed(&port.namespace.enter(|| ip.output()), &ip);
     }
 
     /// Delays every packet in both directions.
@@ -62,8 +89,9 @@ impl Link {
             return;
         }
         let delay = format!("{}us", impairment.delay.as_micros());
-        let loss = format!("{}%", impairment.loss_percent);
-        for End { namespace, name } in &self.ends {
+        let to_node = if impairment.loses_reception { 100 } else { impairment.loss_percent };
+        for (End { namespace, name }, percent) in self.ends.iter().zip([to_node, impairment.loss_percent]) {
+            let loss = format!("{percent}%");
             let mut tc = Command::new("tc");
             if impairment.is_none() {
                 tc.args(["qdisc", "del", "dev", name, "root"]);
@@ -78,6 +106,6 @@ impl Link {
 
 impl Impairment {
     fn is_none(&self) -> bool {
-        self.delay.is_zero() && self.loss_percent == 0
+        self.delay.is_zero() && self.loss_percent == 0 && !self.loses_reception
     }
 }

@@ -52,6 +52,32 @@ fn one_join_forms_a_pair_that_survives_its_founder() {
 }
 
 #[test]
+fn a_join_finds_the_gateway_and_can_replace_the_ping_host() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, mut second, _] = machines(&network);
+    let arguments = first.lvsd.token("") + " --tie-break";
+    network.router.eth(1).loss(100);
+    assert_refused(&second, &arguments, "the gateway 192.168.71.1 does not answer");
+    network.router.eth(1).restore();
+
+    let output = second.try_join(0, &arguments);
+    assert!(output.contains("with the gateway 192.168.71.1 as its witness"), "{output}");
+    assert!(output.contains("both sides of a split"), "{output}");
+    second.start();
+    until_voters(&[&first, &second], 2);
+    for (host, expected) in [(" 192.168.71.1", "ping"), ("", "gateway")] {
+        second.try_join(0, &format!("{arguments}{host}"));
+        until("both directors have the tie-break", || {
+            [&first, &second]
+                .iter()
+                .all(|machine| machine.status().cluster.unwrap().tie_break.unwrap() == expected)
+        });
+    }
+    first.lvsd.stop(Signal::SIGKILL);
+    until("the survivor has the VIP", || second.has_vip());
+}
+
+#[test]
 fn a_pair_forms_again_after_a_running_and_after_a_dead_director_is_replaced() {
     let network = ThreeDirectors::with_realservers(2);
     let [mut first, mut second, _] = machines(&network);

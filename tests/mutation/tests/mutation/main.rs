@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests may panic")]
 
 mod cib;
+mod claims;
 mod config;
 mod conntrack;
 mod damage;

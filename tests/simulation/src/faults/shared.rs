@@ -27,6 +27,9 @@ pub(crate) fn begin(world: &mut World) -> (Vec<&'static str>, Duration) {
         names.push(name);
         last_change = last_change.max(delay);
     }
+    if world.segment.is_some() && !world.random.once_in(4) {
+        names.extend(super::pair::lasting(world));
+    }
     (names, world.now + last_change)
 }
 
@@ -189,7 +192,7 @@ fn dc(world: &mut World) -> NodeId {
 }
 
 /// The owner of the first VIP that has one.
-fn owner(world: &mut World) -> NodeId {
+pub(super) fn owner(world: &mut World) -> NodeId {
     let answering = |vip| world.ids().find(|id| world.node(*id).answers(vip, world.now));
     let owner = world.vips().into_iter().find_map(answering);
     owner.unwrap_or_else(|| any(world))

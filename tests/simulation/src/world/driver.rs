@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use failover::channel::{Channel, Received};
 use failover::cib::Document;
+use failover::claim::Claim;
 use failover::core::{Core, Event, HardState, Output};
 use failover::message::{DocumentMessage, Message, Origin};
 use failover::{BootTime, LinkId, NoQuorumPolicy, NodeId, VipId};
@@ -16,6 +17,7 @@ use crate::faults;
 use crate::monitors;
 use crate::network::Path;
 use crate::node::{Process, Takeover};
+use crate::segment::{Delivery, Destination};
 use crate::trace::trace;
 
 /// The delay after which a failed write or a failed addition of addresses is repeated.
@@ -126,38 +128,16 @@ impl World {
     }
 
     fn execute(&mut self, id: NodeId, output: Output) -> Result<(), Violation> {
-        if !matches!(output, Output::Notice(_) | Output::Committed(_) | Output::ProposalDone(..)) {
+        if !matches!(
+            output,
+            Output::Notice(_) | Output::Committed(_) | Output::ProposalDone(..) | Output::ReachabilityChanged
+        ) {
             (self.now, id).hash(&mut self.digest);
         }
         let incarnation = self.node(id).incarnation;
         match output {
-            Output::Transmit { to, sequence, mut message } => {
-                let now = self.node(id).now(self.now);
-                if self.node(id).boots.is_some()
-                    && let Some(process) = &mut self.node_mut(id).process
-                {
-                    process.channel.complete(now, to, &mut message);
-                }
-                trace!(self, "    {id} to {to} {sequence}: {}", describe_message(&message));
-                match &message {
-                    Message::Heartbeat(heartbeat) => {
-                        if self.checks.writes(id, heartbeat)
-                            && let Some(process) = &self.node(id).process
-                        {
-                            let view = process.core.view(self.node(id).now(self.now));
-                            self.checks.grants(self.now, id, heartbeat, &view)?;
-                        }
-                        self.checks.sends(self.now, id, heartbeat)?;
-                    }
-                    Message::Document(_) if self.node(id).earlier => return Ok(()),
-                    Message::Document(_) => {}
-                }
-                for link in (0..self.config.links).filter_map(|link| u8::try_from(link).ok()).map(LinkId) {
-                    let Some(process) = &mut self.node_mut(id).process else { break };
-                    let bytes = process.channel.seal(to, link, sequence, &message);
-                    self.transmit(Path { from: id, to, link }, bytes);
-                }
-            }
+            Output::Transmit { to, sequence, message } => self.send_message(id, to, sequence, message)?,
+            Output::Claim(claim, _) => self.send_claim(id, claim),
             Output::StoreHardState(hard_state) => {
                 trace!(self, "    {id} stores {hard_state:?}");
                 let disk = &mut self.node_mut(id).disk;
@@ -191,7 +171,11 @@ impl World {
                 self.after(delay, Occurrence::RemoveAddress { node: id, incarnation, vip, order });
             }
             // The simulation has no other hosts that could answer.
-            Output::Probe(_) | Output::Announce | Output::RoutedVipsChanged | Output::LacksChanged => {}
+            Output::Probe(_)
+            | Output::Announce
+            | Output::RoutedVipsChanged
+            | Output::LacksChanged
+            | Output::ReachabilityChanged => {}
             Output::StoreDocument(document) => {
                 trace!(
                     self,
@@ -225,6 +209,69 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn send_message(
+        &mut self,
+        id: NodeId,
+        to: NodeId,
+        sequence: u64,
+        mut message: Message,
+    ) -> Result<(), Violation> {
+        let now = self.node(id).now(self.now);
+        if self.node(id).boots.is_some()
+            && let Some(process) = &mut self.node_mut(id).process
+        {
+            process.channel.complete(now, to, &mut message);
+        }
+        trace!(self, "    {id} to {to} {sequence}: {}", describe_message(&message));
+        match &message {
+            Message::Heartbeat(heartbeat) => {
+                if self.checks.writes(id, heartbeat)
+                    && let Some(process) = &self.node(id).process
+                {
+                    let view = process.core.view(self.node(id).now(self.now));
+                    self.checks.grants(self.now, id, heartbeat, &view)?;
+                }
+                self.checks.sends(self.now, id, heartbeat)?;
+            }
+            Message::Document(_) if self.node(id).earlier => return Ok(()),
+            Message::Document(_) => {}
+        }
+        for link in (0..self.config.links).filter_map(|link| u8::try_from(link).ok()).map(LinkId) {
+            let Some(process) = &mut self.node_mut(id).process else { break };
+            let bytes = process.channel.seal(to, link, sequence, &message);
+            self.transmit(Path { from: id, to, link }, bytes);
+        }
+        Ok(())
+    }
+
+    fn send_claim(&mut self, id: NodeId, claim: Claim) {
+        trace!(self, "    {id} sends {claim:?}");
+        let to = if claim.is_unicast { Destination::Partner } else { Destination::All };
+        self.send_request(id, to, Some(claim));
+    }
+
+    /// Sends a request for the gateway's MAC address.
+    fn send_request(&mut self, from: NodeId, to: Destination, claim: Option<Claim>) {
+        let Some(segment) = &self.segment else { return };
+        let Delivery { to_partner, answer } = segment.carry(&mut self.random, from, to);
+        if let Some((delay, claim)) = to_partner.zip(claim) {
+            self.after(
+                delay,
+                Occurrence::Frame { to: self.partner(from), event: Box::new(Event::Claim(from, claim)) },
+            );
+        }
+        if let Some(delay) = answer {
+            self.after(delay, Occurrence::Frame { to: from, event: Box::new(Event::GatewayAnswered) });
+        }
+    }
+
+    /// The daemon cannot tell the answer to the kernel's request from that to a claim.
+    pub(super) fn resolve_gateway(&mut self, id: NodeId) {
+        self.send_request(id, Destination::Gateway, None);
+        let pause = self.random.time(self.config.deadtime * 2..self.config.deadtime * 10);
+        self.after(pause, Occurrence::Resolve(id));
     }
 
     fn transmit(&mut self, path: Path, bytes: Vec<u8>) {

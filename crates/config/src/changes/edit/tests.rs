@@ -155,7 +155,7 @@ fn an_edit_that_changes_another_value_is_refused() {
 
 #[test]
 fn the_tie_break_of_a_join_comes_and_goes_in_each_notation() {
-    let host = [192, 0, 2, 254].into();
+    let host = TieBreakHost::Ping([192, 0, 2, 254].into());
     let tables =
         "[cluster]\nname = 'c' # stays\n[[cluster.nodes]]\nname = 'lb1'\nlinks = ['192.0.2.1']\nid = 1\n";
     let files = [
@@ -168,21 +168,30 @@ fn the_tie_break_of_a_join_comes_and_goes_in_each_notation() {
         let pair = with_tie_break(&with_nodes(&file, &[node(1), node(2)]).unwrap(), host).unwrap();
         assert!(cluster(&pair).tie_break.is_some());
         assert_eq!(with_tie_break(&pair, host).unwrap(), pair);
+        assert_eq!(tie_break_host(&pair), Some(host));
+
+        let gateway = TieBreakHost::Gateway("fe80::1".parse().unwrap());
+        let pair = with_tie_break(&pair, gateway).unwrap();
+        assert_eq!(cluster(&pair).tie_break, Some(gateway.into()));
+        assert_eq!(tie_break_host(&pair), Some(gateway));
+        assert!(keys_after_0_4(&pair).contains("tie_break.gateway"));
         let grown = without_tie_break(&with_nodes(&pair, &[node(1), node(2), node(3)]).unwrap()).unwrap();
         assert_eq!(cluster(&grown).tie_break, None);
-        assert_eq!(cluster(&grown).ping.unwrap().hosts, [host]);
+        assert_eq!(cluster(&grown).ping.unwrap().hosts, [host.address()]);
         assert!(!String::from_utf8_lossy(&grown).contains("lvsd removes"));
     }
 }
 
 #[test]
 fn the_tie_break_and_the_ping_hosts_of_an_operator_stay() {
-    let host = [192, 0, 2, 254].into();
+    let host = TieBreakHost::Ping([192, 0, 2, 254].into());
     let file = "[cluster]\nname = 'c'\nping.hosts = ['192.0.2.254']\ntie_break = 'ping' # mine\n\
                 # lvsd removes this line once three nodes vote\n";
     assert_eq!(with_tie_break(file.as_bytes(), host).unwrap(), file.as_bytes());
     assert_eq!(without_tie_break(file.as_bytes()), None);
-    assert_eq!(with_tie_break(file.as_bytes(), [192, 0, 2, 253].into()), Err(EditError::OtherPingHosts));
+    let other = [192, 0, 2, 253].into();
+    assert_eq!(with_tie_break(file.as_bytes(), TieBreakHost::Ping(other)), Err(EditError::OtherPingHosts));
+    assert_eq!(with_tie_break(file.as_bytes(), TieBreakHost::Gateway(other)), Err(EditError::OtherTieBreak));
     assert_eq!(with_tie_break(b"cluster = { name = 'c' }\n", host), Err(EditError::NoHeader));
 }
 

@@ -126,7 +126,7 @@ pub(super) fn routes(
 
 fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> Result<VipRoute, Reported> {
     let to = section.required_at("to", "add to = \"default\", or a network", destination);
-    let via = section.optional_at("via", gateway);
+    let via = section.optional_at("via", value::gateway);
     let source = section.optional_at("source", value::address);
     let interface = section.optional("interface", value::interface);
     let metric = section.optional("metric", value::integer(0..=u32::MAX));
@@ -224,14 +224,6 @@ fn destination(value: &DeValue<'_>) -> Result<Option<IpNet>, Fault> {
         return Ok(None);
     }
     network(value).map(Some)
-}
-
-/// Unlike other addresses of the file, a gateway can be link-local.
-fn gateway(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
-    match value.as_str().map(str::parse::<Ipv6Addr>) {
-        Some(Ok(address)) if address.is_unicast_link_local() => Ok(address.into()),
-        _ => value::address(value),
-    }
 }
 
 fn table(value: &DeValue<'_>) -> Result<u32, Fault> {

@@ -1,3 +1,4 @@
+use std::net::Ipv4Addr;
 use std::ops::Range;
 
 use super::*;
@@ -17,9 +18,16 @@ impl Director {
     fn new(start: u64) -> Self {
         let eth0 = Interface::new("eth0").unwrap();
         let sources = vec!["192.0.2.21/24".parse().unwrap()];
-        let segment = Segment { routers: [ROUTER].into(), others: [PEER].into(), sources, has_vip: true };
+        let segment = Segment {
+            routers: [ROUTER].into(),
+            expects_router: true,
+            others: [PEER].into(),
+            sources,
+            has_vip: true,
+        };
         let mut probes = LinkProbes::default();
         probes.set_segments([(eth0.clone(), segment)].into());
+        probes.set_timers(Duration::from_millis(200), Duration::from_secs(1));
         probes.start(eth0.clone());
         Self { probes, eth0, start }
     }
@@ -40,7 +48,7 @@ impl Director {
     }
 
     fn network(&self) -> Network {
-        self.probes.network(&self.eth0)
+        self.probes.network(&self.eth0).0
     }
 }
 
@@ -52,7 +60,135 @@ fn one_host_is_asked_until_it_fails() {
     assert!(!director.probes.is_any_untested());
     assert_eq!(director.run(3000..3300, &[PEER]), [ROUTER, ROUTER, PEER]);
     assert_eq!(director.network(), Network::Reached);
-    assert_eq!(director.run(3300..6000, &[PEER]), [PEER, PEER]);
+    assert_eq!(director.run(3300..6000, &[PEER]), [PEER, ROUTER, PEER, ROUTER]);
+    assert_eq!(director.run(6000..9000, &[ROUTER, PEER]), [PEER, ROUTER, ROUTER, ROUTER]);
+}
+
+/// An owner and a standby that exchange their evidence.
+struct Pair([Director; 2]);
+
+impl Pair {
+    fn new(phase: u64) -> Self {
+        let mut pair = Self([Director::new(0), Director::new(phase)]);
+        let [owner, _] = &mut pair.0;
+        owner.probes.set_owned([owner.eth0.clone()].into());
+        assert_eq!(pair.run(0..5000, [&[ROUTER, PEER]; 2]), None);
+        pair
+    }
+
+    /// Lets the `alive` hosts answer each director. Returns when a director was first cut off.
+    fn run(&mut self, milliseconds: Range<u64>, alive: [&[IpAddr]; 2]) -> Option<u64> {
+        let mut cut_off = None;
+        for time in milliseconds.step_by(10) {
+            let evidence = self.0.each_ref().map(|director| director.probes.network(&director.eth0).1);
+            if evidence.contains(&Evidence::CutOff) {
+                cut_off.get_or_insert(time);
+            }
+            for ((director, alive), other) in self.0.iter_mut().zip(alive).zip(evidence.into_iter().rev()) {
+                let now = BootTime::from_origin(Duration::from_millis(time));
+                director.probes.set_peers(now, [(director.eth0.clone(), [other].into())].into());
+                director.run(time..time + 10, alive);
+            }
+        }
+        cut_off
+    }
+
+    fn networks(&self) -> [Network; 2] {
+        self.0.each_ref().map(Director::network)
+    }
+}
+
+#[test]
+fn an_owner_is_cut_off_soon_after_the_standby_was_answered() {
+    let cases: [(&[IpAddr], &[IpAddr], Range<u64>); 3] =
+        [(&[], &[ROUTER, PEER], 600..850), (&[], &[PEER], 600..1100), (&[PEER], &[ROUTER, PEER], 2500..3000)];
+    for (owner, standby, delay) in cases {
+        for phase in [0, 190, 490, 990] {
+            let mut pair = Pair::new(phase);
+            let cut_off = pair.run(5000..12_000, [owner, standby]).unwrap();
+            assert!(delay.contains(&(cut_off - 5000)), "{owner:?} {standby:?} {phase}: {cut_off}");
+            assert_eq!(pair.networks(), [Network::Lost, Network::Reached]);
+            pair.run(12_000..17_000, [&[ROUTER, PEER]; 2]);
+            assert_eq!(pair.networks(), [Network::Reached; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_shared_failure_cuts_nobody_off() {
+    for alive in [&[][..], &[PEER]] {
+        for phase in [0, 10, 190, 490, 990] {
+            for duration in [200, 500, 700, 1600, 2600, 3100, 9000] {
+                let mut pair = Pair::new(phase);
+                let during = pair.run(5000..5000 + duration, [alive; 2]);
+                let after = pair.run(5000 + duration..20_000, [&[ROUTER, PEER]; 2]);
+                assert_eq!(during.or(after), None, "{alive:?}, phase {phase}, duration {duration}");
+                assert_eq!(pair.networks(), [Network::Reached; 2]);
+            }
+        }
+    }
+}
+
+#[test]
+fn an_owner_stays_below_the_arp_limit_of_switches_however_many_hosts_are_silent() {
+    for alive in [&[][..], &[PEER]] {
+        let Pair([mut owner, _]) = Pair::new(0);
+        let segment = owner.probes.segments.get_mut(&owner.eth0).unwrap();
+        segment.others.extend((100..120).map(|host| IpAddr::from([192, 0, 2, host])));
+        for second in 5..20 {
+            let requests = owner.run(second * 1000..(second + 1) * 1000, alive).len();
+            assert!(requests < 15, "{requests} in second {second}");
+        }
+    }
+}
+
+#[test]
+fn a_gateway_that_drops_every_other_request_keeps_an_owner_below_the_arp_limit() {
+    let Pair([mut owner, _]) = Pair::new(0);
+    let segment = owner.probes.segments.get_mut(&owner.eth0).unwrap();
+    segment.others.extend((100..120).map(|host| IpAddr::from([192, 0, 2, host])));
+    let mut requests = 0;
+    for round in 25..75 {
+        let alive = if round % 2 == 0 { &[ROUTER][..] } else { &[] };
+        requests += owner.run(round * 200..(round + 1) * 200, alive).len();
+    }
+    assert!(requests < 120, "{requests} in ten seconds");
+}
+
+#[test]
+fn the_reboot_of_a_router_cuts_nobody_off_if_another_router_has_died() {
+    let dead = IpAddr::from([192, 0, 2, 0]);
+    for during in [&[][..], &[PEER]] {
+        for phase in [0, 190, 490, 990] {
+            for duration in (600..9000).step_by(700) {
+                let mut pair = Pair([Director::new(0), Director::new(phase)]);
+                for Director { probes, eth0, .. } in &mut pair.0 {
+                    probes.segments.get_mut(eth0).unwrap().routers.insert(dead);
+                }
+                let [owner, _] = &mut pair.0;
+                owner.probes.set_owned([owner.eth0.clone()].into());
+                pair.run(0..5000, [&[dead, ROUTER, PEER]; 2]);
+
+                let before = pair.run(5000..10_000, [&[ROUTER, PEER]; 2]);
+                let reboot = pair.run(10_000..10_000 + duration, [during; 2]);
+                let after = pair.run(10_000 + duration..30_000, [&[ROUTER, PEER]; 2]);
+                assert_eq!(
+                    before.or(reboot).or(after),
+                    None,
+                    "{during:?}, phase {phase}, duration {duration}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn nobody_else_asks_a_gateway_whose_answers_renew_leases() {
+    let mut director = Director::new(0);
+    director.probes.set_claiming(Some(Claiming { interface: director.eth0.clone(), is_exclusive: true }));
+    assert!(director.run(0..5000, &[]).is_empty());
+    director.probes.on_answer(&director.eth0, ROUTER, MAC);
+    assert_eq!(director.network(), Network::Reached);
 }
 
 #[test]
