@@ -5,8 +5,8 @@
 
 SEED_LOGS=target/campaign
 
-# draw_seeds COUNT: prints different seeds. The fixed seeds are below this range.
-draw_seeds() { shuf --input-range 10000-999999999 --head-count "$1"; }
+# draw_seeds COUNT: prints different seeds. The last third of the range chooses pairs.
+draw_seeds() { shuf --input-range 10000-1499999999 --head-count "$1"; }
 
 is_seed_run() {
     local range='[0-9]{1,9}(-[0-9]{1,9})?'

@@ -8,7 +8,7 @@ use harness::tokens;
 use lvsd::config::edit;
 
 use super::model::Model;
-use super::scenario::{Form, Monitor, NODES, Scenario, Vip, second_link};
+use super::scenario::{Form, Monitor, Scenario, Vip, second_link};
 use super::{filler, provider};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +58,8 @@ fn cluster(scenario: &Scenario) -> Vec<String> {
         "[cluster]\nname = 'campaign'\nkeepalive = '{:?}'\ndeadtime = '{DEADTIME:?}'",
         DEADTIME / 4
     )];
-    lines.push(format!("nodes = [\n{}\n]", (0..NODES).map(node).collect::<Vec<_>>().join("\n")));
+    lines.push(format!("nodes = [\n{}\n]", (0..scenario.nodes()).map(node).collect::<Vec<_>>().join("\n")));
+    lines.extend(scenario.gateway.iter().map(|gateway| format!("tie_break = {{ gateway = '{gateway}' }}")));
     if scenario.has_ping_host {
         lines.push(format!("ping = {{ hosts = ['192.168.71.1'], dampen = '{DEADTIME:?}' }}"));
     }

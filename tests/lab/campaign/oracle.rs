@@ -109,6 +109,13 @@ impl History {
         action::is_blackout(self.actions())
     }
 
+    /// Whether a pair has lost its heartbeats, and nothing else. No VIP may stop or move then (docs/concepts/failover.md, "The gateway as
+    /// the witness").
+    fn has_divided_pair(&self) -> bool {
+        let is_partition = |action| matches!(action, Action::Begin(Fault::Node(_, Outage::Partitioned), _));
+        self.before.scenario.is_pair() && self.actions().any(is_partition)
+    }
+
     /// What was slow on all nodes during the step.
     fn slowness(&self) -> Option<Slowness> {
         self.models().find_map(|model| model.slowness)
@@ -126,6 +133,9 @@ impl History {
 
     /// Whether a director has failed while it forwarded the VIP's packets.
     fn has_lost_forwarder(&self, vip: usize) -> bool {
+        if self.has_divided_pair() {
+            return false;
+        }
         if self.is_blackout() {
             return true;
         }

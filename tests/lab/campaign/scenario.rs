@@ -11,8 +11,10 @@ pub(super) const SCHEDULERS: [&str; 8] = ["rr", "wrr", "lc", "wlc", "sed", "nq",
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "the choices are independent")]
 pub(super) struct Scenario {
-    /// With two directors, the third node is a witness.
+    /// With two directors, the third node is a witness, unless the gateway is.
     pub(super) directors: usize,
+    /// The gateway of a pair without a third node.
+    pub(super) gateway: Option<String>,
     pub(super) hosts: usize,
     pub(super) has_two_links: bool,
     pub(super) has_ping_host: bool,
@@ -91,9 +93,10 @@ pub(super) struct Realserver {
 }
 
 impl Scenario {
-    pub(super) fn choose(random: &mut Random) -> Self {
+    pub(super) fn choose(is_pair: bool, random: &mut Random) -> Self {
         let mut scenario = Self {
-            directors: 2 + random.below(2),
+            directors: if is_pair { 2 } else { 2 + random.below(2) },
+            gateway: is_pair.then(|| address(1, random.once_in(3))),
             hosts: NODES,
             has_two_links: random.once_in(2),
             has_ping_host: random.once_in(2),
@@ -127,7 +130,10 @@ impl Scenario {
         if self.vips.iter().any(|it| it.is_routed) {
             return;
         }
-        self.monitor = random.once_in(4).then(|| random.pick(&[Monitor::Preferred, Monitor::Required]));
+        // In a pair, a VIP with a required monitor has no failover, and no step may leave clients without a director.
+        let kinds: &[Monitor] =
+            if self.is_pair() { &[Monitor::Preferred] } else { &[Monitor::Preferred, Monitor::Required] };
+        self.monitor = random.once_in(4).then(|| random.pick(kinds));
         if self.vips.len() > 1 && random.once_in(if self.monitor.is_some() { 2 } else { 6 }) {
             self.vips[1] = Vip { with: Some(0), ..Vip::default() };
         }
@@ -143,6 +149,15 @@ impl Scenario {
             vip.has_auto_interface = random.once_in(3);
             vip.has_link_monitor = random.once_in(3) && vip.with.is_none();
         }
+    }
+
+    pub(super) const fn is_pair(&self) -> bool {
+        self.gateway.is_some()
+    }
+
+    /// The number of hosts that run lvsd.
+    pub(super) const fn nodes(&self) -> usize {
+        if self.is_pair() { self.directors } else { NODES }
     }
 
     pub(super) const fn next_director(&self, director: usize) -> usize {

@@ -32,7 +32,7 @@ pub(super) fn choose(model: &Model, random: &mut Random) -> Vec<Step> {
         }
     }
     steps.extend(model.faults.iter().map(|fault| Step(vec![Action::End(*fault)])));
-    if random.once_in(3) {
+    if random.once_in(3) && !model.scenario.is_pair() {
         steps.push(Step(vec![Action::LoseMajority(any(model.eligible(), random))]));
     }
     steps
@@ -46,7 +46,7 @@ fn any<T: Copy>(items: impl IntoIterator<Item = T>, random: &mut Random) -> T {
 /// Returns one step of each kind, with its weight.
 fn candidates(model: &Model, random: &mut Random) -> Vec<(usize, Vec<Action>)> {
     let scenario = &model.scenario;
-    let (node, director) = (random.below(NODES), random.below(scenario.directors));
+    let (node, director) = (random.below(scenario.nodes()), random.below(scenario.directors));
     let (vip, service) = (random.below(scenario.vips.len()), any(model.services(), random));
     let realserver = any(scenario.pool(service), random);
     let target = any([Target::Realserver(realserver), Target::Pool(service)], random);
@@ -58,7 +58,9 @@ fn candidates(model: &Model, random: &mut Random) -> Vec<(usize, Vec<Action>)> {
     let (is_short, time) = (random.once_in(3), Duration::from_millis(any([500, 2500, 4000, 7000], random)));
     let short = |fault, time| vec![Action::Begin(fault, time), Action::End(fault)];
     let lasting = |fault| vec![Action::Begin(fault, Duration::ZERO)];
-    let fail = |fault| if is_short { short(fault, time) } else { lasting(fault) };
+    // Both halves of a divided pair accept commands, and the model does not know which half loses its changes.
+    let divides_pair = |fault| scenario.is_pair() && matches!(fault, Fault::Node(_, Outage::Partitioned));
+    let fail = |fault| if is_short || divides_pair(fault) { short(fault, time) } else { lasting(fault) };
     let restart = |outage| short(Fault::Node(node, outage), Duration::ZERO);
     let receiver = any(model.connected(), random);
     let command = |command| vec![Action::Command(receiver, command)];
@@ -187,6 +189,7 @@ fn allows_command(model: &Model, command: Command) -> bool {
             has_owner(vip) && model.scenario.leader(vip) == vip && model.eligible().contains(&node)
         }
         Command::Release(vip) => model.moved.contains_key(&vip),
+        Command::Unmanage(_) if model.scenario.is_pair() && model.connected().count() < 2 => false,
         Command::Unmanage(vip) | Command::Manage(vip) => has_owner(vip) && model.full_disk().is_none(),
         Command::Standby(node) => model.eligible().contains(&node),
         Command::Online(node) => model.standby.contains(&node) && model.outage(node).is_none(),

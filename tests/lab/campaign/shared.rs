@@ -31,8 +31,9 @@ pub(super) fn add_steps(seed: u64, plan: &mut Plan) {
         Outage::Partitioned,
     ]);
     let time = Duration::from_millis(random.pick(&[500, 2500, 7000]));
-    let dead = random.once_in(2).then(|| random.below(NODES));
-    insert(plan, &mut random, BLACKOUT, |_| blackout(outage, time, dead));
+    let nodes = plan.model.scenario.nodes();
+    let dead = (nodes == NODES && random.once_in(2)).then(|| random.below(NODES));
+    insert(plan, &mut random, BLACKOUT, |_| blackout(nodes, outage, time, dead));
 
     let outage = random.pick(&[Outage::Frozen, Outage::Disconnected, Outage::Partitioned]);
     let time = Duration::from_millis(random.pick(&[500, 2500, 7000]));
@@ -50,8 +51,8 @@ pub(super) fn add_steps(seed: u64, plan: &mut Plan) {
 }
 
 /// All nodes get the outage for `time`. A `dead` node has lost power before that, and returns only after the others serve again.
-fn blackout(outage: Outage, time: Duration, dead: Option<usize>) -> Vec<Step> {
-    let nodes = (0..NODES).filter(|node| dead != Some(*node));
+fn blackout(nodes: usize, outage: Outage, time: Duration, dead: Option<usize>) -> Vec<Step> {
+    let nodes = (0..nodes).filter(|node| dead != Some(*node));
     let faults: Vec<Fault> = nodes.map(|node| Fault::Node(node, outage)).collect();
     let mut actions = Vec::new();
     for (index, fault) in faults.iter().enumerate() {

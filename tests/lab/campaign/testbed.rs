@@ -54,8 +54,9 @@ impl Testbed {
             printed: [0; NODES],
             cluster,
         };
-        testbed.cluster.directors =
-            (0..NODES).map(|node| testbed.install(model, node, &config::file(model))).collect();
+        testbed.cluster.directors = (0..model.scenario.nodes())
+            .map(|node| testbed.install(model, node, &config::file(model)))
+            .collect();
         testbed.update_servers(model);
         testbed.cluster.launch();
         testbed

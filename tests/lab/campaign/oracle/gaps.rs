@@ -51,7 +51,7 @@ impl Impact {
         let has_lost_forwarder = history.has_lost_forwarder(vip);
         match history.phases[0].action {
             None | Some(Action::LoseMajority(_)) => Self::Start,
-            _ if history.is_blackout() => Self::Blackout,
+            _ if history.is_blackout() && !history.has_divided_pair() => Self::Blackout,
             _ if concerns_realserver => Self::Checks,
             Some(Action::Begin(Fault::Program(_) | Fault::Node(_, Outage::WithoutUplink), _))
                 if has_lost_forwarder =>

@@ -122,6 +122,9 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
         now.scenario.vips.iter().enumerate().filter(|(_, it)| !it.is_routed && it.with.is_none())
     {
         let Some(&owner) = history.phases[0].forwarders[vip].first.first() else { continue };
+        if history.has_divided_pair() && history.has_moved(vip) {
+            violations.push(Rule::Placement.violated(format!("vip{vip} has moved for lost heartbeats")));
+        }
         if !history.models().all(|model| model.eligible().contains(&owner)) {
             continue;
         }
