@@ -30,7 +30,7 @@ use failover::{BootTime, Evidence, Network};
 use kernel::neighbour::MacAddr;
 
 use super::requests::ArpRequest;
-use rounds::{INTERVAL, LinkProbe, MIN_INTERVAL, Peers, RETRY, SILENT_AFTER, Setting};
+use rounds::{CUT_OFF_ROUNDS, INTERVAL, LinkProbe, MIN_INTERVAL, Peers, RETRY, SILENT_AFTER, Setting};
 
 pub(crate) use segment::Segment;
 
@@ -61,13 +61,15 @@ pub(crate) struct Claiming {
 struct Timers {
     /// The interval of an owner's rounds.
     quick: Duration,
+    /// How long a round waits for its answer.
+    retry: Duration,
     /// For how long no host may answer before a director is cut off.
     tolerance: Duration,
 }
 
 impl Default for Timers {
     fn default() -> Self {
-        Self { quick: INTERVAL, tolerance: SILENT_AFTER }
+        Self { quick: INTERVAL, retry: RETRY, tolerance: SILENT_AFTER }
     }
 }
 
@@ -78,7 +80,10 @@ impl LinkProbes {
     }
 
     pub(crate) fn set_timers(&mut self, keepalive: Duration, deadtime: Duration) {
-        self.timers = Timers { quick: keepalive.clamp(MIN_INTERVAL, INTERVAL), tolerance: deadtime * 3 / 5 };
+        let quick = keepalive.clamp(MIN_INTERVAL, INTERVAL);
+        // The rounds that must stay unanswered fit into the tolerance.
+        let retry = quick.min(deadtime / 5).clamp(MIN_INTERVAL, RETRY);
+        self.timers = Timers { quick, retry, tolerance: deadtime / 5 * CUT_OFF_ROUNDS };
     }
 
     pub(crate) fn set_owned(&mut self, interfaces: BTreeSet<Interface>) {
@@ -170,9 +175,9 @@ impl LinkProbes {
 
             let peers = Peers::of(self.peers.get(interface));
             let is_urgent = self.owned.contains(interface) || peers.is_any_unanswered();
-            let Timers { quick, tolerance } = self.timers;
+            let Timers { quick, retry, tolerance } = self.timers;
             let interval = if is_urgent && claiming.is_none() { quick } else { INTERVAL };
-            let retry = if claiming.is_some() { INTERVAL } else { RETRY.min(quick) };
+            let retry = if claiming.is_some() { INTERVAL } else { retry };
             for (host, mac) in probe.next_round(now, Setting { segment, interval, retry, tolerance, peers }) {
                 let source = segment.source(host);
                 requests.extend(source.map(|source| ArpRequest::Test {

@@ -20,7 +20,7 @@ pub(super) const SILENT_AFTER: Duration = Duration::from_millis(2500);
 /// After answers for so long, the network is reached.
 const REACHED_AFTER: Duration = Duration::from_secs(2);
 /// So many rounds must be unanswered before a director is cut off, as VRRP waits for three advertisements.
-const CUT_OFF_ROUNDS: u32 = 3;
+pub(super) const CUT_OFF_ROUNDS: u32 = 3;
 /// How many hosts one round asks at most, if rounds are quick and if they are slow. Switches often shut a port above 15 ARP packets a second.
 const QUICK_HOSTS: usize = 2;
 const SLOW_HOSTS: usize = 6;
