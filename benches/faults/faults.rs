@@ -1,4 +1,5 @@
-//! The faults, which are the rows of the table. `shared` and `disks` have those that last, or that hit several nodes.
+//! The faults, which are the rows of the table. `shared` and `disks` have those that last or hit several nodes, and `pairs` those that
+//! divide two machines.
 
 use common::failover::packet_filter;
 use common::failover::realserver::VIP;
@@ -22,7 +23,7 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    const fn new(description: &'static str, cause: fn(&mut Site)) -> Self {
+    pub(crate) const fn new(description: &'static str, cause: fn(&mut Site)) -> Self {
         Self {
             description,
             uplink: Uplink::Single,

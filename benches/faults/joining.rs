@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::faults::Fault;
 use crate::machine::Machine;
-use crate::network::{ROUTER, links};
+use crate::network::links;
 use crate::setup::{DIRECTORS, Setup, lvsd_preference, lvsd_timers, lvsd_vip};
 use crate::site::Site;
 
@@ -33,7 +33,7 @@ pub(crate) fn form_cluster(site: &mut Site, setup: Setup, fault: Fault) {
         let mut join = format!("cluster join {address} {token} {role} {} --no-start", link_options(index));
         let _ = write!(join, " -c {}", peer.file().display());
         if setup == Setup::Pair {
-            let _ = write!(join, " --tie-break {ROUTER}");
+            join.push_str(" --tie-break");
         }
         run(peer, &join);
         peer.start_daemon();

@@ -7,6 +7,7 @@ mod joining;
 mod machine;
 mod measurement;
 mod network;
+mod pairs;
 mod setup;
 mod shared;
 mod site;
@@ -18,7 +19,7 @@ use measurement::{Figures, LAST_REQUESTS, measure};
 use setup::{Setup, TIMING};
 
 fn main() -> Outcome<()> {
-    let rows = rows::selected(&[&faults::FAULTS, shared::FAULTS, disks::FAULTS].concat())?;
+    let rows = rows::selected(&[&faults::FAULTS, pairs::FAULTS, shared::FAULTS, disks::FAULTS].concat())?;
     if !rows::counts_instructions() {
         return Err("this benchmark needs the guest: ./scripts/bench faults".into());
     }

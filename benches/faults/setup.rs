@@ -62,7 +62,7 @@ impl Setup {
         let nodes: Vec<_> = self.nodes().map(|(index, name)| lvsd_node(index, name)).collect();
         let nodes = nodes.join(", ");
         let tie_break = if self == Self::Pair {
-            format!("tie_break = 'ping'\nping = {{ hosts = ['{ROUTER}'] }}")
+            format!("tie_break = {{ gateway = '{ROUTER}' }}")
         } else {
             String::new()
         };
