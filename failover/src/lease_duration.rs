@@ -48,7 +48,7 @@ pub(crate) fn release_deadline(deadtime: Duration) -> Duration {
 }
 
 /// The time between two claims of a director: about `keepalive`, but 5 to 10 rounds in a lease. A lease then outlasts one lost claim, and
-/// a wait needs only a few answers in a row. The further 5 % let these rounds cover a [`longest_grant`] and a round trip.
+/// a wait needs only a few answers in a row. The further 5 % let these rounds cover the longest grant and a round trip.
 #[must_use]
 pub fn claim_interval(deadtime: Duration, keepalive: Duration) -> Duration {
     keepalive.clamp(deadtime / 10, deadtime / 5) * 21 / 20
