@@ -403,7 +403,7 @@ impl Core {
             },
             heard: self.membership.alive(&self.env),
             alive: self.env.voters.among(self.membership.alive(&self.env)),
-            majority: quorum.acquire,
+            majority: if self.leads_without_votes() { 1 } else { quorum.acquire },
             may_vote: self.abstention.is_none() && self.grantor.may_grant(self.env.now),
             document: self.replica.accepted(),
             may_stand: self.leaving.is_none()

@@ -128,6 +128,12 @@ pub enum Guard {
     ClaimOrder,
     /// Prevents a director that gets no answers from keeping its partner waiting. In `core/pair.rs`.
     DeafClaim,
+    /// Prevents a pair with slow or lossy heartbeats from deposing each DC. In `core/pair.rs`.
+    LastingLeader,
+    /// Prevents an endless election in such a pair. In `core/pair.rs`.
+    BoundedElection,
+    /// Prevents a pair from acquiring VIPs again and again by grants that have nearly ended. In `core/pair.rs`.
+    LateGrantClaims,
 }
 
 impl Guard {

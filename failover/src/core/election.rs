@@ -2,7 +2,8 @@
 //!
 //! A node becomes the DC of a term with the votes of a majority, and stays the DC while a majority acknowledges its heartbeats. A node
 //! votes once per term, and its vote counts only once it is on disk. It votes for no rival of a DC that it hears, and for no candidate
-//! with an older document. Two DCs could delay a failover, but cannot cause two owners.
+//! with an older document. Two DCs could delay a failover, but cannot cause two owners. In a pair with a tie-break, one vote can therefore
+//! suffice; see `pair.rs`.
 //!
 //! An election begins when the leader lease expires: after two thirds of `deadtime` without the DC, so that a new DC is in place when the
 //! VIP leases end, but not before 2.25 × `keepalive` (capped at `deadtime`). Directors stand before witnesses, in the order of the
@@ -186,7 +187,7 @@ pub(super) struct ElectionContext {
 }
 
 impl ElectionContext {
-    /// Whether the other nodes can elect a DC without this node. In a pair, they never can.
+    /// Whether the other nodes can elect a DC without this node. In a pair, that needs the tie-break.
     const fn is_replaceable(&self) -> bool {
         self.alive > self.majority
     }
@@ -263,6 +264,10 @@ impl Election {
     /// Whether this node needs answers to become or stay the cluster leader (DC).
     pub(super) const fn is_campaigning(&self) -> bool {
         !matches!(self.state, State::Follower)
+    }
+
+    pub(super) const fn leaderless_since(&self) -> Option<BootTime> {
+        self.leaderless_since
     }
 
     pub(super) const fn term(&self) -> Term {

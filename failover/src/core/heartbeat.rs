@@ -148,7 +148,7 @@ impl Heartbeats {
         nodes.iter().filter(is_timely).collect()
     }
 
-    fn late_since(&self, node: NodeId) -> Option<BootTime> {
+    pub(super) fn late_since(&self, node: NodeId) -> Option<BootTime> {
         self.peers.get(node.index())?.late_since
     }
 

@@ -36,6 +36,8 @@ use crate::verdicts::Verdicts;
 
 /// The longest time until a ping host that has stopped answering counts as missing.
 const PING_LAG: Duration = Duration::from_secs(10);
+/// How long a director waits for an election before it elects itself, as a multiple of `deadtime`.
+const LONGEST_ELECTION: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Pair {
@@ -138,6 +140,27 @@ impl Core {
         Some(since.max(self.membership.recovered()) + longest_grant(settings.deadtime))
     }
 
+    /// Whether this node is, or becomes, the DC without the vote of a partner that hears it. Over a slow or lossy link, an election may
+    /// never end. Changes of the document still need the partner, and leases need the partner or the gateway.
+    pub(super) fn leads_without_votes(&self) -> bool {
+        let Some(partner) = self.gateway_partner() else { return false };
+        let Env { now, settings, .. } = &self.env;
+        // This outlasts the wait of `alone_from`, so that a DC whose partner dies needs no election.
+        if self.membership.last_heard_by(&self.env, partner) + settings.deadtime * 3 / 2 <= *now {
+            return false;
+        }
+        if self.election.is_dc() {
+            return self.env.guards(Guard::LastingLeader);
+        }
+
+        let is_overdue = |since: BootTime| since + settings.deadtime * LONGEST_ELECTION <= *now;
+        let is_up_to_date = |last: &Heartbeat| last.document.id <= self.replica.accepted();
+        self.election.leaderless_since().is_some_and(is_overdue)
+            && self.membership.last_heartbeat(partner).is_some_and(is_up_to_date)
+            && !self.is_pair_changing()
+            && self.env.guards(Guard::BoundedElection)
+    }
+
     /// Whether the lease of an unmanaged VIP may be endless. Claims end with the daemon, so the partner must know the reservation.
     pub(super) fn may_be_endless(&self, vip: VipId) -> bool {
         let Some(partner) = self.gateway_partner() else { return true };
@@ -156,8 +179,22 @@ impl Core {
             && self.membership.last_heard_by(env, from) + longest_grant(env.settings.deadtime) <= env.now
     }
 
-    /// From when heartbeats count as unanswered: the partner's next heartbeat is overdue, or its grant of a VIP that this node holds.
+    /// Whether the gateway's answers replace the grants of the partner.
+    pub(super) fn has_answering_gateway(&self) -> bool {
+        self.gateway_partner().is_some() && !self.is_pair_changing() && !self.pair.claims.is_gateway_silent()
+    }
+
+    /// From when heartbeats count as unanswered: the partner's grants arrive too late for a lease, its next heartbeat is overdue, or its
+    /// grant of a VIP that this node holds is overdue.
     fn divided_from(&self, partner: NodeId) -> BootTime {
+        if let Some(since) = self.heartbeats.late_since(partner)
+            && self.gateway_partner().is_some()
+            && !self.leases.is_empty()
+            && self.env.guards(Guard::LateGrantClaims)
+        {
+            return since;
+        }
+
         let settings = &self.env.settings;
         // A partner without VIPs can wait a quarter of `keepalive` longer.
         let overdue = self.membership.last_heard_by(&self.env, partner) + settings.keepalive * 3 / 2;

@@ -309,7 +309,8 @@ impl Core {
     fn peers_heard(&self) -> NodeSet {
         let alive = self.membership.alive(&self.env);
         let timely = self.heartbeats.timely(&self.env, alive);
-        let gets_leases = self.env.voters.among(timely) >= self.quorum().acquire;
+        let gets_leases =
+            self.env.voters.among(timely) >= self.quorum().acquire || self.has_answering_gateway();
         if gets_leases || !self.env.guards(Guard::TimelyGrants) { alive } else { timely }
     }
 

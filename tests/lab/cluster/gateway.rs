@@ -12,13 +12,17 @@ const SERVICE: &str = "192.168.71.205:80";
 /// Longer than a lease and the wait of the partner together.
 const LEASES: Duration = Duration::from_secs(3);
 
+fn file(gateway: &str, vips: &str) -> String {
+    format!("{}tie_break = {{ gateway = '{gateway}' }}\n{vips}", without_third())
+}
+
 /// A settled pair whose directors answer at the VIP themselves. The router ignores pings.
 fn pair(gateway: &str, vips: &str) -> (ThreeDirectors, Vec<Responder>) {
     let mut cluster = ThreeDirectors::with_realservers(0);
     cluster.router.set_sysctl("ipv4/icmp_echo_ignore_all", "1");
     let servers =
         cluster.nodes.iter().map(|node| Responder::start(node, ["0.0.0.0:80".to_owned()])).collect();
-    cluster.start_first(2, &format!("{}tie_break = {{ gateway = '{gateway}' }}\n{vips}", without_third()));
+    cluster.start_first(2, &file(gateway, vips));
     until("the first director has the VIP", || cluster.has_vip(0));
     until("both directors are healthy", || (0..2).all(|index| cluster.status(index).problems.is_empty()));
     (cluster, servers)

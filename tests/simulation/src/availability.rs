@@ -31,10 +31,6 @@ pub(crate) struct Availability {
 
 impl Availability {
     pub(crate) fn new(world: &mut World, last_change: Duration) -> Self {
-        // The attacker delivers lost datagrams, so a pair would not be as divided as `pair` assumes.
-        if world.segment.is_some() {
-            world.attacker.attack_one_in = None;
-        }
         let keeps_faults = world.random.once_in(2);
         // Otherwise, the earlier faults end by then.
         let faults_end = if keeps_faults { world.now } else { world.now + world.config.deadtime * 4 };

@@ -62,12 +62,15 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::HeardClaim => FIRST_OF_PAIRS + 1173,
         Guard::MissedAnswer => FIRST_OF_PAIRS + 5214,
         Guard::PausedWait => FIRST_OF_PAIRS + 78,
-        Guard::SecondAnswer => FIRST_OF_PAIRS + 2466,
+        Guard::SecondAnswer => FIRST_OF_PAIRS + 3386,
         Guard::ClaimCopy => FIRST_OF_PAIRS + 57,
-        Guard::Veto => FIRST_OF_PAIRS + 13,
+        Guard::Veto => FIRST_OF_PAIRS + 31,
         Guard::BetterPartner => FIRST_OF_PAIRS + 172,
         Guard::ClaimOrder => FIRST_OF_PAIRS + 725,
         Guard::DeafClaim => FIRST_OF_PAIRS + 9,
+        Guard::LastingLeader => FIRST_OF_PAIRS + 10_421,
+        Guard::BoundedElection => FIRST_OF_PAIRS + 26_925,
+        Guard::LateGrantClaims => FIRST_OF_PAIRS + 681,
     }
 }
 
