@@ -33,7 +33,7 @@ use kernel::InterfaceAddress;
 use kernel::lease_filter::Lease;
 use kernel::nat::{Outcome as RulesOutcome, Rules};
 use kernel::neighbour::gateway::GatewayPath;
-use kernel::neighbour::watch::Claim;
+use kernel::neighbour::watch::AddressClaim;
 use kernel::rtnetlink::Error;
 
 use super::os;
@@ -157,13 +157,12 @@ impl<I: Interfaces> Takeover<I> {
         self.probe_timeout = (config.deadtime / 15).clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         self.hosts.configure(config);
         self.neighbours.link_probes.set_timers(config.keepalive, config.deadtime);
-        self.update_segments();
         self.unprobed.clone_from(&config.unprobed);
         self.peers.clone_from(&config.peers);
         self.set_directors();
         self.neighbours.set_realservers(config.realservers.iter().filter_map(v4).collect());
         self.addresses.set_realservers(config.realservers.clone());
-        self.listen();
+        self.follow_networks();
     }
 
     /// Sets the link addresses of the directors that no node has ever heard.
@@ -192,28 +191,23 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.set_directors(heard);
     }
 
-    fn listen(&mut self) {
+    /// Chooses the interfaces to test and to listen on, the hosts to ask on each, and the way of a pair's claims.
+    fn follow_networks(&mut self) {
+        let links = self.addresses.links();
+        let own_addresses = self.addresses.own_addresses();
+        self.hosts.locate_fallbacks(own_addresses);
+        self.neighbours.link_probes.set_segments(self.hosts.segments(own_addresses));
+
         let mut interfaces = self.addresses.interfaces();
         interfaces.extend(self.hosts.fallback_interfaces().cloned());
-        self.neighbours.listen(self.addresses.links(), &interfaces);
-        self.claim_path = self.hosts.claim_path(self.addresses.links(), self.addresses.own_addresses());
-    }
-
-    /// Chooses the interfaces to test, and the hosts to ask on each.
-    fn update_segments(&mut self) {
-        let own_addresses = self.addresses.own_addresses();
-        let have_fallbacks_moved = self.hosts.locate_fallbacks(own_addresses);
-        self.neighbours.set_segments(self.hosts.segments(own_addresses));
-        self.claim_path = self.hosts.claim_path(self.addresses.links(), own_addresses);
-        if have_fallbacks_moved {
-            self.listen();
-        }
+        self.neighbours.listen(links, &interfaces);
+        self.claim_path = self.hosts.claim_path(links, own_addresses);
     }
 
     /// Whether an interface has no carrier, or has lost the network of `host`.
     fn is_disconnected(&self, interface: &Interface, host: IpAddr) -> bool {
         let lacks_carrier = self.addresses.links().get(interface).is_some_and(|link| !link.carrier);
-        lacks_carrier || self.neighbours.has_fallen_silent(interface, host)
+        lacks_carrier || self.neighbours.link_probes.has_fallen_silent(interface, host)
     }
 
     /// Acquires a VIP while this node has the lease, after a probe unless its previous owner has `released` it.
@@ -299,23 +293,20 @@ impl<I: Interfaces> Takeover<I> {
 
         // An error is returned only at the end, so that probes continue while the interfaces cannot be read.
         let links_changed = self.addresses.update(now);
-        if let Ok(LinkChange::Changed) = links_changed {
-            self.listen();
-        }
-        let has_read_addresses = self.addresses.take_read();
-        if has_read_addresses || self.next_gateway_lookup <= now {
+        let is_lookup_due = self.addresses.take_read() || self.next_gateway_lookup <= now;
+        if is_lookup_due {
             self.next_gateway_lookup = now + GATEWAY_INTERVAL;
             self.hosts.default_gateways = self.addresses.default_gateways();
-            self.update_segments();
             self.without_ipv6 = self.addresses.vips_without_ipv6();
+        }
+        if is_lookup_due || matches!(links_changed, Ok(LinkChange::Changed)) {
+            self.follow_networks();
         }
 
         self.schedule_additions(now);
         for attempt in self.retries.take_due(now) {
             self.retry(attempt, now + start.elapsed());
         }
-        let owned = self.addresses.vip_interfaces().filter(|(vip, _)| self.addresses.is_acquired(*vip));
-        self.neighbours.link_probes.set_owned(owned.map(|(_, interface)| interface.clone()).collect());
         for (index, frame) in self.neighbours.poll(now + start.elapsed()) {
             self.addresses.send(index, &frame);
         }
@@ -348,7 +339,7 @@ impl<I: Interfaces> Takeover<I> {
         let events = self.neighbours.receive(now);
 
         // The network itself answers requests for unprobed addresses, which is no conflict.
-        let is_expected = |claim: &Claim| claim.is_solicited && self.unprobed.contains(&claim.address);
+        let is_expected = |claim: &AddressClaim| claim.is_solicited && self.unprobed.contains(&claim.address);
         let claims = events.iter().filter_map(|event| match event {
             ArpEvent::Claim(claim) if !is_expected(claim) => Some(claim),
             _ => None,
@@ -555,7 +546,7 @@ impl<I: Interfaces> Takeover<I> {
             unreachable_fallbacks: self
                 .hosts
                 .unreachable_fallbacks(|interface, host| self.is_disconnected(interface, host)),
-            has_untested_link: self.neighbours.has_untested_link(),
+            has_untested_link: self.neighbours.link_probes.is_any_untested(),
             claim_path: self.claim_path(),
         }
     }

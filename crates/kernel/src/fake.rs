@@ -11,6 +11,7 @@ use std::time::Duration;
 use config::Interface;
 use ipvs::{Op, ServiceId, Statistics, Table};
 
+use super::neighbour::MacAddr;
 use super::neighbour::watch::Transmit;
 use super::{
     Addition, Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange,
@@ -53,15 +54,7 @@ pub struct Fake {
 impl Default for Fake {
     fn default() -> Self {
         let mut world = World::default();
-        let link = Link {
-            index: 2,
-            mac: Some([2, 0, 0, 0, 0, 1]),
-            up: true,
-            carrier: true,
-            loopback: false,
-            mtu: 1500,
-            macvlan_parent: None,
-        };
+        let link = ethernet(2, [2, 0, 0, 0, 0, 1]);
         let eth0 = Interface::new("eth0").expect("a valid name");
         world.actual.links.insert(eth0.clone(), link);
         world.egress = Some(eth0);
@@ -236,4 +229,10 @@ impl Kernel for Fake {
         });
         Arc::new(services.collect())
     }
+}
+
+/// An Ethernet interface with a carrier.
+#[must_use]
+pub const fn ethernet(index: u32, mac: MacAddr) -> Link {
+    Link { index, mac: Some(mac), up: true, carrier: true, loopback: false, mtu: 1500, macvlan_parent: None }
 }

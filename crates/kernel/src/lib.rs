@@ -84,7 +84,7 @@ use support::threads;
 use support::watchdog::{Component, Watchdog};
 use tokio::sync::{mpsc, watch};
 
-use neighbour::watch::{Claim, Transmit};
+use neighbour::watch::{AddressClaim, Transmit};
 
 pub use connection_sample::sample_connections;
 pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
@@ -198,7 +198,7 @@ pub trait Kernel: Send + 'static {
     fn listen(&mut self, _vips: &BTreeSet<InterfaceAddress>) {}
 
     /// The claims of VIP addresses that other hosts have sent since the last call.
-    fn claims(&mut self) -> Vec<Claim> {
+    fn claims(&mut self) -> Vec<AddressClaim> {
         Vec::new()
     }
 
@@ -265,14 +265,14 @@ pub struct Handle {
     /// Signals that another program has changed the kernel, or that polling for such changes has failed.
     pub changes: watch::Receiver<()>,
     /// The claims of VIP addresses by other hosts, which the `kernel` thread receives.
-    pub claims: mpsc::Receiver<Vec<Claim>>,
+    pub claims: mpsc::Receiver<Vec<AddressClaim>>,
     /// The senders of change notifications and address claims, until [`Self::watch`] moves them to the `kernel` thread.
     notify: Option<Senders>,
 }
 
 struct Senders {
     changes: watch::Sender<()>,
-    claims: mpsc::Sender<Vec<Claim>>,
+    claims: mpsc::Sender<Vec<AddressClaim>>,
 }
 
 /// Polls the kernel for changes by other programs until the `Handle` is dropped.

@@ -16,7 +16,7 @@ use super::expiry;
 use super::host::Host;
 use super::local_routes::LocalRoutes;
 use super::neighbour::sockets::{Listeners, frames};
-use super::neighbour::watch::{Claim, Transmit};
+use super::neighbour::watch::{AddressClaim, Transmit};
 use super::rtnetlink::{self, NetlinkMonitor, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
@@ -364,7 +364,7 @@ impl Kernel for Linux {
         self.listeners.sockets().for_each(|socket| self.wakeups.add(socket));
     }
 
-    fn claims(&mut self) -> Vec<Claim> {
+    fn claims(&mut self) -> Vec<AddressClaim> {
         self.listeners.claims(&self.state.links).filter(|claim| self.vips.contains(&claim.address)).collect()
     }
 

@@ -11,7 +11,7 @@ use super::*;
 use crate::cluster::Announced;
 use crate::config::Interface;
 use crate::kernel::neighbour::conflicts::Conflict;
-use crate::kernel::neighbour::watch::Claim;
+use crate::kernel::neighbour::watch::AddressClaim;
 use crate::realservers::health::Key;
 use crate::status::explain::Subject;
 use crate::status::history::{History, Range};
@@ -88,7 +88,7 @@ async fn a_standalone_director() {
     let connections = [(5, 1, 7), (5, 4, 2), (9, 4, 1)];
     let connections = connections.map(|(service, it, count)| ((id(service), realserver(it)), count));
     machine.kernel.world().actual.connections.extend(connections);
-    director.reconciler.on_claims(&[Claim {
+    director.reconciler.on_claims(&[AddressClaim {
         interface: Interface::new("eth0").unwrap(),
         address: [192, 0, 2, 5].into(),
         mac: [2, 0, 0, 0, 0, 9],

@@ -4,7 +4,7 @@ use failover::BootTime;
 use jiff::Timestamp;
 use kernel::KernelChange;
 use kernel::neighbour::conflicts::Conflict;
-use kernel::neighbour::watch::{Claim, Transmit};
+use kernel::neighbour::watch::{AddressClaim, Transmit};
 use support::events::{Cause, Kind};
 
 use super::Reconciler;
@@ -40,7 +40,7 @@ impl Reconciler {
         }
     }
 
-    pub fn on_claims(&mut self, claims: &[Claim]) {
+    pub fn on_claims(&mut self, claims: &[AddressClaim]) {
         let mut conflicts = Vec::new();
         for claim in claims {
             let is_ignored = claim.is_solicited && self.desired.unprobed.contains(&claim.address);

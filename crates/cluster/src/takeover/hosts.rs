@@ -54,8 +54,8 @@ impl Hosts {
         }
     }
 
-    /// Finds the interfaces that lead to the fallbacks. Returns whether these interfaces have changed.
-    pub(super) fn locate_fallbacks(&mut self, own_addresses: &BTreeSet<InterfaceAddress>) -> bool {
+    /// Finds the interfaces that lead to the fallbacks.
+    pub(super) fn locate_fallbacks(&mut self, own_addresses: &BTreeSet<InterfaceAddress>) {
         let mut located = BTreeMap::<IpAddr, BTreeSet<Interface>>::new();
         for InterfaceAddress { interface, net } in own_addresses {
             if self.vips.contains(&net.addr()) {
@@ -69,10 +69,7 @@ impl Hosts {
             located.remove(&address.net.addr());
         }
         located.retain(|fallback, _| !fallback.is_loopback());
-
-        let has_changed = located != self.neighbouring_fallbacks;
         self.neighbouring_fallbacks = located;
-        has_changed
     }
 
     pub(super) fn fallback_interfaces(&self) -> impl Iterator<Item = &Interface> {

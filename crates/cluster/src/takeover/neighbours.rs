@@ -23,11 +23,11 @@ use failover::{BootTime, NodeId, VipId};
 use kernel::Link;
 use kernel::neighbour::MacAddr;
 use kernel::neighbour::sockets::Listeners;
-use kernel::neighbour::watch::Claim;
+use kernel::neighbour::watch::AddressClaim;
 
 use crate::report::Announced;
 
-use link_probe::{LinkProbes, Segment};
+use link_probe::LinkProbes;
 use probe::Probe;
 use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts};
 
@@ -48,7 +48,7 @@ pub(crate) enum ArpEvent {
     /// A neighbour has replied to ARP requests from all addresses of a VIP.
     Confirmed(VipId, IpAddr),
     /// Another host claims an address, which may belong to a VIP of this node.
-    Claim(Claim),
+    Claim(AddressClaim),
 }
 
 #[derive(Debug, Default)]
@@ -128,21 +128,6 @@ impl Neighbours {
 
     pub(crate) const fn unheard(&self) -> &BTreeMap<IpAddr, NodeId> {
         &self.unheard
-    }
-
-    /// Sets the hosts that are asked to test whether each interface passes packets.
-    pub(crate) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
-        self.link_probes.set_segments(segments);
-    }
-
-    /// Whether an interface has gained a carrier, but no host has answered on it yet.
-    pub(crate) fn has_untested_link(&self) -> bool {
-        self.link_probes.is_any_untested()
-    }
-
-    /// Whether hosts have answered on an interface, and neither `host` nor another answers any more.
-    pub(crate) fn has_fallen_silent(&self, interface: &Interface, host: IpAddr) -> bool {
-        self.link_probes.has_fallen_silent(interface, host)
     }
 
     pub(crate) fn set_realservers(&mut self, addresses: BTreeSet<Ipv4Addr>) {
@@ -254,7 +239,7 @@ impl Neighbours {
 
         let address = arp.sender.into();
         let is_solicited = self.is_reply_to_us(interface, arp);
-        let claim = Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
+        let claim = AddressClaim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
         self.answer_probes(&claim);
         let mut events = Vec::new();
         if self.own_addresses.get(&address) == Some(interface) {
@@ -266,7 +251,7 @@ impl Neighbours {
         events
     }
 
-    fn handle_advertisement(&mut self, claim: Claim, destination: IpAddr) -> Vec<ArpEvent> {
+    fn handle_advertisement(&mut self, claim: AddressClaim, destination: IpAddr) -> Vec<ArpEvent> {
         if self.own_macs.contains(&claim.mac) {
             return Vec::new();
         }
@@ -280,7 +265,7 @@ impl Neighbours {
         events
     }
 
-    fn answer_probes(&mut self, claim: &Claim) {
+    fn answer_probes(&mut self, claim: &AddressClaim) {
         for probe in self.probes.values_mut() {
             probe.received(claim);
         }
@@ -329,7 +314,8 @@ impl Neighbours {
 
     /// Returns the ARP frames to send now, each with the index of its interface.
     pub(crate) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
-        let mut new_requests = self.link_probes.poll(now);
+        let is_owner = |interface: &Interface| self.own_addresses.values().any(|used| used == interface);
+        let mut new_requests = self.link_probes.poll(now, is_owner);
         new_requests.extend(self.directors.poll(now, vip_interfaces(&self.interfaces, &self.link_probes)));
         for request in new_requests {
             self.requests.start(now, request, Vec::new());

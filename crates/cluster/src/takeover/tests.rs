@@ -1,6 +1,6 @@
 use failover::arp::{Arp, Operation};
 use kernel::nat::{RulesThread, fake};
-use kernel::neighbour::watch::Claim;
+use kernel::neighbour::watch::AddressClaim;
 
 use super::interfaces::fake::{Call, Fake, lease};
 use super::*;
@@ -259,7 +259,7 @@ fn an_address_moved_to_a_vip_of_another_node_is_no_conflict() {
 fn an_announcement_that_was_queued_before_the_takeover_is_no_conflict() {
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["2001:db8::1/64"])]);
     node.takeover.acquire(MAIL, at(1), true, node.lease);
-    let claim = Claim {
+    let claim = AddressClaim {
         interface: eth0(),
         address: "2001:db8::1".parse().unwrap(),
         mac: OTHER_HOST,

@@ -14,7 +14,7 @@ use failover::packet::{PacketError, PacketListener, PacketSocket};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
 
 use super::MacAddr;
-use super::watch::{BURST, Claim, SPACING, Transmit};
+use super::watch::{AddressClaim, BURST, SPACING, Transmit};
 use crate::rtnetlink::Link;
 use crate::state::{InterfaceAddress, KernelState};
 use crate::sysctl::{Sysctl, Sysctls};
@@ -22,8 +22,8 @@ use crate::sysctl::{Sysctl, Sysctls};
 /// How many ARP packets or neighbour advertisements are read at once, so that a flood cannot keep the caller busy. By default the kernel
 /// queues fewer, so all replies to a probe are read before its result is determined.
 const BATCH: usize = 512;
-/// The size of the receive buffer: room for an ARP frame, or for a neighbour advertisement with several options.
-const MESSAGE_BYTES: usize = 256;
+/// The size of the receive buffer: room for a frame with a pair's claim of all VIPs.
+const MESSAGE_BYTES: usize = 512;
 
 /// Receives ARP packets and neighbour advertisements on the interfaces of VIPs.
 #[derive(Debug, Default)]
@@ -68,13 +68,14 @@ impl Listeners {
     }
 
     pub fn arp(&self) -> impl Iterator<Item = (Interface, Arp)> {
-        self.0
-            .iter()
-            .flat_map(|(name, listener)| messages(&listener.arp, Arp::parse).map(|arp| (name.clone(), arp)))
+        self.0.iter().flat_map(|(name, listener)| {
+            let frames = messages(&listener.arp, Arp::parse).take(BATCH);
+            frames.flatten().map(|arp| (name.clone(), arp))
+        })
     }
 
     /// The neighbour advertisements, each with the address to which it was sent.
-    pub fn advertisements(&self) -> impl Iterator<Item = (Claim, IpAddr)> {
+    pub fn advertisements(&self) -> impl Iterator<Item = (AddressClaim, IpAddr)> {
         self.0.iter().flat_map(|(name, listener)| {
             let received =
                 iter::from_fn(move || receive_advertisement(listener.advertisements.as_ref()?, name));
@@ -83,29 +84,35 @@ impl Listeners {
     }
 
     /// The address claims of other hosts, by ARP and neighbour discovery. Ignores this machine's further interfaces in the same network.
-    pub(crate) fn claims(&self, links: &BTreeMap<Interface, Link>) -> impl Iterator<Item = Claim> {
+    pub(crate) fn claims(&self, links: &BTreeMap<Interface, Link>) -> impl Iterator<Item = AddressClaim> {
         let is_own = |mac| links.values().any(|link| link.mac == Some(mac));
         let arp = self.arp().map(move |(interface, arp)| {
             let is_solicited = arp.operation == Operation::Reply && is_own(arp.target_mac);
-            Claim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited }
+            AddressClaim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited }
         });
         arp.chain(self.advertisements().map(|(claim, _)| claim)).filter(move |claim| !is_own(claim.mac))
     }
 }
 
-/// Reads the waiting messages of a socket. An error counts as silence: the socket returns one if the interface goes down.
-fn messages<T>(socket: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> impl Iterator<Item = T> {
+/// Reads the waiting messages of a socket. `None` stands for a malformed one. An error counts as silence: the socket returns one if the
+/// interface goes down.
+pub(super) fn messages<T>(
+    socket: &PacketListener,
+    parse: fn(&[u8]) -> Option<T>,
+) -> impl Iterator<Item = Option<T>> {
     let mut buffer = [0; MESSAGE_BYTES];
-    let messages = iter::from_fn(move || {
+    iter::from_fn(move || {
         let length = socket.receive(&mut buffer).ok().flatten()?;
         Some(buffer.get(..length).and_then(parse))
-    });
-    messages.take(BATCH).flatten()
+    })
 }
 
 /// Reads one message. The outer `None` stands for silence, and the inner `None` for a message that is no advertisement.
 #[expect(clippy::option_option, reason = "the caller flattens the items of an iterator")]
-fn receive_advertisement(socket: &PacketListener, interface: &Interface) -> Option<Option<(Claim, IpAddr)>> {
+fn receive_advertisement(
+    socket: &PacketListener,
+    interface: &Interface,
+) -> Option<Option<(AddressClaim, IpAddr)>> {
     let mut buffer = [0; MESSAGE_BYTES];
     let mut parts = [IoSliceMut::new(&mut buffer)];
     let mut control = nix::cmsg_space!(nix::libc::in6_pktinfo);
@@ -117,7 +124,7 @@ fn receive_advertisement(socket: &PacketListener, interface: &Interface) -> Opti
         _ => None,
     });
     let claim = buffer.get(..length).and_then(parse_advertisement).map(|(address, mac, is_solicited)| {
-        Claim { interface: interface.clone(), address: address.into(), mac, is_solicited }
+        AddressClaim { interface: interface.clone(), address: address.into(), mac, is_solicited }
     });
     Some(claim.zip(destination))
 }

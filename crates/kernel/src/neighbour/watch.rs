@@ -36,7 +36,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// An ARP packet or a neighbour advertisement in which another host says that it has an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct AddressClaim {
     pub interface: Interface,
     pub address: IpAddr,
     pub mac: MacAddr,
@@ -115,7 +115,7 @@ impl AddressWatch {
     }
 
     /// Returns a conflict if another host claims a watched address. For a conflict that is reported, the address is announced again.
-    pub fn on_claim(&mut self, now: BootTime, claim: &Claim) -> Option<Conflict> {
+    pub fn on_claim(&mut self, now: BootTime, claim: &AddressClaim) -> Option<Conflict> {
         // The address conflict lasts for `MAX_LOST` probes, plus time for a reply to the last one.
         let hold_time = self.interval() * MAX_LOST + 2 * DEFEND_INTERVAL;
         let is_claimed = |address: &InterfaceAddress| {

@@ -3,7 +3,7 @@
 use failover::packet::PacketError;
 use failover::{BootTime, VipId};
 use kernel::neighbour::sockets::frames;
-use kernel::neighbour::watch::{Claim, Transmit};
+use kernel::neighbour::watch::{AddressClaim, Transmit};
 use nix::libc;
 use support::format::error_text;
 
@@ -27,7 +27,7 @@ impl<I: Interfaces> VipAddresses<I> {
     }
 
     /// Handles the address claims of one read of the sockets.
-    pub(crate) fn on_claims<'a>(&mut self, now: BootTime, claims: impl Iterator<Item = &'a Claim>) {
+    pub(crate) fn on_claims<'a>(&mut self, now: BootTime, claims: impl Iterator<Item = &'a AddressClaim>) {
         let added = std::mem::take(&mut self.just_added);
         for claim in claims.filter(|claim| !added.contains(&claim.address)) {
             // A daemon that continues after a pause still has the addresses of expired leases, and reads the next owner's announcements.

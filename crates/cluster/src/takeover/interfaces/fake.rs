@@ -65,15 +65,7 @@ pub(crate) enum Call {
 /// A machine with `eth0` and no addresses. No real interface has this index.
 impl Default for Fake {
     fn default() -> Self {
-        let link = Link {
-            index: 1 << 30,
-            mac: Some([2, 0, 0, 0, 0, 1]),
-            up: true,
-            carrier: true,
-            loopback: false,
-            mtu: 1500,
-            macvlan_parent: None,
-        };
+        let link = kernel::fake::ethernet(1 << 30, [2, 0, 0, 0, 0, 1]);
         let state = State { links: [(Interface::new("eth0").unwrap(), link)].into(), ..State::default() };
         Self { state: Rc::new(RefCell::new(state)), notices: Rc::new(EventFd::new().unwrap()) }
     }

@@ -42,8 +42,6 @@ pub(crate) struct LinkProbes {
     /// The interfaces on which a host has ever answered, also before a loss of the carrier.
     answered: BTreeSet<Interface>,
     timers: Timers,
-    /// The interfaces of the VIPs that this director owns.
-    owned: BTreeSet<Interface>,
     /// What the other directors report about the network of each interface.
     peers: BTreeMap<Interface, BTreeSet<Evidence>>,
     claiming: Option<Claiming>,
@@ -74,7 +72,7 @@ impl Default for Timers {
 }
 
 impl LinkProbes {
-    pub(super) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
+    pub(crate) fn set_segments(&mut self, segments: BTreeMap<Interface, Segment>) {
         self.answered.retain(|interface| segments.contains_key(interface));
         self.segments = segments;
     }
@@ -84,10 +82,6 @@ impl LinkProbes {
         // The rounds that must stay unanswered fit into the tolerance.
         let retry = quick.min(deadtime / 5).clamp(MIN_INTERVAL, RETRY);
         self.timers = Timers { quick, retry, tolerance: deadtime / 5 * CUT_OFF_ROUNDS };
-    }
-
-    pub(crate) fn set_owned(&mut self, interfaces: BTreeSet<Interface>) {
-        self.owned = interfaces;
     }
 
     pub(crate) fn set_claiming(&mut self, claiming: Option<Claiming>) {
@@ -127,13 +121,13 @@ impl LinkProbes {
 
     /// Whether a VIP's interface that has gained a carrier is still waiting for its first answer. A node with IPv6 answers only on the
     /// interface that has the address, so nobody waits for such hosts alone.
-    pub(super) fn is_any_untested(&self) -> bool {
+    pub(crate) fn is_any_untested(&self) -> bool {
         let mut of_vips = self.active().filter(|(segment, _)| segment.has_vip);
         of_vips.any(|(segment, probe)| !probe.is_tested() && segment.hosts().any(|host| host.is_ipv4()))
     }
 
     /// Whether hosts have answered on an interface, and neither `host` nor another answers any more. Some networks have no ARP at all.
-    pub(super) fn has_fallen_silent(&self, interface: &Interface, host: IpAddr) -> bool {
+    pub(crate) fn has_fallen_silent(&self, interface: &Interface, host: IpAddr) -> bool {
         let is_silent = self.running.get(interface).is_some_and(LinkProbe::is_silent);
         let is_asked = |segment: &Segment| segment.hosts().any(|asked| asked == host);
         is_silent && self.answered.contains(interface) && self.segments.get(interface).is_some_and(is_asked)
@@ -159,8 +153,8 @@ impl LinkProbes {
         }
     }
 
-    /// Returns the requests that are due.
-    pub(super) fn poll(&mut self, now: BootTime) -> Vec<ArpRequest> {
+    /// Returns the requests that are due. `is_owner` says whether this director has a VIP on an interface.
+    pub(super) fn poll(&mut self, now: BootTime, is_owner: impl Fn(&Interface) -> bool) -> Vec<ArpRequest> {
         let mut requests = Vec::new();
         for (interface, probe) in &mut self.running {
             let Some(segment) = self.segments.get(interface) else { continue };
@@ -174,7 +168,7 @@ impl LinkProbes {
             }
 
             let peers = Peers::of(self.peers.get(interface));
-            let is_urgent = self.owned.contains(interface) || peers.is_any_unanswered();
+            let is_urgent = is_owner(interface) || peers.is_any_unanswered();
             let Timers { quick, retry, tolerance } = self.timers;
             let interval = if is_urgent && claiming.is_none() { quick } else { INTERVAL };
             let retry = if claiming.is_some() { INTERVAL } else { retry };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use config::Interface;
 use failover::{BootTime, NodeId};
 use kernel::neighbour::MacAddr;
-use kernel::neighbour::watch::Claim;
+use kernel::neighbour::watch::AddressClaim;
 
 use super::requests::KnownHosts;
 
@@ -57,7 +57,7 @@ pub(super) struct Probe {
     answers: BTreeSet<Answer>,
 }
 
-/// See [`Claim`].
+/// See [`AddressClaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Answer {
     address: IpAddr,
@@ -103,10 +103,10 @@ impl Probe {
         }
     }
 
-    pub(super) fn received(&mut self, claim: &Claim) {
+    pub(super) fn received(&mut self, claim: &AddressClaim) {
         let is_asked = self.unsent.contains_key(&(claim.interface.clone(), claim.address));
         if is_asked && self.answers.len() < MAX_ANSWERS {
-            let Claim { address, mac, is_solicited, .. } = *claim;
+            let AddressClaim { address, mac, is_solicited, .. } = *claim;
             self.answers.insert(Answer { address, mac, is_solicited });
         }
     }

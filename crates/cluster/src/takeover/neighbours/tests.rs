@@ -35,20 +35,7 @@ fn ip(last: u8) -> IpAddr {
 fn set_interfaces(neighbours: &mut Neighbours, interfaces: &[(&str, u32, MacAddr)]) {
     let links: BTreeMap<_, _> = interfaces
         .iter()
-        .map(|&(name, index, mac)| {
-            (
-                on(name),
-                Link {
-                    index,
-                    mac: Some(mac),
-                    up: true,
-                    carrier: true,
-                    loopback: false,
-                    mtu: 1500,
-                    macvlan_parent: None,
-                },
-            )
-        })
+        .map(|&(name, index, mac)| (on(name), ::kernel::fake::ethernet(index, mac)))
         .collect();
     neighbours.set_interfaces(&links, &links.keys().cloned().collect());
 }

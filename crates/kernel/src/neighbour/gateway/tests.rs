@@ -1,4 +1,5 @@
 use super::*;
+use crate::fake::ethernet;
 
 fn interface(name: &str) -> Interface {
     Interface::new(name).unwrap()
@@ -13,15 +14,7 @@ fn path(
 ) -> Option<String> {
     let link = |(index, name): (u32, &str)| {
         let carrier = name != unplugged;
-        let link = Link {
-            index,
-            mac: Some([2; 6]),
-            up: true,
-            carrier,
-            loopback: false,
-            mtu: 1500,
-            macvlan_parent: None,
-        };
+        let link = Link { carrier, ..ethernet(index, [2; 6]) };
         (interface(name), link)
     };
     let address = |(name, net): &(&str, &str)| InterfaceAddress {

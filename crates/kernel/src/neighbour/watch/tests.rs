@@ -1,4 +1,5 @@
 use super::*;
+use crate::fake::ethernet;
 
 const ADDRESSES: [&str; 2] = ["192.0.2.1/24 on eth0", "2001:db8::1/64 on eth0"];
 
@@ -7,20 +8,17 @@ fn at(milliseconds: u64) -> BootTime {
 }
 
 fn update(watch: &mut AddressWatch, now: u64, address: &InterfaceAddress, carrier: bool) {
-    let link = Link {
-        index: 2,
-        mac: Some([2; 6]),
-        up: true,
-        carrier,
-        loopback: false,
-        mtu: 1500,
-        macvlan_parent: None,
-    };
+    let link = Link { carrier, ..ethernet(2, [2; 6]) };
     watch.update(at(now), [address], &[(address.interface.clone(), link)].into());
 }
 
-fn claim(address: &InterfaceAddress, is_solicited: bool) -> Claim {
-    Claim { interface: address.interface.clone(), address: address.net.addr(), mac: [4; 6], is_solicited }
+fn claim(address: &InterfaceAddress, is_solicited: bool) -> AddressClaim {
+    AddressClaim {
+        interface: address.interface.clone(),
+        address: address.net.addr(),
+        mac: [4; 6],
+        is_solicited,
+    }
 }
 
 /// A watch with one address, for both address families, with and without a cluster.
@@ -87,7 +85,7 @@ fn a_returning_carrier_causes_announcements_which_only_a_cluster_refreshes() {
 #[test]
 fn other_networks_and_removed_addresses_are_ignored() {
     for (mut watch, address) in watches() {
-        let elsewhere = Claim { interface: Interface::new("eth1").unwrap(), ..claim(&address, false) };
+        let elsewhere = AddressClaim { interface: Interface::new("eth1").unwrap(), ..claim(&address, false) };
         assert_eq!(watch.on_claim(at(0), &elsewhere), None);
         watch.announce(at(0), &address);
         watch.update(at(0), [], &BTreeMap::new());

@@ -12,6 +12,7 @@ struct Director {
     eth0: Interface,
     /// The time in milliseconds at which the daemon starts.
     start: u64,
+    is_owner: bool,
 }
 
 impl Director {
@@ -29,14 +30,16 @@ impl Director {
         probes.set_segments([(eth0.clone(), segment)].into());
         probes.set_timers(Duration::from_millis(200), Duration::from_secs(1));
         probes.start(eth0.clone());
-        Self { probes, eth0, start }
+        Self { probes, eth0, start, is_owner: false }
     }
 
     /// Lets the `alive` hosts answer, and returns the hosts that were asked.
     fn run(&mut self, milliseconds: Range<u64>, alive: &[IpAddr]) -> Vec<IpAddr> {
         let mut asked = Vec::new();
         for time in milliseconds.step_by(10).filter(|time| *time >= self.start) {
-            for request in self.probes.poll(BootTime::from_origin(Duration::from_millis(time))) {
+            for request in
+                self.probes.poll(BootTime::from_origin(Duration::from_millis(time)), |_| self.is_owner)
+            {
                 let ArpRequest::Test { host, .. } = request else { panic!("{request:?}") };
                 asked.push(host);
                 if alive.contains(&host) {
@@ -71,7 +74,7 @@ impl Pair {
     fn new(phase: u64) -> Self {
         let mut pair = Self([Director::new(0), Director::new(phase)]);
         let [owner, _] = &mut pair.0;
-        owner.probes.set_owned([owner.eth0.clone()].into());
+        owner.is_owner = true;
         assert_eq!(pair.run(0..5000, [&[ROUTER, PEER]; 2]), None);
         pair
     }
@@ -166,7 +169,7 @@ fn the_reboot_of_a_router_cuts_nobody_off_if_another_router_has_died() {
                     probes.segments.get_mut(eth0).unwrap().routers.insert(dead);
                 }
                 let [owner, _] = &mut pair.0;
-                owner.probes.set_owned([owner.eth0.clone()].into());
+                owner.is_owner = true;
                 pair.run(0..5000, [&[dead, ROUTER, PEER]; 2]);
 
                 let before = pair.run(5000..10_000, [&[ROUTER, PEER]; 2]);

@@ -122,7 +122,7 @@ fn our_own_frames_are_no_conflict() {
     let events = node.run(Duration::from_secs(20), |_, events| !events.is_empty());
     assert_eq!(
         events,
-        [ArpEvent::Claim(Claim {
+        [ArpEvent::Claim(AddressClaim {
             interface: interface("eth0"),
             address: address(205).into(),
             mac,

@@ -221,15 +221,19 @@ fn only_an_unheard_director_keeps_an_ipv6_address() {
         [(DIRECTOR, ProbeResult::Unheard(vip, DIRECTOR, node)), (UNKNOWN_HOST, ProbeResult::UnheardRuns)]
     {
         let mut neighbours = neighbours();
-        let segment = Segment { sources: vec![link_local.into()], has_vip: true, ..Segment::default() };
-        neighbours.set_segments([(on("eth0"), segment)].into());
+        let segment = link_probe::Segment {
+            sources: vec![link_local.into()],
+            has_vip: true,
+            ..link_probe::Segment::default()
+        };
+        neighbours.link_probes.set_segments([(on("eth0"), segment)].into());
         neighbours.set_unheard([(link, node)].into());
         neighbours.probe(at(0), VIP, &[(on("eth0"), vip)], TIMEOUT);
         for time in [0, 100] {
             assert_eq!(neighbours.poll(at(time)).len(), 2, "a solicitation for each address");
         }
         for (address, mac) in [(link, DIRECTOR), (vip, mac)] {
-            let claim = Claim { interface: on("eth0"), address, mac, is_solicited: true };
+            let claim = AddressClaim { interface: on("eth0"), address, mac, is_solicited: true };
             neighbours.handle_advertisement(claim, link_local);
         }
         assert_eq!(neighbours.receive(at(200)), [ArpEvent::Probed(VIP, expected)]);
