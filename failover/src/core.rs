@@ -66,7 +66,7 @@ use crate::lease_duration::{leader_lease, longest_grant};
 use crate::message::{Ack, Heartbeat, Message, Origin};
 use crate::placement::Constraints;
 use crate::types::{
-    Lack, NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId,
+    Lack, LinkId, NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId,
 };
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
@@ -359,6 +359,14 @@ impl Core {
     #[must_use]
     pub fn is_sync_hung(&self, node: NodeId) -> bool {
         self.membership.last_heartbeat(node).is_some_and(|last| last.status.is_sync_hung)
+    }
+
+    /// The links on which a peer has been silent for two `keepalive`.
+    pub fn silent_links(&self, node: NodeId) -> impl Iterator<Item = LinkId> {
+        let links =
+            self.membership.peer(node).into_iter().flat_map(|peer| (0..).map(LinkId).zip(&peer.links));
+        let silence = self.env.settings.keepalive * 2;
+        links.filter(move |(_, link)| !link.is_up(self.env.now, silence)).map(|(id, _)| id)
     }
 
     /// The next owner of a VIP that this node is releasing.

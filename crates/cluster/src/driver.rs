@@ -39,10 +39,12 @@ use super::relay::{Relay, try_receive};
 use super::report::{Announced, ClusterEvent, ClusterReport, Command};
 use super::settings::ClusterSettings;
 use super::storage::{Identity, Recovered, Storage, Written};
+use super::sync::Successor;
 use super::sync::Vips;
 use super::takeover::addresses::Outcome;
 use super::takeover::adopt::adopt_vips;
 use super::takeover::interfaces::Linux;
+use super::takeover::neighbours::link_probe::Claiming;
 use super::takeover::{self, Reply, Takeover, TakeoverThread};
 
 /// The minimum interval between the cluster thread's state reports while nothing happens.
@@ -438,12 +440,25 @@ impl Driver {
                 self.send_event(ClusterEvent::ConnectionsLate(vip));
                 self.release(vip);
             }
-            Some(to) => {
-                let level = self.steady_report.view.format_level;
-                self.handovers.begin(vip, to, level, now(), self.settings.core.deadtime)
+            Some(node) => {
+                let format_level = self.steady_report.view.format_level;
+                let successor = Successor { node, format_level, lost_links: self.lost_links(vip, node) };
+                self.handovers.begin(vip, successor, now(), self.settings.core.deadtime)
             }
             None => self.release(vip),
         }
+    }
+
+    /// A peer's addresses on the silent links, if this node is cut off from the network of a VIP. Otherwise a link can merely lose heartbeats.
+    fn lost_links(&self, vip: VipId, peer: NodeId) -> Vec<IpAddr> {
+        if self.reachability.of(vip).evidence != Evidence::CutOff {
+            return Vec::new();
+        }
+        let Some((_, links)) = self.settings.peers.iter().find(|(node, _)| *node == peer) else {
+            return Vec::new();
+        };
+        let silent = self.core.silent_links(peer);
+        silent.filter_map(|link| links.get(usize::from(link.0))).copied().collect()
     }
 
     /// Lets other nodes own a VIP.

@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover::{BootTime, FormatLevel, NodeId, VipId};
+use failover::{BootTime, VipId};
 use kernel::lease_filter::Lease;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::os::Waker;
 use super::relay::{Relay, try_receive};
-use super::sync::Vips;
+use super::sync::{Successor, Vips};
 
 /// The upper bound of the handover timeout, which is otherwise half the deadtime. Nobody serves the VIP during a handover.
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);
@@ -68,14 +68,7 @@ impl Handovers {
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more, unless the transfer is already in progress.
-    pub(super) fn begin(
-        &mut self,
-        vip: VipId,
-        to: NodeId,
-        format_level: FormatLevel,
-        now: BootTime,
-        deadtime: Duration,
-    ) {
+    pub(super) fn begin(&mut self, vip: VipId, to: Successor, now: BootTime, deadtime: Duration) {
         if self.pending.contains_key(&vip) {
             return;
         }
@@ -91,7 +84,7 @@ impl Handovers {
             let _ = sender.send((vip, number));
             waker.wake();
         };
-        self.tell_sync(move |vips| vips.hand_over(vip, to, format_level, done));
+        self.tell_sync(move |vips| vips.hand_over(vip, to, done));
     }
 
     /// Returns the VIPs whose connections were transferred or whose handover has timed out.
@@ -117,6 +110,8 @@ impl Handovers {
 
 #[cfg(test)]
 mod tests {
+    use failover::{FormatLevel, NodeId};
+
     use super::*;
 
     const DEADTIME: Duration = Duration::from_millis(300);
@@ -128,11 +123,12 @@ mod tests {
         let mut handovers = Handovers::new(vips, relay.clone(), Waker::new().unwrap());
         let web = VipId::of("web");
         let mail = VipId::of("mail");
-        let to = NodeId::new(1).unwrap();
+        let to =
+            Successor { node: NodeId::new(1).unwrap(), format_level: FormatLevel(0), lost_links: Vec::new() };
         let start = BootTime::from_origin(Duration::from_secs(1));
-        handovers.begin(web, to, FormatLevel(0), start, DEADTIME);
-        handovers.begin(web, to, FormatLevel(0), start + DEADTIME, DEADTIME);
-        handovers.begin(mail, to, FormatLevel(0), start, DEADTIME);
+        handovers.begin(web, to.clone(), start, DEADTIME);
+        handovers.begin(web, to.clone(), start + DEADTIME, DEADTIME);
+        handovers.begin(mail, to.clone(), start, DEADTIME);
         relay.flush();
         let [first, late] = [(); 2].map(|()| requests.try_recv().unwrap());
         assert!(requests.try_recv().is_err(), "it begins only once");
@@ -143,7 +139,7 @@ mod tests {
         let end = handovers.poll_timeout().unwrap();
         assert_eq!(end, start + DEADTIME / 2);
         assert_eq!(handovers.finish(end), [FinishedHandover { vip: mail, is_transferred: false }]);
-        handovers.begin(mail, to, FormatLevel(0), end, DEADTIME);
+        handovers.begin(mail, to, end, DEADTIME);
         drop(late);
         assert_eq!(handovers.finish(end), [], "this was the previous move");
     }

@@ -105,29 +105,44 @@ const MAX_UPDATES: usize = 1024;
 /// How often bulk work looks whether that queue has become short again.
 const QUEUE_CHECK: Duration = Duration::from_millis(10);
 
+/// The next owner of a VIP.
+#[derive(Clone, Debug)]
+pub(crate) struct Successor {
+    pub(crate) node: NodeId,
+    /// The format level of the cluster.
+    pub(crate) format_level: FormatLevel,
+    /// The node's addresses on the links that have just failed, on which no answer will come.
+    pub(crate) lost_links: Vec<IpAddr>,
+}
+
 /// A planned move of a VIP that this node no longer serves. Dropping the `Handover` lets the new owner acquire the VIP.
 pub(crate) struct Handover {
     vip: VipId,
-    to: NodeId,
-    /// The format level of the cluster.
-    format_level: FormatLevel,
+    to: Successor,
     syn_log: Option<&'static SynLog>,
     /// The open FTP sessions at the start of the handover.
     ftp_sessions: u64,
     done: Option<Box<dyn FnOnce() + Send>>,
 }
 
-impl Drop for Handover {
-    fn drop(&mut self) {
+impl Handover {
+    /// Lets the new owner acquire the VIP.
+    fn end_wait(&mut self) {
         if let Some(done) = self.done.take() {
             done();
         }
     }
 }
 
+impl Drop for Handover {
+    fn drop(&mut self) {
+        self.end_wait();
+    }
+}
+
 impl fmt::Debug for Handover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Handover({:?} to {})", self.vip, self.to)
+        write!(f, "Handover({:?} to {})", self.vip, self.to.node)
     }
 }
 
@@ -182,15 +197,8 @@ impl Vips {
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
     /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
-    pub(crate) fn hand_over(
-        &self,
-        vip: VipId,
-        to: NodeId,
-        format_level: FormatLevel,
-        done: impl FnOnce() + Send + 'static,
-    ) {
-        let handover =
-            Handover { vip, to, format_level, syn_log: None, ftp_sessions: 0, done: Some(Box::new(done)) };
+    pub(crate) fn hand_over(&self, vip: VipId, to: Successor, done: impl FnOnce() + Send + 'static) {
+        let handover = Handover { vip, to, syn_log: None, ftp_sessions: 0, done: Some(Box::new(done)) };
         // If the sync thread has ended, the handover is dropped here, which calls `done`.
         let _ = self.0.send(Request::HandOver(handover));
     }
@@ -365,6 +373,8 @@ struct Context {
 struct Stream {
     handovers: mpsc::Sender<Handover>,
     last_message: Instant,
+    /// The peer's link address.
+    remote: Option<IpAddr>,
 }
 
 impl Stream {
@@ -582,10 +592,14 @@ impl Context {
         handover.syn_log =
             self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
         handover.ftp_sessions = translations::ftp::count_sessions(self, handover.vip);
-        let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
-        let Handover { vip, to, .. } = handover;
+        let Handover { vip, to: Successor { node: to, .. }, .. } = handover;
+        let stream = self.streams().get(&to).filter(|stream| stream.is_ready()).cloned();
         // A handover that is not queued is dropped, which lets the next owner acquire the VIP.
         if let Some(stream) = stream {
+            // The connections are still sent, in case the link returns.
+            if stream.remote.is_some_and(|remote| handover.to.lost_links.contains(&remote)) {
+                handover.end_wait();
+            }
             let is_queued = stream.handovers.try_send(handover).is_ok();
             if is_queued {
                 return;

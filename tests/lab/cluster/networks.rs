@@ -50,6 +50,20 @@ fn an_owner_that_loses_its_vlan_hands_the_vip_over() {
     assert_eq!(cluster.client.request(SERVICE).unwrap(), NAMES[0]);
 }
 
+/// Connections are synchronised over the first link, which is here the one that fails.
+#[test]
+fn a_handover_does_not_wait_for_a_link_in_the_lost_vlan() {
+    let mut file = with_witness() + VIPS;
+    for node in 1..=3 {
+        let [heartbeat, service] = [format!("\"192.168.68.20{node}\""), format!("\"192.168.71.2{node}\"")];
+        file = file.replace(&format!("{heartbeat}, {service}"), &format!("{service}, {heartbeat}"));
+    }
+    let (cluster, _servers) = start(&file);
+    cluster.nodes[0].eth(0).loss(100);
+    cluster.until_owner(1);
+    assert!(!cluster.has_event(0, "sync_failed", "has not confirmed in time"));
+}
+
 #[test]
 fn a_director_that_reaches_the_gateway_outranks_one_that_reaches_only_neighbours() {
     let (cluster, _servers) = start(&(with_witness() + VIPS));

@@ -65,7 +65,7 @@ impl Reader {
         Ok(self.stream.reunite(writer.stream).map_err(io::Error::other)?)
     }
 
-    pub(super) fn peer_address(&self) -> io::Result<IpAddr> {
+    pub(crate) fn peer_address(&self) -> io::Result<IpAddr> {
         Ok(self.stream.peer_addr()?.ip())
     }
 

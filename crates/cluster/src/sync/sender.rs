@@ -40,7 +40,8 @@ const COPY_PAUSE: Duration = Duration::from_secs(10);
 pub(super) async fn serve(context: &Arc<Context>, peer: NodeId, reader: Reader, writer: Writer) {
     let (handovers, requests) = mpsc::channel(failover::MAX_VIPS);
     let now = Instant::now();
-    let stream = Stream { handovers: handovers.clone(), last_message: now };
+    let stream =
+        Stream { handovers: handovers.clone(), last_message: now, remote: reader.peer_address().ok() };
     context.streams().insert(peer, stream);
     let updates = context.updates.subscribe();
     let mut sender = Sender {

@@ -50,7 +50,7 @@ impl Sender<'_> {
         first: Handover,
         requests: &mut mpsc::Receiver<Handover>,
     ) -> Result<(), PeerError> {
-        self.moves.can_compare = first.format_level.has(Feature::ComparedMoves);
+        self.moves.can_compare = first.to.format_level.has(Feature::ComparedMoves);
         let syn_log = first.syn_log;
         let mut handovers = Vec::new();
         let mut closed = Vec::new();
