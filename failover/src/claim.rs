@@ -69,6 +69,14 @@ pub struct AddressDigest(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SenderTag(pub u32);
 
+/// The directors whose claims a socket receives.
+#[derive(Clone, Debug, Default)]
+pub struct Senders {
+    pub tags: Vec<SenderTag>,
+    /// Selects each director with these addresses, whatever its tag is.
+    pub addresses: Option<AddressDigest>,
+}
+
 impl Claim {
     #[must_use]
     pub fn stake(&self, vip: VipId) -> Stake {

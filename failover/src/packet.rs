@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use socket2::{Domain, Protocol, SockAddr, SockAddrStorage, SockFilter, Socket, Type};
 
-use crate::claim::SenderTag;
+use crate::claim::Senders;
 use crate::claim_frames::{OFFSET_IN_ARP, OFFSET_IN_SOLICITATION};
 
 /// An error of a packet socket. `interface` is an interface index.
@@ -85,7 +85,7 @@ impl PacketListener {
     }
 
     /// Listens for the ARP requests with claims of `senders`, and for the replies of `gateway`.
-    pub fn ipv4_claims(interface: u32, gateway: IpAddr, senders: &[SenderTag]) -> Result<Self, PacketError> {
+    pub fn ipv4_claims(interface: u32, gateway: IpAddr, senders: &Senders) -> Result<Self, PacketError> {
         const OPERATION: u32 = 20;
         const SENDER_ADDRESS: u32 = 28;
         let reply = 2;
@@ -99,14 +99,14 @@ impl PacketListener {
             SockFilter::new(RETURN, 0, 0, u32::MAX),
             SockFilter::new(RETURN, 0, 0, 0),
         ];
-        filter.extend(any_word_filter(OFFSET_IN_ARP.into(), senders.iter().map(|sender| sender.0)));
+        filter.extend(claim_filter(OFFSET_IN_ARP.into(), senders));
         Self::open(interface, ARP, &filter)
     }
 
     /// Listens for the neighbour solicitations with claims of `senders`, and for the advertisements of `gateway` to a link-local address.
     /// The messages arrive as with [`advertisements`](Self::advertisements).
     #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
-    pub fn ipv6_claims(interface: &str, gateway: IpAddr, senders: &[SenderTag]) -> Result<Self, PacketError> {
+    pub fn ipv6_claims(interface: &str, gateway: IpAddr, senders: &Senders) -> Result<Self, PacketError> {
         const DESTINATION: u32 = libc::SKF_NET_OFF as u32 + 24;
         const END_OF_TARGET: u32 = 20;
         let link_local = 0xfe80;
@@ -123,7 +123,7 @@ impl PacketListener {
             SockFilter::new(RETURN, 0, 0, u32::MAX),
             SockFilter::new(RETURN, 0, 0, 0),
         ];
-        filter.extend(any_word_filter(OFFSET_IN_SOLICITATION.into(), senders.iter().map(|sender| sender.0)));
+        filter.extend(claim_filter(OFFSET_IN_SOLICITATION.into(), senders));
         Self::icmpv6(interface, &filter)
     }
 
@@ -281,6 +281,17 @@ fn any_word_filter(offset: u32, words: impl Iterator<Item = u32>) -> Vec<SockFil
         filter.push(SockFilter::new(RETURN, 0, 0, u32::MAX));
     }
     filter.push(SockFilter::new(RETURN, 0, 0, 0));
+    filter
+}
+
+/// A filter that accepts the frames with a claim of `senders` at an offset.
+fn claim_filter(offset: u32, senders: &Senders) -> Vec<SockFilter> {
+    // See `wire/claim.rs`.
+    const ADDRESSES: u32 = 6;
+    let mut filter = any_word_filter(offset, senders.tags.iter().map(|tag| tag.0));
+    // Without the final rejection, a frame with another tag reaches the comparison of the digest.
+    filter.pop();
+    filter.extend(any_word_filter(offset + ADDRESSES, senders.addresses.iter().map(|digest| digest.0)));
     filter
 }
 

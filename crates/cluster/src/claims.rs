@@ -5,9 +5,11 @@
 
 use std::os::fd::AsFd;
 
-use failover::claim::{Claim, Pace};
+use failover::NodeId;
+use failover::claim::{Claim, Pace, SenderTag, Senders};
 use failover::claim_frames::Received;
 use failover::core::Event;
+use failover::packet::PacketError;
 use kernel::neighbour::MacAddr;
 use kernel::neighbour::gateway::{BATCH, ClaimSockets, GatewayPath};
 
@@ -25,6 +27,8 @@ pub(super) struct Claims {
     awaits_answer: bool,
     /// Whether claims are sent in fast rounds.
     is_claiming: bool,
+    /// Whether the last attempt to open the sockets has failed.
+    has_failed: bool,
 }
 
 struct Open {
@@ -34,20 +38,20 @@ struct Open {
 }
 
 impl Claims {
-    /// Follows a change of the settings or of the path.
+    /// Follows a change of the settings or of the path. Returns an error only for the first of several failures in a row.
     pub(super) fn configure(
         &mut self,
         settings: Option<&ClaimSettings>,
         path: Option<&GatewayPath>,
         relay: &Relay,
-    ) {
+    ) -> Result<(), PacketError> {
         let wanted = settings.zip(path);
         if let (Some(open), Some((settings, path))) = (&mut self.open, wanted)
             && open.settings == *settings
             && open.path.shares_sockets_with(path)
         {
             open.path.clone_from(path);
-            return;
+            return Ok(());
         }
 
         if let Some(former) = self.open.take() {
@@ -56,11 +60,17 @@ impl Claims {
         }
         self.awaits_answer = false;
         self.is_claiming = false;
-        let Some((settings, path)) = wanted else { return };
-        let senders: Vec<_> = settings.peer_tags.iter().map(|(_, tag)| *tag).collect();
-        // Without sockets, the status reports a silent gateway.
-        let sockets = ClaimSockets::open(path, &senders).ok();
-        self.open = sockets.map(|sockets| Open { settings: settings.clone(), path: path.clone(), sockets });
+        let had_failed = std::mem::take(&mut self.has_failed);
+        let Some((settings, path)) = wanted else { return Ok(()) };
+        let tags = settings.peer_tags.iter().map(|(_, tag)| *tag).collect();
+        let opened = ClaimSockets::open(path, &Senders { tags, addresses: settings.addresses });
+        self.has_failed = opened.is_err();
+        match opened {
+            Ok(sockets) => self.open = Some(Open { settings: settings.clone(), path: path.clone(), sockets }),
+            Err(_) if had_failed => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     pub(super) fn send(&mut self, mut claim: Claim, pace: Pace) {
@@ -85,11 +95,9 @@ impl Claims {
         let mut events = Vec::new();
         for received in frames.into_iter().flatten() {
             if let Received::Claim { sender, mac, claim } = received {
-                let Some((node, _)) = settings.peer_tags.iter().find(|(_, tag)| *tag == sender) else {
-                    continue;
-                };
+                let Some(node) = find_sender(settings, sender, &claim) else { continue };
                 self.partner = Some(mac);
-                events.push(Event::Claim(*node, claim));
+                events.push(Event::Claim(node, claim));
             } else if path.is_answer(&received) && std::mem::take(&mut self.awaits_answer) {
                 events.push(Event::GatewayAnswered);
             }
@@ -106,4 +114,14 @@ impl Claims {
     pub(super) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         self.open.iter().flat_map(|open| open.sockets.listeners()).map(|listener| listener as &dyn AsFd)
     }
+}
+
+/// The node that has sent a claim. A director with an unknown tag counts as the partner while it has a stake in the same addresses.
+fn find_sender(settings: &ClaimSettings, sender: SenderTag, claim: &Claim) -> Option<NodeId> {
+    if let Some((node, _)) = settings.peer_tags.iter().find(|(_, tag)| *tag == sender) {
+        return Some(*node);
+    }
+    let [(partner, _)] = settings.peer_tags.as_slice() else { return None };
+    let competes = settings.addresses == Some(claim.addresses) && !claim.vips.is_empty();
+    (competes && sender != settings.own_tag).then_some(*partner)
 }

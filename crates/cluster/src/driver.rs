@@ -156,8 +156,6 @@ impl Driver {
             handovers.acquired(vip, lease);
         }
         let channel = new_channel(&settings)?;
-        let mut claims = Claims::default();
-        claims.configure(settings.claims.as_ref(), claim_path.as_ref(), &relay);
 
         let resumed: Vec<_> = leases.iter().map(|(vip, _)| (vip, Announced::default())).collect();
         let report = ClusterReport {
@@ -184,7 +182,7 @@ impl Driver {
             core,
             channel,
             links: Links::open(now, settings.port, &settings.own, &settings.peers),
-            claims,
+            claims: Claims::default(),
             takeover,
             takeover_status: takeover::Status {
                 announced: resumed,
@@ -535,23 +533,31 @@ impl Driver {
     }
 
     fn send_claim(&mut self, claim: Claim, pace: Pace) {
-        // This opens the sockets if that has failed before.
+        // This opens the sockets for the first claim, and after a failure.
         self.configure_claims();
-        self.change_claims(|driver| driver.claims.send(claim, pace));
+        let before = self.claims.claiming();
+        self.claims.send(claim, pace);
+        self.follow_claiming(before.as_ref());
     }
 
     fn configure_claims(&mut self) {
-        self.change_claims(|Self { claims, settings, takeover_status, relay, .. }| {
-            claims.configure(settings.claims.as_ref(), takeover_status.claim_path.as_ref(), relay);
-        });
+        let before = self.claims.claiming();
+        let path = self.takeover_status.claim_path.as_ref();
+        if let Err(error) = self.claims.configure(self.settings.claims.as_ref(), path, &self.relay) {
+            let text = format!(
+                "this director cannot ask the gateway or hear its partner's claims: {}",
+                error_text(&error)
+            );
+            self.send_event(ClusterEvent::InterfaceError(text));
+        }
+        self.follow_claiming(before.as_ref());
     }
 
-    /// Tells the takeover thread if quick claims begin or end with a change.
-    fn change_claims(&mut self, change: impl FnOnce(&mut Self)) {
-        let before = self.claims.claiming();
-        change(self);
-        if self.claims.claiming() != before {
-            self.send_to_takeover(takeover::Command::SetClaiming(self.claims.claiming()));
+    /// Tells the takeover thread if quick claims have begun or ended.
+    fn follow_claiming(&mut self, before: Option<&Claiming>) {
+        let claiming = self.claims.claiming();
+        if claiming.as_ref() != before {
+            self.send_to_takeover(takeover::Command::SetClaiming(claiming));
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use config::{Cluster, Config, Interface, Node, Server, VirtualService};
-use failover::claim::SenderTag;
+use failover::claim::{AddressDigest, SenderTag};
 use failover::core::{Settings, TieBreak};
 use failover::keys::{self, KeyRing};
 use failover::{NodeId, Role, VipId};
@@ -128,6 +128,9 @@ pub(super) struct TakeoverConfig {
 pub(super) struct ClaimSettings {
     pub(super) own_tag: SenderTag,
     pub(super) peer_tags: Vec<(NodeId, SenderTag)>,
+    /// The addresses that identify a partner with an unknown tag, for example after a new name in its file. `None` if other clusters may
+    /// have the same addresses.
+    pub(super) addresses: Option<AddressDigest>,
     /// The host whose answers count: the gateway of the tie-break, or the only ping host.
     pub(super) witness: Option<IpAddr>,
     /// Whether its answers renew leases.
@@ -304,9 +307,11 @@ fn claim_settings(config: &Config, cluster: &Cluster, member: &Node) -> Option<C
     let identity = |node: &Node| node.key_text().unwrap_or_else(|| format!("{} {}", cluster.name, node.name));
     let tag = |node: &Node| SenderTag::of(&identity(node));
     let others = cluster.nodes.iter().filter(|node| node.id != member.id);
+    let are_exclusive = config.vips.iter().all(|vip| vip.arp_probe);
     let mut settings = ClaimSettings {
         own_tag: tag(member),
         peer_tags: others.map(|node| (node.id.slot(), tag(node))).collect(),
+        addresses: are_exclusive.then(|| AddressDigest::of(&cluster.declares(&config.vips))),
         witness: None,
         renews_leases: false,
         unclaimed: BTreeSet::new(),

@@ -32,8 +32,9 @@
 //!   renders a single answer to a request of the kernel harmless.
 //! - The daemon passes claims and answers to the core in the order of their arrival.
 //! - The kernel enforces leases.
-//! - Both directors use this rule and know each other's [tag](crate::claim::SenderTag), and while heartbeats are lost, no operator
-//!   changes `deadtime` or moves an address between VIPs.
+//! - Both directors use this rule, and know each other's [tag](crate::claim::SenderTag). An unknown tag suffices if the file has no third
+//!   node, and both directors have the same VIPs, all with `arp_probe`.
+//! - While heartbeats are lost, no operator changes `deadtime` or moves an address between VIPs.
 //!
 //! While heartbeats work, slow rounds without VIPs verify that broadcasts arrive in both directions, and that the gateway answers.
 

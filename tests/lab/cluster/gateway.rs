@@ -94,6 +94,36 @@ fn a_lone_director_serves_while_the_gateway_answers() {
 }
 
 #[test]
+fn a_director_with_another_name_of_the_cluster_leaves_the_vip_to_its_owner() {
+    for gateway in ["192.168.71.1", "fd00:71::1"] {
+        let (mut cluster, _servers) = pair(gateway, VIPS);
+        let watcher = cluster.watch_arp();
+        cluster.stop(1, Signal::SIGTERM);
+        cluster.directors[1].write(&file(gateway, VIPS).replacen("name = \"web\"", "name = 'shop'", 1));
+        cluster.start_again(1);
+        until("the claims are heard", || has_problem(&cluster, 1, "runs, but its heartbeats are lost"));
+        throughout(LEASES, "only the owner has the VIP", || cluster.owners() == [0]);
+        cluster.stop(0, Signal::SIGTERM);
+        until_served_by(&cluster, 1);
+        watcher.assert_one_owner();
+    }
+}
+
+/// A round trip is longer than the lease of a DC, and a grant has nearly ended when it arrives.
+#[test]
+fn a_pair_with_slow_heartbeats_serves() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.nodes[0].eth(1).delay(Duration::from_millis(420));
+    let one_link =
+        file("192.168.71.1", VIPS).replace(", \"192.168.71.21\"", "").replace(", \"192.168.71.22\"", "");
+    cluster.start_first(2, &one_link);
+    until("the directors hear each other", || (0..2).all(|index| cluster.has_event(index, "node_up", "")));
+    until("a director has the VIP", || cluster.owners().len() == 1);
+    let owners = cluster.owners();
+    throughout(LEASES * 3, "the VIP stays", || cluster.owners() == owners);
+}
+
+#[test]
 fn an_owner_that_serves_nobody_gives_way_and_the_vip_then_settles() {
     let monitor = "monitor = { type = 'tcp', address = '127.0.0.1', port = 80, interval = '500ms', fall = 1, rise = 1 }\n";
     let (cluster, mut servers) = pair("192.168.71.1", &format!("{VIPS}{monitor}"));

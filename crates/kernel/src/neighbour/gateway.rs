@@ -5,22 +5,21 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::thread;
 use std::time::Duration;
-use std::{iter, thread};
 
 use config::Interface;
-use failover::claim::{AddressDigest, Claim, SenderTag};
+use failover::claim::{AddressDigest, Claim, SenderTag, Senders};
 use failover::claim_frames::{Received, Request};
 use failover::packet::{PacketError, PacketListener, PacketSocket};
 
 use super::MacAddr;
+use super::sockets::messages;
 use crate::rtnetlink::Link;
 use crate::state::InterfaceAddress;
 
 /// How many frames of a socket are read at once, so that a flood cannot keep the caller busy.
 pub const BATCH: usize = 64;
-/// Room for a claim of all VIPs.
-const FRAME_BYTES: usize = 512;
 /// How often [`GatewayPath::is_answered`] asks, and how long it waits each time.
 const TEST_ROUNDS: u32 = 10;
 const TEST_PAUSE: Duration = Duration::from_millis(200);
@@ -107,7 +106,7 @@ impl GatewayPath {
 
     /// Tests whether the gateway answers a claim of no cluster. Blocks for up to two seconds.
     pub fn is_answered(&self) -> Result<bool, PacketError> {
-        let sockets = ClaimSockets::open(self, &[])?;
+        let sockets = ClaimSockets::open(self, &Senders::default())?;
         let claim = Claim {
             lease: Duration::ZERO,
             addresses: AddressDigest(0),
@@ -138,7 +137,7 @@ pub struct ClaimSockets {
 
 impl ClaimSockets {
     /// Listens for the claims of `senders` in both families, since two directors with ping hosts can choose different hosts.
-    pub fn open(path: &GatewayPath, senders: &[SenderTag]) -> Result<Self, PacketError> {
+    pub fn open(path: &GatewayPath, senders: &Senders) -> Result<Self, PacketError> {
         let gateway = path.request.gateway;
         let neighbour_discovery = match PacketListener::ipv6_claims(path.interface.as_str(), gateway, senders)
         {
@@ -159,9 +158,9 @@ impl ClaimSockets {
     /// Reads up to a [`BATCH`] of frames from each socket. `None` stands for a malformed frame.
     #[must_use]
     pub fn receive(&self) -> Vec<Option<Received>> {
-        let mut frames: Vec<_> = read(&self.arp, Received::from_arp).collect();
+        let mut frames: Vec<_> = messages(&self.arp, Received::from_arp).take(BATCH).collect();
         if let Some(socket) = &self.neighbour_discovery {
-            frames.extend(read(socket, Received::from_icmpv6));
+            frames.extend(messages(socket, Received::from_icmpv6).take(BATCH));
         }
         frames
     }
@@ -169,17 +168,4 @@ impl ClaimSockets {
     pub fn listeners(&self) -> impl Iterator<Item = &PacketListener> {
         self.neighbour_discovery.iter().chain([&self.arp])
     }
-}
-
-/// An error counts as silence: the socket returns one if the interface goes down.
-fn read(
-    socket: &PacketListener,
-    parse: fn(&[u8]) -> Option<Received>,
-) -> impl Iterator<Item = Option<Received>> {
-    let mut buffer = [0; FRAME_BYTES];
-    let frames = iter::from_fn(move || {
-        let length = socket.receive(&mut buffer).ok().flatten()?;
-        Some(buffer.get(..length).and_then(parse))
-    });
-    frames.take(BATCH)
 }
