@@ -57,7 +57,7 @@ run_part() {
     director) stage "director" 12 1300 'virtual_time_tests "$DIRECTOR"' ;;
     races) stage "races" 6 500 'real_time_tests "$CONCURRENT"' ;;
     linux-6.12) stage "linux-6.12" 6 550 'LVSD_LAB_KERNEL=6.12 virtual_time_tests "$CORE + $BY_KERNEL"' ;;
-    campaign-*) stage "$1" 6 700 "campaign_share extended ${1#*-} 3" ;;
+    campaign-*) stage "$1" 8 1000 "campaign_share extended ${1#*-} 3" ;;
     programs)
         other_programs
         tour

@@ -52,7 +52,7 @@ macro_rules! seeds {
 
 /// [`coverage`] checks these seeds, and proposes others if they lack a key or a step.
 mod extended {
-    seeds!(seed_20 seed_34 seed_52 seed_73 seed_119 seed_156);
+    seeds!(seed_20 seed_34 seed_52 seed_73 seed_119 seed_156 seed_1000000001);
 }
 
 mod long {
@@ -63,7 +63,7 @@ mod long {
         seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48 seed_49 seed_50
         seed_51 seed_53 seed_54 seed_55 seed_56 seed_57 seed_58 seed_59 seed_60 seed_61 seed_62
         seed_63 seed_64 seed_65 seed_66 seed_67 seed_68 seed_69 seed_70 seed_71 seed_72 seed_74 seed_75
-        seed_76 seed_77 seed_78 seed_79 seed_80 seed_82 seed_1000000001 seed_1000000002
+        seed_76 seed_77 seed_78 seed_79 seed_80 seed_82 seed_1000000002
     );
 }
 
