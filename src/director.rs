@@ -272,6 +272,9 @@ impl Director {
         self.update_overrides(false);
         if let Some(member) = &mut self.cluster {
             member.allow_forwarding_when_due(&mut self.reconciler);
+            if let Some(outage) = self.realservers.take_ended_outage() {
+                member.announce_after(outage, &self.config);
+            }
             let reports = member.peer_reports.borrow().clone();
             self.realservers.follow_peers(&self.config, &mut self.reconciler, &reports);
             self.reconciler.follow_shared_drains(reports.values().flat_map(|report| report.drains.iter()));

@@ -1,5 +1,6 @@
 //! This director as a member of a cluster: reports its readiness, records events, and runs operators' commands.
 
+mod announcements;
 pub(super) mod cib;
 mod commands;
 mod forwarding;
@@ -70,8 +71,8 @@ pub(super) struct ClusterMember {
     pub(super) overrides: SharedOverrides,
     /// Until when this director waits for the latest CIB after its start.
     awaits_document: Option<Instant>,
-    /// The latest time at which this director switches forwarding on after its start. `None` if forwarding does not wait.
-    forwarding_postponed_until: Option<Instant>,
+    /// Since when this director waits to switch forwarding on after its start. `None` if forwarding does not wait.
+    forwarding_postponed_since: Option<Instant>,
     /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
     /// The VIPs whose drains this director reports to its peers, each with the last time at which this director owned the VIP.
@@ -159,7 +160,7 @@ impl ClusterMember {
             recovery: RecoveryTracker::default(),
             overrides: SharedOverrides::default(),
             awaits_document: None,
-            forwarding_postponed_until: None,
+            forwarding_postponed_since: None,
             routes: ClusterRoutes::default(),
             recently_owned: BTreeMap::new(),
             events,

@@ -44,6 +44,8 @@ pub(super) struct Realservers {
     path_limits: Vec<Diagnostic>,
     saved_at: Instant,
     has_unsaved_changes: bool,
+    /// See [`Self::take_ended_outage`].
+    ended_outage: Option<Duration>,
     events: Events,
 }
 
@@ -63,6 +65,7 @@ impl Realservers {
             path_limits: Vec::new(),
             saved_at: Instant::now(),
             has_unsaved_changes: false,
+            ended_outage: None,
             events,
         }
     }

@@ -371,7 +371,22 @@ impl Core {
         let alive = self.membership.alive(&self.env);
         let owners =
             owners.filter(|owner| *owner != self.env.settings.me && alive.contains(*owner)).collect();
-        Missing::new(&self.env, &self.status.recovery, &self.membership, owners)
+        let mut missing = Missing::new(&self.env, &self.status.recovery, &self.membership, owners);
+        if self.status.recovery.synced.is_some() && self.may_delay_owners() {
+            missing.connections = owners;
+        }
+        missing
+    }
+
+    /// Whether the other nodes may still lack their leases, because they need the grant of this node, which has just started. They send
+    /// the connections of a VIP only once they hold it. For example, the owner of a pair reboots within `deadtime`: its VIP must arrive at
+    /// the partner before it returns.
+    fn may_delay_owners(&self) -> bool {
+        let settings = &self.env.settings;
+        if self.grantor.hold_off() + settings.deadtime / 2 <= self.env.now {
+            return false;
+        }
+        !self.env.voters.is_majority(self.membership.alive(&self.env).without(settings.me))
     }
 
     /// The VIPs that this node cannot own or has failed to add, each with the reason.

@@ -1,7 +1,7 @@
 //! Applies changes of realserver health to the IPVS table, and reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use healthcheck::{Health, HealthChange, MemberState, Reason, Status, TableEntry};
 
@@ -40,6 +40,10 @@ impl Realservers {
             if let Key::Realserver(service, realserver) = &change.key {
                 services.insert(service.clone());
                 former.member = self.health.realserver(service, realserver).copied();
+                if (change.from, change.to) == (Health::Down, Health::Up) {
+                    let outage = former.since.map(|since| now.saturating_duration_since(since));
+                    self.ended_outage = self.ended_outage.max(outage);
+                }
             }
             former_states.insert(&change.key, former);
 
@@ -69,6 +73,11 @@ impl Realservers {
         };
         self.events.record_all(Kind::OverrideChanged, agent_changes, describe, "not listed", Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
+    }
+
+    /// The longest outage of a realserver that has ended since the last call.
+    pub(in crate::director) const fn take_ended_outage(&mut self) -> Option<Duration> {
+        self.ended_outage.take()
     }
 
     pub(in crate::director) fn on_health_timeout(

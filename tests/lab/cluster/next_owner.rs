@@ -7,7 +7,9 @@ use harness::client::{Activity, Client, Load};
 use harness::director::Director;
 use harness::firewall;
 use harness::responder::Responder;
-use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets};
+use harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets, without_third,
+};
 use harness::topology::named_service;
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
@@ -54,28 +56,94 @@ fn connections_survive_a_quick_reboot_of_their_owner_during_a_drain() {
     connections.assert_alive("the return of the VIP");
 }
 
-#[test]
-fn downloads_by_nat_survive_a_reboot_of_their_owner_that_is_faster_than_the_failover() {
-    // The realservers go on sending to this address until the next owner announces the VIP.
-    const MAC: [u8; 6] = [6, 0, 0, 0, 0, 21];
+/// The realservers go on sending to this address until the next owner announces the VIP.
+const OWNER_MAC: [u8; 6] = [6, 0, 0, 0, 0, 21];
+
+/// Starts `count` directors with the table `nodes` and a long `deadtime`. Returns their file too.
+fn start_for_reboot(count: usize, nodes: &str) -> (ThreeDirectors, String) {
     let mut cluster = network();
-    cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
-    let file = format!("{}{VIPS}{}", CLUSTER.replace("\"1s\"", "'4s'"), service("plain", "port = 80"));
-    cluster.start_with(&file);
+    cluster.nodes[0].namespace().rtnl.set_mac("eth0", OWNER_MAC);
+    let file = format!("{}{VIPS}{}", nodes.replace("\"1s\"", "'4s'"), service("plain", "port = 80"));
+    cluster.start_first(count, &file);
     cluster.until_settled();
+    (cluster, file)
+}
+
+fn start_downloads(cluster: &ThreeDirectors) -> Load {
     let client = Client::new(&cluster.client, &format!("{VIP}:80"));
     let downloads = Load::new(client).with_sessions(4, Activity::Download);
-    until("all directors have the copies", || (1..3).all(|index| established(&cluster, index).len() == 4));
+    let standbys = 1..cluster.directors.len();
+    until("all directors have the copies", || {
+        standbys.clone().all(|index| established(cluster, index).len() == 4)
+    });
+    downloads
+}
 
+fn reboot_owner(cluster: &mut ThreeDirectors, file: &str) {
     cluster.stop(0, Signal::SIGKILL);
     cluster.cut_off(0);
     cluster.replace_node(0);
-    cluster.nodes[0].namespace().rtnl.set_mac("eth0", MAC);
-    boot(&mut cluster, 0, &file);
+    cluster.nodes[0].namespace().rtnl.set_mac("eth0", OWNER_MAC);
+    boot(cluster, 0, file);
     assert!(cluster.owners().is_empty(), "the failover was faster than the reboot");
+}
+
+fn forwards(cluster: &ThreeDirectors, index: usize) -> bool {
+    cluster.nodes[index].namespace().sysctl("ipv4/ip_forward").as_deref() == Some("1")
+}
+
+#[test]
+fn downloads_by_nat_survive_a_reboot_of_their_owner_that_is_faster_than_the_failover() {
+    let (mut cluster, file) = start_for_reboot(3, CLUSTER);
+    let downloads = start_downloads(&cluster);
+    reboot_owner(&mut cluster, &file);
     cluster.until_owner(0);
     downloads.assert_alive("the reboot");
-    assert_eq!(cluster.nodes[0].namespace().sysctl("ipv4/ip_forward").as_deref(), Some("1"));
+    assert!(forwards(&cluster, 0));
+}
+
+/// The standby needs the grant of the rebooted director, and so acquires the VIP only some time after they hear each other.
+#[test]
+fn downloads_by_nat_survive_a_quick_reboot_in_a_pair() {
+    let (mut cluster, file) =
+        start_for_reboot(2, &(without_third() + "tie_break = { gateway = '192.168.71.1' }\n"));
+    // As the DC, the standby places the VIP as soon as the owner is silent.
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.until_dc(&[1]);
+    cluster.start_again(0);
+    cluster.until_settled();
+    let downloads = start_downloads(&cluster);
+
+    reboot_owner(&mut cluster, &file);
+    until("the standby has the VIP", || {
+        let is_forwarding = forwards(&cluster, 0);
+        let has_moved = cluster.has_vip(1);
+        assert!(has_moved || !is_forwarding, "replies are forwarded without a translation");
+        has_moved
+    });
+    cluster.until_owner(0);
+    downloads.assert_alive("the reboot");
+    until("the owner forwards", || forwards(&cluster, 0));
+}
+
+#[test]
+fn a_realserver_that_has_missed_a_move_learns_its_gateway_when_it_returns() {
+    let mut cluster = network();
+    let checked =
+        service("plain", "port = 80").replace("'none'", "{ type = 'tcp', interval = '1s', timeout = '1s' }");
+    cluster.start_with(&format!("{CLUSTER}{VIPS}{checked}"));
+    cluster.until_settled();
+    let request = || cluster.client.request(&format!("{VIP}:80")).unwrap();
+    assert_ne!(request(), request());
+
+    cluster.realservers[0].eth(0).loss(100);
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    cluster.cut_off(0);
+    cluster.until_dc(&[1, 2]);
+    throughout(Duration::from_secs(11), "the announcements end", || cluster.has_vip(1));
+    cluster.realservers[0].eth(0).restore();
+    until("the realserver is back", || cluster.has_event(1, "realserver_up", "it was down"));
+    assert_ne!(request(), request());
 }
 
 #[test]
