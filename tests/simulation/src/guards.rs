@@ -35,7 +35,7 @@ const fn stored_seed(guard: Guard) -> u64 {
         Guard::Recovery => 30,
         Guard::UpToDate => 12,
         Guard::DurableDocument => 1,
-        Guard::CurrentTerm => 78,
+        Guard::CurrentTerm => 105,
         Guard::CompareAndSwap => 2,
         Guard::CommittedVoters => FIRST_OF_MEMBERS + 44,
         Guard::FormerLeases => FIRST_OF_MEMBERS + 4,
