@@ -81,12 +81,6 @@ impl Network {
         self.impairments.iter().any(|(_, impairment)| impairment.covers(path))
     }
 
-    /// Whether all datagrams on a path are lost.
-    pub(crate) fn is_cut(&self, path: Path) -> bool {
-        let is_total = |it: &Impairment| matches!(it.effect, Effect::Loss(256)) && it.flap_period.is_none();
-        self.impairments.iter().any(|(_, impairment)| impairment.covers(path) && is_total(impairment))
-    }
-
     /// Ends all impairments and losses.
     pub(crate) fn clear(&mut self) {
         self.impairments.clear();

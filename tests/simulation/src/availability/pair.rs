@@ -2,10 +2,9 @@
 //! one director does.
 
 use failover::core::TieBreak;
-use failover::{LinkId, NodeId, NodeSet, VipId};
+use failover::{NodeId, NodeSet, VipId};
 
 use super::{is_connected, works};
-use crate::network::Path;
 use crate::node::Takeover;
 use crate::scenario::REACH;
 use crate::segment::SegmentFault;
@@ -22,9 +21,7 @@ pub(super) fn lone_directors(world: &World, vip: VipId) -> NodeSet {
     }
     let is_alone = |id: &NodeId| {
         let partner = world.partner(*id);
-        let is_cut_off = is_cut(world, *id, partner) || is_cut(world, partner, *id);
-        // A partner that is heard at times must vote, as in a majority.
-        let is_divided = is_cut_off || (!is_connected(world, *id, partner) && works(world, partner));
+        let is_divided = !is_connected(world, *id, partner);
         !world.node(partner).runs() || (is_divided && is_predictable(world, partner))
     };
     world.ids().filter(|id| works(world, *id) && reaches_gateway(world, *id)).filter(is_alone).collect()
@@ -55,12 +52,6 @@ fn is_flawless(world: &World, id: NodeId) -> bool {
         && status.verdicts.is_empty()
         && status.reachability == setup::reachable()
         && node.takeover == Takeover::Works
-}
-
-/// Whether no datagram passes. The attacker can deliver lost ones.
-fn is_cut(world: &World, from: NodeId, to: NodeId) -> bool {
-    let mut links = (0..world.config.links).filter_map(|link| u8::try_from(link).ok()).map(LinkId);
-    world.attacker.attack_one_in.is_none() && links.all(|link| world.network.is_cut(Path { from, to, link }))
 }
 
 fn reaches_gateway(world: &World, id: NodeId) -> bool {
