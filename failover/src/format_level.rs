@@ -90,6 +90,8 @@ pub enum Feature {
     RepeatedExpiries,
     /// A summary of the status has `missing_addresses`.
     MissingAddresses,
+    /// Directors answer calls with the connections that a former owner has ended.
+    EndedCalls,
     /// Nodes accept the settings that were added to the file after 0.4.0.
     SettingsAfter0_4,
 }
@@ -124,6 +126,7 @@ impl Feature {
             Self::LastCandidate
             | Self::RepeatedExpiries
             | Self::MissingAddresses
+            | Self::EndedCalls
             | Self::SettingsAfter0_4 => 6,
         })
     }

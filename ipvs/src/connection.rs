@@ -42,6 +42,14 @@ pub enum Error {
     Unreadable { attempt: String, unknown: Unknown },
 }
 
+impl Error {
+    /// Whether the kernel lacks IPVS or keeps this process from using it, as in a user namespace.
+    #[must_use]
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self, Self::NoFamily | Self::Refused { refusal: Refusal::Permission, .. })
+    }
+}
+
 /// A change of the IPVS table that the kernel refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {op}")]

@@ -106,7 +106,7 @@ pub(super) fn examine(config: &Config, lookups: &[Lookup]) -> Diagnostics {
 /// Warns about modules, interfaces and routes of this machine. Returns nothing if the machine is probably not a director of this
 /// configuration, for example because it lacks IPVS or shares no subnet with a realserver.
 pub(super) fn host_warnings(config: &Config) -> Vec<Diagnostic> {
-    if !Path::new("/proc/net/ip_vs").exists() {
+    if config.needs_ipvs() && !Path::new("/proc/net/ip_vs").exists() {
         return Vec::new();
     }
     if let Some(cluster) = &config.cluster

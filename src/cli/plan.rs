@@ -176,7 +176,7 @@ pub(super) async fn without_daemon(config: Config, role: Role, try_checks: bool)
 /// The changes to the NAT rules. In a cluster, this node is assumed to own the VIPs whose rules are installed.
 fn nat_changes(rule_set: &RuleSet) -> anyhow::Result<Vec<Change>> {
     let installed = match nft::installed_rules() {
-        Err(nft::Error::NotInstalled) if rule_set.is_empty() => Vec::new(),
+        Err(error) if error.is_unavailable() && rule_set.is_empty() => Vec::new(),
         installed => installed?,
     };
     let owned_vips = rule_set.installed_vips(&installed);

@@ -345,6 +345,8 @@ impl ClusterMember {
             watchdog.report(Component::Director);
             tokio::time::sleep(HANDOVER_CHECK).await;
         }
+        watchdog.report(Component::Director);
+        let _ = tokio::time::timeout(HANDOVER, self.handle.sync.vips.until_connections_ended()).await;
 
         while let Ok(event) = self.handle.events.try_recv() {
             self.record_event(event);

@@ -144,6 +144,9 @@ impl Observed {
         examined: BTreeSet<Name>,
         state: &State,
     ) -> Result<Self, KernelError> {
+        if config.needs_ipvs() || !state.services.is_empty() {
+            kernel.lock().require_ipvs()?;
+        }
         let observe = |paths: &Paths| {
             let sysctls = sysctls(config, paths).into_keys().chain(state.sysctls.keys().cloned());
             kernel.lock().observe(&sysctls.collect())
@@ -155,7 +158,8 @@ impl Observed {
         paths.local_node = LocalNode::default().next(config, &observed);
         paths.accept_ra =
             observed.sysctls.keys().filter(|sysctl| matches!(sysctl, Sysctl::AcceptRa(_))).cloned().collect();
-        if paths.local_node.has_ipv4() || !paths.accept_ra.is_empty() {
+        paths.has_unlisted_services = paths::has_unlisted_services(config, &observed);
+        if paths.local_node.has_ipv4() || !paths.accept_ra.is_empty() || paths.has_unlisted_services {
             observed = observe(&paths)?;
         }
 
@@ -235,6 +239,12 @@ impl Reconciler {
     #[must_use]
     pub fn side_effects(&self) -> Vec<String> {
         self.desired.sysctls.iter().filter_map(|(sysctl, value)| sysctl.side_effect(value)).collect()
+    }
+
+    /// Whether IPVS can have connections at the VIPs of the active configuration.
+    #[must_use]
+    pub fn has_services(&self, config: &Config) -> bool {
+        self.paths.has_services(config)
     }
 
     /// The other hosts that use the addresses of VIPs.
@@ -493,14 +503,16 @@ impl Reconciler {
         let has_moved = observed.addresses != self.observed.addresses
             || observed.links != self.observed.links
             || observed.routes != self.observed.routes;
-        if !has_moved {
+        let has_unlisted_services = paths::has_unlisted_services(config, &observed);
+        if !has_moved && has_unlisted_services == self.paths.has_unlisted_services {
             return Ok(observed);
         }
 
         let paths = Paths::look_up(config, self.paths.examined.clone(), |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
         let accept_ra = std::mem::take(&mut self.paths.accept_ra);
-        self.paths = Paths { accept_ra, local_node: self.paths.local_node.next(config, &observed), ..paths };
+        let local_node = self.paths.local_node.next(config, &observed);
+        self.paths = Paths { accept_ra, local_node, has_unlisted_services, ..paths };
 
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);

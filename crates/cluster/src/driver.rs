@@ -392,10 +392,11 @@ impl Driver {
             return;
         };
 
-        self.handovers.acquired(vip, lease);
         let is_synced = released && self.settings.sync.connections;
         let drop_resets_until = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
         lease.drop_resets(drop_resets_until);
+        // The sync thread can shorten that time.
+        self.handovers.acquired(vip, lease);
         let released = released && !self.first_placements.may_be_unprobed(vip, now());
         self.send_to_takeover(takeover::Command::Acquire { vip, released, lease });
     }
@@ -797,6 +798,15 @@ impl Driver {
         };
 
         self.follow_placement(&report.view);
+        // A witness never has a VIP, but can run on a realserver with connections at that address.
+        if !self.settings.is_witness() {
+            self.handovers.report_losses(
+                &report.view,
+                self.settings.core.me,
+                at,
+                self.settings.core.deadtime,
+            );
+        }
         self.follow_evidence(&report.view);
         let reported_duplicates = self.steady_report.duplicates;
         for node in report.duplicates.iter().filter(|node| !reported_duplicates.contains(*node)) {

@@ -6,14 +6,18 @@
 //!    and acknowledges them.
 //! 4. The former owner's heartbeats stop requesting the VIP, and the next owner gets the lease.
 //! 5. While the next owner serves the VIP, `sync::inventory` adds any connections that it still lacks, and drops resets until then.
+//!
+//! After any kind of move, the sync thread also learns when another director serves the VIP (see `lost_vips`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover::{BootTime, VipId};
+use failover::core::View;
+use failover::{BootTime, NodeId, VipId};
 use kernel::lease_filter::Lease;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::lost_vips::{LossDetector, LostVips};
 use super::os::Waker;
 use super::relay::{Relay, try_receive};
 use super::sync::{Successor, Vips};
@@ -27,6 +31,7 @@ pub(super) struct Handovers {
     waker: Waker,
     /// The VIP handovers in progress.
     pending: BTreeMap<VipId, PendingHandover>,
+    losses: LossDetector,
     count: u64,
     sender: UnboundedSender<(VipId, u64)>,
     transferred: UnboundedReceiver<(VipId, u64)>,
@@ -48,18 +53,28 @@ pub(super) struct FinishedHandover {
 impl Handovers {
     pub(super) fn new(vips: Vips, relay: Relay, waker: Waker) -> Self {
         let (sender, transferred) = unbounded_channel();
-        Self { vips, relay, waker, pending: BTreeMap::new(), count: 0, sender, transferred }
+        let losses = LossDetector::default();
+        Self { vips, relay, waker, pending: BTreeMap::new(), losses, count: 0, sender, transferred }
     }
 
     /// Tells the sync thread that this node owns a VIP, and cancels any pending handover of the VIP.
     pub(super) fn acquired(&mut self, vip: VipId, lease: Lease) {
         self.pending.remove(&vip);
+        self.losses.on_acquired(vip);
         self.tell_sync(move |vips| vips.set_owned(vip, Some(lease)));
     }
 
     /// Tells the sync thread that this node no longer owns a VIP.
     pub(super) fn released(&self, vip: VipId) {
         self.tell_sync(move |vips| vips.set_owned(vip, None));
+    }
+
+    /// Tells the sync thread which of this node's former VIPs other directors have begun to serve.
+    pub(super) fn report_losses(&mut self, view: &View, me: NodeId, now: BootTime, deadtime: Duration) {
+        let lost = self.losses.update(view, me, now, deadtime);
+        if lost != LostVips::default() {
+            self.tell_sync(move |vips| vips.report_lost(lost));
+        }
     }
 
     fn tell_sync(&self, tell: impl FnOnce(&Vips) + Send + 'static) {
@@ -110,7 +125,7 @@ impl Handovers {
 
 #[cfg(test)]
 mod tests {
-    use failover::{FormatLevel, NodeId};
+    use failover::FormatLevel;
 
     use super::*;
 

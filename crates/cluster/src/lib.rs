@@ -44,6 +44,7 @@ pub mod history;
 mod key_check;
 mod leases;
 mod links;
+mod lost_vips;
 mod memory_lock;
 mod names;
 mod os;

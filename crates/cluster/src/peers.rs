@@ -5,7 +5,8 @@
 //!
 //! - `Subscribe` requests the director's IPVS connections (see `cluster::sync`).
 //! - `SubscribeSummaries` requests summaries of its status, and then also its `PeerReport` (see `Summaries`).
-//! - `Call` and `UsageCall` start one request with one response: an alert to relay, or a question about a realserver (see `Calls`).
+//! - `Call`, `UsageCall` and `EndedCall` start one request with one response: an alert to relay, a question about a realserver, or the
+//!   connections that a former owner has ended (see `Calls`).
 //! - `KeyCall` requests the public part of the node's own key. `key_store` keeps that key and the pinned keys of all nodes (see `Trust`).
 //! - `EncryptedCall` continues with `tls`, for a call that the shared keys can neither read nor forge.
 //!

@@ -21,6 +21,12 @@
 //! owner does not refuse their packets (see [`Lease::drop_resets`](kernel::lease_filter::Lease)). So do any other connections that
 //! the new owner lacks (see `inventory`). The new owner derives the entries of `conntrack` and the templates of `persistence`.
 //!
+//! A director without services starts no daemons, and so needs no IPVS. Its streams run as usual, with an empty mirror. The daemons start
+//! with the first service, or with the first connection that a peer sends, and then stay.
+//!
+//! The connections of this machine's own programs cannot move. `local_sockets` closes them, and `ended` gets their clients a reset. Both
+//! work without the synchronisation.
+//!
 //! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `SyncReport`. The cluster
 //! thread passes changes of ownership and handovers through `Vips`.
 //!
@@ -73,9 +79,12 @@ use kernel::{Destinations, KernelState};
 use support::events::Events;
 use support::threads;
 use support::watchdog::{Component, REPORT_INTERVAL, Watchdog};
-use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
+use tokio::sync::{
+    Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard, Notify, broadcast, mpsc, oneshot, watch,
+};
 use tokio::task::JoinSet;
 
+use super::lost_vips::LostVips;
 use super::peers::live::LiveSettings;
 use super::peers::message::Message;
 use super::peers::{Calls, Settings, Summaries, listener};
@@ -88,7 +97,9 @@ pub use report::{Direction, Moved, PeerProgress, State, SyncReport};
 use connections::OwnConnections;
 use counters::CounterReader;
 use daemons::{BackupSocket, Daemons};
+use ended::Ended;
 use feed::Feed;
+use local_sockets::LocalSockets;
 use mirror::{GroupId, Tally, Target};
 use report::Reporter;
 use translations::Translations;
@@ -149,8 +160,12 @@ impl fmt::Debug for Handover {
 /// What the director tells the sync thread. Unlike new settings, a change does not restart the synchronisation.
 #[derive(Debug, Default)]
 pub struct Inputs {
+    /// `false` until the director has sent its first inputs.
+    pub is_set: bool,
     /// The state of the kernel as the director has last read it.
     pub kernel: Arc<KernelState>,
+    /// Whether IPVS can have connections at a VIP, so that the kernel's sync daemons are needed.
+    pub has_services: bool,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: Arc<Destinations>,
     /// The IPVS destinations that this director has deleted because their checks fail.
@@ -176,6 +191,10 @@ enum Request {
     /// Tells the sync thread that this node has acquired or released a VIP.
     SetOwned(VipId, Option<Lease>),
     HandOver(Handover),
+    /// Other directors serve these VIPs, which this node may have had.
+    Lost(LostVips),
+    /// The daemon ends. The sender is dropped when the earlier requests have closed their sockets, and have informed the peers.
+    Finish(oneshot::Sender<()>),
 }
 
 /// Tells the sync thread which VIPs this node owns. It never blocks.
@@ -193,6 +212,18 @@ impl Vips {
     /// Tells the sync thread with which lease this node owns a VIP, if it does.
     pub(crate) fn set_owned(&self, vip: VipId, lease: Option<Lease>) {
         let _ = self.0.send(Request::SetOwned(vip, lease));
+    }
+
+    /// Ends the connections of this machine's programs at VIPs that other directors serve.
+    pub(crate) fn report_lost(&self, vips: LostVips) {
+        let _ = self.0.send(Request::Lost(vips));
+    }
+
+    /// Waits until the connections at all lost VIPs have ended, and each peer was called once.
+    pub async fn until_connections_ended(&self) {
+        let (done, is_done) = oneshot::channel();
+        let _ = self.0.send(Request::Finish(done));
+        let _ = is_done.await;
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
@@ -228,17 +259,27 @@ impl SyncThread {
         let summaries = Summaries::default();
         let inputs = watch::Sender::default();
 
+        let owned = watch::Sender::default();
+        let ended = Arc::new(Ended::new(owned.subscribe(), calls.clone()));
+        let connections = watch::Sender::default();
+        let local_sockets =
+            LocalSockets::new(&ended, calls.clone(), inputs.subscribe(), connections.subscribe());
         let worker = Worker {
             settings: current_settings,
             requests: inbox,
             mirror_requests,
             feed: None,
-            owned: watch::Sender::default(),
+            are_daemons_due: false,
+            lacks_ipvs: false,
+            owned,
+            ended,
+            local_sockets: Arc::new(local_sockets),
+            closing: JoinSet::new(),
             reporter: reporter.clone(),
             summaries: summaries.clone(),
             calls: calls.clone(),
             inputs: inputs.subscribe(),
-            connections: watch::Sender::default(),
+            connections,
         };
         let run = async move {
             let reports = tokio::spawn(report_progress(watchdog.clone()));
@@ -335,7 +376,15 @@ struct Worker {
     mirror_requests: mpsc::UnboundedReceiver<MirrorRequest>,
     /// `None` while connections are not synchronised.
     feed: Option<Arc<Feed>>,
+    /// Whether the last synchronisation has ended because it needs the kernel's sync daemons.
+    are_daemons_due: bool,
+    /// Whether the last start of these daemons has found no IPVS.
+    lacks_ipvs: bool,
     owned: watch::Sender<BTreeMap<VipId, Ownership>>,
+    ended: Arc<Ended>,
+    local_sockets: Arc<LocalSockets>,
+    /// The tasks that end the connections of this machine's programs.
+    closing: JoinSet<()>,
     inputs: watch::Receiver<Inputs>,
     reporter: Reporter,
     summaries: Summaries,
@@ -351,7 +400,11 @@ struct Context {
     owned: watch::Receiver<BTreeMap<VipId, Ownership>>,
     inputs: watch::Receiver<Inputs>,
     updates: broadcast::Sender<Update>,
-    backup: AsyncMutex<BackupSocket>,
+    /// `None` without the sync daemons.
+    backup: Option<AsyncMutex<BackupSocket>>,
+    /// Signals that a peer has sent connections to this director, which has no sync daemons.
+    needs_daemons: Notify,
+    ended: Arc<Ended>,
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
     /// The addresses of all VIPs.
@@ -392,7 +445,7 @@ enum Update {
     Found(Arc<[u8]>),
     /// Conntrack entries of this director's connections.
     Translations(Arc<[ServiceFlow]>),
-    /// Connections of this machine's programs at a VIP that has left.
+    /// Connections of this machine's programs at a VIP that has left, for the peers of a cluster with format level 5.
     Ended(Arc<[Established]>),
     /// The kernel dropped this many messages of the master sync daemon.
     Lost(u64),
@@ -402,6 +455,7 @@ enum Update {
 impl Worker {
     /// Runs the sync thread until its settings channel is closed.
     async fn run(mut self) {
+        tokio::spawn(Arc::clone(&self.ended).run());
         let mut mode = Mode::Starting;
         // The listener and status summary tasks keep running when the kernel's sync daemons fail.
         let mut streams = JoinSet::new();
@@ -483,14 +537,25 @@ impl Worker {
         tasks
     }
 
-    /// Synchronises connections until the settings change or the IPVS sync daemons fail.
+    /// Synchronises connections until the settings change, or the IPVS sync daemons fail or become necessary.
     async fn synchronise(&mut self, live: LiveSettings) -> anyhow::Result<()> {
-        let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
+        // The default inputs would remove the daemons at each start of lvsd.
+        if !self.inputs.borrow().is_set {
+            let mut inputs = self.inputs.clone();
+            return tokio::select! {
+                result = self.process_requests(None) => result,
+                _ = inputs.wait_for(|inputs| inputs.is_set) => Ok(()),
+            };
+        }
+
+        let daemons = self.start_daemons().await?;
+        let interface = daemons.as_ref().map(Daemons::interface);
         let feed = match self.feed.take() {
-            Some(feed) if feed.interface == daemons.interface() => feed,
-            _ => Arc::new(Feed::open(daemons.interface())?),
+            Some(feed) if feed.interface == interface => feed,
+            _ => Arc::new(Feed::open(interface)?),
         };
         self.feed = Some(Arc::clone(&feed));
+        let backup = feed.has_daemons().then(BackupSocket::open).transpose()?;
 
         let settings = live.get();
         let addresses: BTreeSet<_> =
@@ -506,7 +571,9 @@ impl Worker {
             owned: self.owned.subscribe(),
             inputs: self.inputs.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
-            backup: AsyncMutex::new(BackupSocket::open()?),
+            backup: backup.map(AsyncMutex::new),
+            needs_daemons: Notify::new(),
+            ended: Arc::clone(&self.ended),
             flushed: watch::Sender::default(),
             addresses,
             feed,
@@ -521,28 +588,38 @@ impl Worker {
 
         // Dropping the `JoinSet` aborts all tasks.
         let mut tasks = JoinSet::new();
-        tasks.spawn(feed::relay(Arc::clone(&context)));
-        tasks.spawn(feed::sweep(Arc::clone(&context)));
-        tasks.spawn(delayed::run(Arc::clone(&context)));
-        tasks.spawn(audit::run(Arc::clone(&context)));
-        tasks.spawn(unbound::run(Arc::clone(&context)));
-        tasks.spawn(ended::run(Arc::clone(&context)));
-        tasks.spawn(persistence::run(Arc::clone(&context)));
-        tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
-        tasks.spawn(counters::repeat(Arc::clone(&context)));
-        tasks.spawn(conntrack::run(Arc::clone(&context)));
-        tasks.spawn(translations::owner::run(Arc::clone(&context)));
-        tasks.spawn(translations::ftp::follow(Arc::clone(&context)));
-        tasks.spawn(translations::ftp::audit(Arc::clone(&context)));
-        tasks.spawn(translations::standby::verify(Arc::clone(&context)));
-        tasks.spawn(translations::untracked::run(Arc::clone(&context)));
+        match daemons {
+            Some(daemons) => spawn_kernel_tasks(&mut tasks, &context, daemons),
+            None => self.reporter.recover(),
+        }
         tasks.spawn(receiver::run_all(Arc::clone(&context), live));
 
         self.connections.send_replace(Some(Arc::clone(&context)));
+        let wants_copies = !self.lacks_ipvs;
         tokio::select! {
-            result = self.process_requests(Some(&context)) => result,
-            Some(failed) = tasks.join_next() => failed?,
+            result = self.process_requests(Some(&context)) => return result,
+            Some(failed) = tasks.join_next() => return failed?,
+            () = context.until_daemons_are_needed(wants_copies) => {}
         }
+        self.are_daemons_due = true;
+        Ok(())
+    }
+
+    /// Starts the kernel's sync daemons if they are needed. Otherwise removes those of an earlier process.
+    async fn start_daemons(&mut self) -> anyhow::Result<Option<Daemons>> {
+        let has_services = self.inputs.borrow().has_services;
+        let are_due = std::mem::take(&mut self.are_daemons_due);
+        let are_running = self.feed.as_ref().is_some_and(|feed| feed.has_daemons());
+        if has_services || are_due || are_running {
+            let started = tokio::task::spawn_blocking(Daemons::start).await?;
+            self.lacks_ipvs = matches!(&started, Err(daemons::Error::Ipvs(error)) if error.is_unavailable());
+            // Without services, a director that lacks IPVS has no use for the connections of its peers.
+            if has_services || !self.lacks_ipvs {
+                return Ok(Some(started?));
+            }
+        }
+        tokio::task::spawn_blocking(remove).await??;
+        Ok(None)
     }
 
     async fn remove_daemons(&mut self) -> anyhow::Result<()> {
@@ -559,6 +636,7 @@ impl Worker {
             let request = tokio::select! {
                 _ = self.settings.changed() => return Ok(()),
                 Some(request) = self.requests.recv() => request,
+                Some(_) = self.closing.join_next() => continue,
                 Some(request) = self.mirror_requests.recv() => {
                     if let Some(context) = context {
                         tokio::spawn(expiry::answer(Arc::clone(context), request));
@@ -568,6 +646,12 @@ impl Worker {
             };
             match request {
                 Request::SetOwned(vip, lease) => {
+                    // No connection of IPVS can arrive late, so the clients of the former owner's programs need not wait for a reset.
+                    if let Some(lease) = lease
+                        && context.is_some_and(|context| !context.feed.has_daemons())
+                    {
+                        lease.pass_resets();
+                    }
                     self.owned.send_modify(|owned| {
                         if let Some(lease) = lease {
                             owned.insert(vip, Ownership { lease, since: BootTime::now() });
@@ -581,16 +665,66 @@ impl Worker {
                         context.hand_over(handover);
                     }
                 }
+                Request::Lost(vips) => {
+                    self.closing.spawn(Arc::clone(&self.local_sockets).end(vips));
+                }
+                Request::Finish(done) => {
+                    let closing = std::mem::take(&mut self.closing);
+                    tokio::spawn(async move {
+                        closing.join_all().await;
+                        drop(done);
+                    });
+                }
             }
         }
     }
 }
 
+/// Starts the tasks that exchange connections with the kernel.
+fn spawn_kernel_tasks(tasks: &mut JoinSet<anyhow::Result<()>>, context: &Arc<Context>, daemons: Daemons) {
+    tasks.spawn(feed::relay(Arc::clone(context)));
+    tasks.spawn(feed::sweep(Arc::clone(context)));
+    tasks.spawn(delayed::run(Arc::clone(context)));
+    tasks.spawn(audit::run(Arc::clone(context)));
+    tasks.spawn(unbound::run(Arc::clone(context)));
+    tasks.spawn(persistence::run(Arc::clone(context)));
+    tasks.spawn(watch_daemons(Arc::clone(context), daemons));
+    tasks.spawn(counters::repeat(Arc::clone(context)));
+    tasks.spawn(conntrack::run(Arc::clone(context)));
+    tasks.spawn(translations::owner::run(Arc::clone(context)));
+    tasks.spawn(translations::ftp::follow(Arc::clone(context)));
+    tasks.spawn(translations::ftp::audit(Arc::clone(context)));
+    tasks.spawn(translations::standby::verify(Arc::clone(context)));
+    tasks.spawn(translations::untracked::run(Arc::clone(context)));
+}
+
 impl Context {
+    /// Never returns if the sync daemons run.
+    async fn until_daemons_are_needed(&self, wants_copies: bool) {
+        if self.feed.has_daemons() {
+            return std::future::pending().await;
+        }
+        let mut inputs = self.inputs.clone();
+        tokio::select! {
+            true = async { inputs.wait_for(|inputs| inputs.has_services).await.is_ok() } => {}
+            () = self.needs_daemons.notified(), if wants_copies => {}
+            // The inputs end only with the daemon.
+            else => std::future::pending().await,
+        }
+    }
+
+    async fn backup(&self) -> io::Result<AsyncMutexGuard<'_, BackupSocket>> {
+        let backup = self.backup.as_ref().ok_or_else(|| io::Error::other("it does not run"))?;
+        Ok(backup.lock().await)
+    }
+
     /// Passes a VIP handover to the task that sends connections to the next owner.
     fn hand_over(self: &Arc<Self>, mut handover: Handover) {
-        handover.syn_log =
-            self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
+        // Without IPVS, a search for handshakes would send its segments to the programs of this machine.
+        if self.feed.has_daemons() {
+            handover.syn_log =
+                self.owned.borrow().get(&handover.vip).and_then(|ownership| ownership.lease.syn_log());
+        }
         handover.ftp_sessions = translations::ftp::count_sessions(self, handover.vip);
         let Handover { vip, to: Successor { node: to, .. }, .. } = handover;
         let stream = self.streams().get(&to).filter(|stream| stream.is_ready()).cloned();
@@ -608,7 +742,6 @@ impl Context {
             drop(handover);
         }
 
-        tokio::spawn(former_owner::without_stream(Arc::clone(self), [vip].into()));
         let total = self.total(&[vip].into()).all;
         self.report_moved(Moved { vip, to, at: Instant::now(), synced: 0, total, is_verified: total == 0 });
     }
@@ -620,6 +753,12 @@ impl Context {
     /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns
     /// `false` if that takes too long.
     async fn flush(&self) -> io::Result<bool> {
+        // With only the services of other addresses, the sysctls for the dummy connections are not set.
+        let has_unrelated_services =
+            |inputs: &Inputs| !inputs.has_services && !inputs.kernel.table.is_empty();
+        if !self.feed.has_daemons() || has_unrelated_services(&self.inputs.borrow()) {
+            return Ok(true);
+        }
         // Without a service, IPVS sees no packets, and a move would wait for the timeout. Either reading can lack a new service.
         if self.counters.latest().listing.services.is_empty() && self.inputs.borrow().kernel.table.is_empty()
         {
@@ -631,7 +770,7 @@ impl Context {
     async fn flush_daemons(&self) -> io::Result<bool> {
         let counters = self.counters.latest();
         let mut flushed = self.flushed.subscribe();
-        self.backup.lock().await.flush(&counters.listing, &mut flushed).await.map_err(io::Error::other)
+        self.backup().await?.flush(&counters.listing, &mut flushed).await.map_err(io::Error::other)
     }
 
     /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use failover::Role;
 use healthcheck::Secret;
 use ipnet::IpNet;
+use ipvs::Timeouts;
 
 use crate::diagnostic::Diagnostic;
 use crate::files::cache::FileCache;
@@ -98,6 +99,16 @@ impl Config {
     pub fn director_at(&self, address: IpAddr) -> Option<&Node> {
         let mut nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         nodes.find(|node| node.role == Role::Director && node.links.contains(&address))
+    }
+
+    /// Whether the file cannot be applied without IPVS.
+    #[must_use]
+    pub fn needs_ipvs(&self) -> bool {
+        let host = &self.host;
+        let has_sysctls = host.conntrack == Some(true)
+            || host.expire_nodest_conn == Some(true)
+            || host.conn_reuse_mode.is_some();
+        !self.services.is_empty() || has_sysctls || host.timeouts != Timeouts::default()
     }
 
     /// Whether this director synchronises its IPVS connection entries with the other directors.

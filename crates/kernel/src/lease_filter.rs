@@ -113,6 +113,11 @@ impl Lease {
         self.resets.store(until, Ordering::Relaxed);
     }
 
+    /// Ends the time of [`Self::drop_resets`].
+    pub fn pass_resets(&self) {
+        self.drop_resets(BootTime::default());
+    }
+
     /// Whether the time of [`Self::drop_resets`] has not ended yet.
     #[must_use]
     pub fn drops_resets(&self, now: BootTime) -> bool {

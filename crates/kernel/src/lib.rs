@@ -126,6 +126,11 @@ pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
 
 /// The operations by which the director reads and changes the kernel's network state.
 pub trait Kernel: Send + 'static {
+    /// Fails if IPVS is unavailable. Without this call, such a kernel seems to have an empty IPVS table.
+    fn require_ipvs(&mut self) -> Result<(), KernelError> {
+        Ok(())
+    }
+
     /// Reads the whole `KernelState`. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError>;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use config::Interface;
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Op, ServiceId, Timeouts};
+use ipvs::{Connection, Op, ServiceId, Timeouts};
 use support::pacer::Pacer;
 
 use super::address::{Addresses, FOREVER};
@@ -36,7 +36,8 @@ pub const ADVERTISED_LIFETIME: u32 = 30;
 
 /// The real kernel, as seen from the network namespace in which its sockets were opened.
 pub struct Linux {
-    table: TableCache,
+    /// Has the reason instead if IPVS is unavailable. The IPVS table then counts as empty.
+    table: Result<TableCache, KernelError>,
     addresses: Addresses,
     local_routes: LocalRoutes,
     notices: NetlinkMonitor,
@@ -71,7 +72,10 @@ pub enum OpenError {
 
 impl Linux {
     pub fn open() -> Result<Self, OpenError> {
-        let table = TableCache::open()?;
+        let table = match TableCache::open() {
+            Err(error) if error.is_unavailable() => Err(KernelError::new(error)),
+            table => Ok(table?),
+        };
         let notices = NetlinkMonitor::open()?;
         let wakeups = Wakeups::new()?;
         wakeups.add(&notices);
@@ -93,6 +97,21 @@ impl Linux {
             state: Arc::default(),
             next_routes: Instant::now(),
         })
+    }
+
+    fn ipvs(&mut self) -> Result<&mut Connection, KernelError> {
+        self.table.as_mut().map(|table| &mut table.ipvs).map_err(|error| error.clone())
+    }
+
+    /// Updates the IPVS table in the state with `read`, unless IPVS is unavailable.
+    fn read_table(
+        &mut self,
+        read: impl FnOnce(&mut TableCache, &mut Arc<KernelState>) -> Result<(), KernelError>,
+    ) -> Result<(), KernelError> {
+        match &mut self.table {
+            Ok(table) => read(table, &mut self.state),
+            Err(_) => Ok(()),
+        }
     }
 
     /// Drains the rtnetlink notifications, and reads the addresses, links and local routes again if they have changed.
@@ -136,7 +155,7 @@ impl Linux {
         let mut values = BTreeMap::new();
         let has_timeouts = self.observed_sysctls.iter().any(Sysctl::is_timeout);
         let mut timeouts = if has_timeouts {
-            self.table.ipvs.timeouts().map_err(KernelError::new)?
+            self.ipvs()?.timeouts().map_err(KernelError::new)?
         } else {
             Timeouts::default()
         };
@@ -165,7 +184,7 @@ impl Linux {
             return self.sysctls.write(sysctl, value).map(drop).map_err(KernelError::new);
         };
         *seconds = value.to_string().parse().map_err(KernelError::new)?;
-        self.table.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
+        self.ipvs()?.set_timeouts(timeouts).map_err(KernelError::new)
     }
 
     fn replace_address(&mut self, old: &InterfaceAddress, new: &InterfaceAddress) -> Result<(), KernelError> {
@@ -226,7 +245,8 @@ impl Linux {
     }
 
     fn change_table(&mut self, ops: &[Op], failures: &mut Vec<Failure>) -> Result<(), KernelError> {
-        self.table.change(&mut self.state, ops, |failure| {
+        let table = self.table.as_mut().map_err(|error| error.clone())?;
+        table.change(&mut self.state, ops, |failure| {
             let kind = if failure.refusal.is_race() { Failure::Raced } else { Failure::Refused };
             failures.push(kind(KernelError::new(failure)));
         })
@@ -234,8 +254,16 @@ impl Linux {
 }
 
 impl Kernel for Linux {
+    fn require_ipvs(&mut self) -> Result<(), KernelError> {
+        // The operator may have loaded the module since the last attempt.
+        if self.table.is_err() {
+            self.table = TableCache::open().map_err(KernelError::new);
+        }
+        self.ipvs().map(drop)
+    }
+
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
-        self.table.read(&mut self.state)?;
+        self.read_table(TableCache::read)?;
         self.observe_host(sysctls)
     }
 
@@ -244,12 +272,12 @@ impl Kernel for Linux {
         self.process_notices()?;
         self.read_addresses()?;
         self.read_sysctls()?;
-        self.table.read_if_invalid(&mut self.state)?;
+        self.read_table(TableCache::read_if_invalid)?;
         Ok(Arc::clone(&self.state))
     }
 
     fn refresh(&mut self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError> {
-        self.table.read_services(&mut self.state, services.iter().copied())?;
+        self.read_table(|table, state| table.read_services(state, services.iter().copied()))?;
         Ok(Arc::clone(&self.state))
     }
 
@@ -284,27 +312,27 @@ impl Kernel for Linux {
 
     fn flush_time(&mut self, deleted: u32) -> Result<Duration, KernelError> {
         // The flush visits the connections of all services.
-        self.table.read(&mut self.state)?;
-        let buckets = self.table.ipvs.info().map_err(KernelError::new)?.connection_table_size;
+        self.read_table(TableCache::read)?;
+        let buckets = self.ipvs()?.info().map_err(KernelError::new)?.connection_table_size;
         Ok(expiry::duration(&self.state, buckets, deleted))
     }
 
     fn has_connection_table(&self) -> bool {
-        true
+        self.table.is_ok()
     }
 
     fn begin_poll(&mut self) -> Option<TablePoll> {
-        self.table.begin_poll(&self.state, &self.wakeups)
+        self.table.as_mut().ok()?.begin_poll(&self.state, &self.wakeups)
     }
 
     fn has_raced(&mut self, poll: &TablePoll) -> bool {
-        self.table.has_raced(poll)
+        self.table.as_mut().is_ok_and(|table| table.has_raced(poll))
     }
 
     fn has_changed(&mut self, poll: Option<TablePoll>) -> Result<bool, KernelError> {
         let before = Arc::clone(&self.state);
         if let Some(poll) = poll {
-            self.table.end_poll(&mut self.state, poll)?;
+            self.read_table(|table, state| table.end_poll(state, poll))?;
         }
         self.process_notices()?;
         if self.routes_changed && Instant::now() >= self.next_routes {
@@ -326,13 +354,14 @@ impl Kernel for Linux {
             // Reading the IPVS table has cloned the `KernelState`. Drop the equal clone, so that one copy is shared with the director.
             self.state = before;
         }
-        let may_hide_drift = self.table.take_hidden_drift();
+        let may_hide_drift = self.table.as_mut().is_ok_and(TableCache::take_hidden_drift);
         Ok(may_hide_drift || has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {
+        let polls_table = self.table.as_ref().is_ok_and(|table| !table.has_kprobes());
         // Reports of route changes are rate-limited, so a pending report needs polling.
-        (self.table.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
+        (!polls_table && !self.routes_changed).then(|| self.wakeups.clone())
     }
 
     fn host(&self, interfaces: &BTreeSet<&Interface>) -> Host {
@@ -374,19 +403,19 @@ impl Kernel for Linux {
     }
 
     fn counters(&self) -> Arc<Counters> {
-        Arc::clone(&self.table.counters)
+        self.table.as_ref().map(|table| Arc::clone(&table.counters)).unwrap_or_default()
     }
 
     fn counters_age(&self) -> Duration {
-        self.table.counters_at.elapsed()
+        self.table.as_ref().map(|table| table.counters_at.elapsed()).unwrap_or_default()
     }
 
     fn load(&mut self, service: ServiceId) -> Result<ServiceLoad, KernelError> {
-        let listing = self.table.ipvs.list_service(service).map_err(KernelError::new)?;
+        let listing = self.ipvs()?.list_service(service).map_err(KernelError::new)?;
         Ok(ServiceLoad(listing.map(|service| service.destinations).unwrap_or_default()))
     }
 
     fn timeouts(&mut self) -> Option<Timeouts> {
-        self.table.ipvs.timeouts().ok()
+        self.ipvs().ok()?.timeouts().ok()
     }
 }

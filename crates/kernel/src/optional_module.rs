@@ -49,8 +49,7 @@ impl OptionalModule {
                 *threads::lock(&self.state) = State::Present;
                 Ok(answer)
             }
-            // The kernel answers `EINVAL` without the subsystem, and `EPROTONOSUPPORT` without nfnetlink itself.
-            Err(error) if netlink::is(&error, &[EINVAL, EPROTONOSUPPORT]) => {
+            Err(error) if is_missing(&error) => {
                 *threads::lock(&self.state) = State::Missing { retry_at: now + RETRY_INTERVAL };
                 Err(self.missing_error())
             }
@@ -62,6 +61,11 @@ impl OptionalModule {
         let text = format!("the kernel lacks a module; load it with `modprobe {}`", self.name);
         io::Error::new(io::ErrorKind::Unsupported, text)
     }
+}
+
+/// The kernel answers a request with `EINVAL` without its subsystem, and with `EPROTONOSUPPORT` without nfnetlink itself.
+pub(super) fn is_missing(error: &io::Error) -> bool {
+    netlink::is(error, &[EINVAL, EPROTONOSUPPORT])
 }
 
 #[cfg(test)]

@@ -66,8 +66,11 @@ pub(super) struct TableCache {
 impl TableCache {
     pub(super) fn open() -> Result<Self, ipvs::Error> {
         let now = Instant::now();
+        let mut ipvs = Connection::open()?;
+        // Only a request shows whether this process may use IPVS.
+        ipvs.info()?;
         Ok(Self {
-            ipvs: Connection::open()?,
+            ipvs,
             poll_ipvs: Arc::new(Mutex::new(Connection::open()?)),
             detector: None,
             counters: Arc::default(),

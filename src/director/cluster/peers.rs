@@ -108,7 +108,9 @@ impl ClusterMember {
         });
 
         sync.inputs.send_replace(Inputs {
+            is_set: true,
             kernel: Arc::clone(reconciler.observed()),
+            has_services: reconciler.has_services(config),
             removed: Arc::new(reconciler.removed().collect()),
             failed: Arc::new(reconciler.failed_destinations().collect()),
             format_level,

@@ -337,7 +337,7 @@ fn destination(realserver: &Realserver, decision: Option<&Decision<Name>>) -> Op
 #[must_use]
 pub(crate) fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     let mut sysctls = forwarding_sysctls(config, paths);
-    sysctls.extend(ipvs_sysctls(config));
+    sysctls.extend(ipvs_sysctls(config, paths));
 
     sysctls.extend(
         paths.accept_local.iter().map(|interface| (Sysctl::AcceptLocal(interface.clone()), true.into())),
@@ -393,7 +393,7 @@ fn forwarding_sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value>
 }
 
 /// The settings of IPVS itself.
-fn ipvs_sysctls(config: &Config) -> BTreeMap<Sysctl, Value> {
+fn ipvs_sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     let mut sysctls = BTreeMap::new();
     if config.tracks_connections() {
         sysctls.insert(Sysctl::IpvsConntrack, true.into());
@@ -428,7 +428,7 @@ fn ipvs_sysctls(config: &Config) -> BTreeMap<Sysctl, Value> {
         sysctls.insert(Sysctl::SloppySctp, true.into());
         sysctls.insert(Sysctl::ScheduleIcmp, true.into());
     }
-    if config.syncs_connections() {
+    if config.syncs_connections() && paths.has_services(config) {
         sysctls.insert(Sysctl::SyncThreshold, "0 0".into());
         sysctls.insert(Sysctl::SyncRefreshPeriod, SYNC_REFRESH_PERIOD.into());
         sysctls.insert(Sysctl::SyncRetries, "1".into());

@@ -8,8 +8,8 @@ use std::fmt;
 use std::net::IpAddr;
 
 use config::{Config, Interface, Name, Realserver, VirtualService};
-use ipvs::{Endpoint, Forward};
-use kernel::{Route, Sysctl};
+use ipvs::{Endpoint, Forward, ServiceId};
+use kernel::{KernelState, Route, Sysctl};
 
 use super::local_node::LocalNode;
 use super::path_checks::{self, Hops};
@@ -31,6 +31,21 @@ pub struct Paths {
     pub(super) accept_ra: BTreeSet<Sysctl>,
     /// This director's role as a local node. [`look_up`](Self::look_up) leaves it empty, since an IPv6 address gets its local route late.
     pub(super) local_node: LocalNode,
+    /// The result of [`has_unlisted_services`], which needs the kernel's state.
+    pub(super) has_unlisted_services: bool,
+}
+
+/// Whether the file has no service, but IPVS has one at a VIP. Such a service drains, or belongs to another program such as ldirectord.
+pub(super) fn has_unlisted_services(config: &Config, kernel: &KernelState) -> bool {
+    if !config.services.is_empty() {
+        return false;
+    }
+    let vips: BTreeSet<_> = config.vip_addresses().collect();
+    kernel.table.keys().any(|id| match id {
+        ServiceId::Address { endpoint, .. } => vips.contains(&endpoint.address()),
+        // A firewall mark can stand for any address.
+        ServiceId::Mark { .. } => true,
+    })
 }
 
 /// Why clients get no answer from a service, although its configuration is valid and its checks may pass.
@@ -74,6 +89,10 @@ impl fmt::Display for RoutingProblem {
 }
 
 impl Paths {
+    pub(super) fn has_services(&self, config: &Config) -> bool {
+        !config.services.is_empty() || self.has_unlisted_services
+    }
+
     /// Finds the interfaces that lead to realservers, and any routing problems. `routes` must return the route to each given address, in
     /// the same order.
     pub fn look_up<E>(

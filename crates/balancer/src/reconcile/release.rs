@@ -26,6 +26,9 @@ impl Reconciler {
     ///
     /// The cluster thread must have ended, since this also removes what it left.
     pub async fn release(&mut self) -> Result<String, ReleaseError> {
+        if !self.state.services.is_empty() {
+            self.kernel.lock().require_ipvs()?;
+        }
         let nothing = Desired::default();
         let mut observed = self.kernel.lock().observe(&self.sysctls(&nothing))?;
         self.set_vip_routes(BTreeMap::new());

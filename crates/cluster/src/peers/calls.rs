@@ -35,6 +35,8 @@ const MAX_WAITING: usize = 64;
 pub enum Topic {
     Alert,
     Usage,
+    /// The connections that the former owner of a VIP has ended.
+    Ended,
     /// Changes of the configuration. Only [`Calls::call_encrypted`] reaches this topic, and the caller can be a witness.
     Rollout,
 }
@@ -45,6 +47,7 @@ impl Topic {
         match self {
             Self::Alert => Some(Message::Call),
             Self::Usage => Some(Message::UsageCall),
+            Self::Ended => Some(Message::EndedCall),
             Self::Rollout => None,
         }
     }
@@ -148,6 +151,7 @@ impl Calls {
         let result = match first {
             Message::Call => self.answer_plain(node, Topic::Alert, reader, writer).await,
             Message::UsageCall => self.answer_plain(node, Topic::Usage, reader, writer).await,
+            Message::EndedCall => self.answer_plain(node, Topic::Ended, reader, writer).await,
             Message::KeyCall => self.answer_key(writer).await,
             Message::EncryptedCall => {
                 // New settings end the listener's tasks. This call gets its own task, since it can be the cause of those settings.

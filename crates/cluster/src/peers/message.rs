@@ -36,6 +36,7 @@
 //! | 28   | `Translations` | as `DetailedFlows`                                            |
 //! | 29   | `Local`        | connections (8)                                               |
 //! | 30   | `Ended`        | connections of [`ENDED_BYTES`] each                           |
+//! | 31   | `EndedCall`    |                                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -57,7 +58,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(crate) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 31;
+const KINDS: u8 = 32;
 /// The size of an ended connection: its client and its end at the VIP, encoded as in a flow.
 const ENDED_BYTES: usize = 2 * (16 + 2);
 pub(crate) const MAX_ENDED: usize = (MAX_BODY - 1) / ENDED_BYTES;
@@ -117,6 +118,8 @@ pub(crate) enum Message {
     Call,
     /// The same for a question about the use of a realserver. Earlier releases would take a `Call` for an alert; this one ends the stream.
     UsageCall,
+    /// The same for a request that is an encoded `Ended` of any length. Needs format level 6.
+    EndedCall,
     /// Requests the public key of a node. Earlier releases end the stream.
     KeyCall,
     /// Announces a call that continues with TLS. Earlier releases end the stream.
@@ -164,6 +167,7 @@ mod kind {
     pub(super) const TRANSLATIONS: u8 = 28;
     pub(super) const LOCAL: u8 = 29;
     pub(super) const ENDED: u8 = 30;
+    pub(super) const ENDED_CALL: u8 = 31;
 }
 
 // The role of a flow in FTP.
@@ -191,6 +195,7 @@ impl Message {
             Self::SubscribeSummaries => vec![kind::SUBSCRIBE_SUMMARIES],
             Self::Call => vec![kind::CALL],
             Self::UsageCall => vec![kind::USAGE_CALL],
+            Self::EndedCall => vec![kind::ENDED_CALL],
             Self::KeyCall => vec![kind::KEY_CALL],
             Self::EncryptedCall => vec![kind::ENCRYPTED_CALL],
             Self::OfferPoly1305 => vec![kind::OFFER_POLY1305],
@@ -273,6 +278,7 @@ impl Message {
             kind::REPORT_PART => Self::ReportPart { is_last: reader.flag()?, part: reader.unread.to_vec() },
             kind::CALL => Self::Call,
             kind::USAGE_CALL => Self::UsageCall,
+            kind::ENDED_CALL => Self::EndedCall,
             kind::KEY_CALL => Self::KeyCall,
             kind::ENCRYPTED_CALL => Self::EncryptedCall,
             kind::OFFER_POLY1305 => Self::OfferPoly1305,
@@ -526,6 +532,7 @@ mod tests {
             Message::SubscribeSummaries,
             Message::Call,
             Message::UsageCall,
+            Message::EndedCall,
             Message::KeyCall,
             Message::EncryptedCall,
             Message::OfferPoly1305,

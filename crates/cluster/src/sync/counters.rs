@@ -87,23 +87,25 @@ impl Counters {
 }
 
 pub(super) struct CounterReader {
-    connection: Arc<Mutex<Connection>>,
+    /// `None` without the sync daemons. All counters are then 0.
+    connection: Option<Arc<Mutex<Connection>>>,
     feed: Arc<Feed>,
     latest: Mutex<Arc<Counters>>,
 }
 
 impl CounterReader {
     pub(super) async fn open(feed: Arc<Feed>) -> anyhow::Result<Self> {
-        let connection = Arc::new(Mutex::new(Connection::open()?));
+        let connection = feed.has_daemons().then(Connection::open).transpose()?;
+        let connection = connection.map(|connection| Arc::new(Mutex::new(connection)));
         let reader = Self { connection, feed, latest: Mutex::default() };
         reader.read().await?;
         Ok(reader)
     }
 
     pub(super) async fn read(&self) -> anyhow::Result<Arc<Counters>> {
+        let Some(connection) = self.connection.clone() else { return Ok(self.latest()) };
         let read_at = BootTime::now();
         let before = self.feed.own_checks.other_targets(&self.feed.mirror());
-        let connection = Arc::clone(&self.connection);
         let listing = tokio::task::spawn_blocking(move || threads::lock(&connection).list()).await??;
         // Connections that began or ended while the counters were read are not lacking.
         let mut mirrored = self.feed.own_checks.other_targets(&self.feed.mirror());

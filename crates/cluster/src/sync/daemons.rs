@@ -116,13 +116,14 @@ impl Daemons {
     /// Starts the IPVS sync daemons, unless an earlier process has left them running.
     pub(super) fn start() -> Result<Self, Error> {
         let mut ipvs = Connection::open()?;
+        // This fails in a user namespace, before there is an interface to remove.
+        let running = ipvs.daemons()?;
         let mut addresses = Addresses::open()?;
         let name = interface();
         let had_interface = addresses.links()?.contains_key(&name);
         addresses.add_dummy(&name)?;
         addresses.add(&name, IpNet::V4(ADDRESS.into()))?;
 
-        let running = ipvs.daemons()?;
         for role in [Role::Master, Role::Backup] {
             let wanted = daemon(role);
             if let Some(present) = running.iter().find(|daemon| daemon.role == role) {
@@ -161,7 +162,10 @@ impl Daemons {
 
 /// The IPVS sync daemons that another program has started. The kernel has one daemon for each role, so they block those of lvsd.
 pub fn foreign_daemons() -> Result<Vec<SyncDaemon>, Error> {
-    let mut daemons = Connection::open()?.daemons()?;
+    let mut daemons = match Connection::open().and_then(|mut ipvs| ipvs.daemons()) {
+        Err(error) if error.is_unavailable() => Vec::new(),
+        daemons => daemons?,
+    };
     daemons.retain(|daemon| daemon.interface.as_str() != INTERFACE);
     Ok(daemons)
 }

@@ -74,7 +74,7 @@ pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
 
 /// If the flush fails, the daemon sends its records later. If copies of connections were lost, the error restarts the synchronisation.
 async fn flush(context: &Context, services: &Listing) -> anyhow::Result<()> {
-    let mut backup = context.backup.lock().await;
+    let mut backup = context.backup().await?;
     let is_flushed = backup.short_flush(services).await.map_err(PeerError::Backup)?;
     if !is_flushed {
         tracing::debug!("cannot flush the last records of the master daemon");

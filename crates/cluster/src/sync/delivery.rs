@@ -32,10 +32,17 @@ pub(super) async fn deliver(
     connections: &[Fields<'_>],
     observed: BootTime,
 ) -> io::Result<()> {
+    if !context.feed.has_daemons() {
+        // The streams begin again with the daemons, and the peer then repeats its copy.
+        if !connections.is_empty() {
+            context.needs_daemons.notify_one();
+        }
+        return Ok(());
+    }
     let mut ended = Ended::default();
     let messages = store(context, connections, observed, &mut ended);
     ended.close(context);
-    context.backup.lock().await.deliver(messages).await
+    context.backup().await?.deliver(messages).await
 }
 
 /// Updates the mirror, and returns the records for the kernel.
@@ -98,7 +105,10 @@ fn is_flow_of_peer(fields: &Fields<'_>, owned: &BTreeSet<IpAddr>) -> bool {
 
 /// Waits until the kernel has all delivered connections.
 pub(super) async fn drain(context: &Context) -> io::Result<()> {
-    context.backup.lock().await.drain().await
+    if !context.feed.has_daemons() {
+        return Ok(());
+    }
+    context.backup().await?.drain().await
 }
 
 /// Delivers the open connections and templates of `targets` again, except those of which a record has passed after `before`.
@@ -132,6 +142,6 @@ pub(super) async fn restore(
         if !step.await {
             return drain(context).await;
         }
-        context.backup.lock().await.deliver(messages).await?;
+        context.backup().await?.deliver(messages).await?;
     }
 }

@@ -14,25 +14,31 @@ use kernel::lease_filter::DROP_RESETS;
 use kernel::mirror::Established;
 use kernel::segments::Tickle;
 use kernel::tickle;
+use model::Call;
 use support::threads;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::{Context, Ownership};
+use super::Ownership;
+use crate::peers::message::Message;
+use crate::peers::{Calls, Topic};
 
 /// Covers the owner's search (15 s), its flush (30 s), the prompts for a million clients (20 s), and a failover.
 pub(super) const MEMORY: Duration = Duration::from_secs(120);
 /// The pause between two rounds of tickles. The neighbours learn the new owner meanwhile, and a client answers two tickles per second.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const ROUNDS: usize = 3;
-/// How long the tickles wait for a former owner that can still send missing connections.
-const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a prompt looks whether the lease filter lets resets pass again.
 const FILTER_CHECK: Duration = Duration::from_millis(100);
+/// How often connections that are older than `MEMORY` are forgotten.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connections that lvsd has ended lately.
-#[derive(Default)]
-pub(super) struct Ended(Mutex<Vec<Batch>>);
+pub(super) struct Ended {
+    batches: Mutex<Vec<Batch>>,
+    owned: watch::Receiver<BTreeMap<VipId, Ownership>>,
+    calls: Calls,
+}
 
 struct Batch {
     time: BootTime,
@@ -40,85 +46,104 @@ struct Batch {
 }
 
 impl Ended {
+    pub(super) fn new(owned: watch::Receiver<BTreeMap<VipId, Ownership>>, calls: Calls) -> Self {
+        Self { batches: Mutex::default(), owned, calls }
+    }
+
     pub(super) fn remember(&self, time: BootTime, connections: Vec<Established>) {
         if !connections.is_empty() {
-            threads::lock(&self.0).push(Batch { time, connections: connections.into() });
+            threads::lock(&self.batches).push(Batch { time, connections: connections.into() });
         }
     }
 
-    pub(super) fn expire(&self, now: BootTime) {
-        threads::lock(&self.0).retain(|batch| now < batch.time + MEMORY);
+    fn expire(&self, now: BootTime) {
+        threads::lock(&self.batches).retain(|batch| now < batch.time + MEMORY);
     }
 
     /// The connections stay remembered, since their VIP can leave and return before all clients are prompted.
     fn at(&self, addresses: &BTreeSet<IpAddr>) -> Vec<Established> {
-        let batches = threads::lock(&self.0);
+        let batches = threads::lock(&self.batches);
         let all = batches.iter().flat_map(|batch| &batch.connections);
         all.filter(|connection| addresses.contains(&connection.virtual_.address())).copied().collect()
     }
-}
 
-/// Prompts the remembered clients of each VIP that this director acquires.
-pub(super) async fn run(context: Arc<Context>) -> anyhow::Result<()> {
-    let mut owned = context.owned.clone();
-    let mut former = context.owned();
-    loop {
-        owned.changed().await?;
-        let present: BTreeSet<VipId> = owned.borrow_and_update().keys().copied().collect();
-        let acquired = context.settings.addresses(&(&present - &former));
-        former = present;
-        if !acquired.is_empty() {
-            let feed = Arc::clone(&context.feed);
-            tokio::spawn(reset(&context, move || feed.ended.at(&acquired)));
+    pub(super) fn owned(&self) -> BTreeSet<VipId> {
+        self.owned.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn addresses(&self, vips: &BTreeSet<VipId>) -> BTreeSet<IpAddr> {
+        self.calls.settings().map(|settings| settings.addresses(vips)).unwrap_or_default()
+    }
+
+    /// Prompts the remembered clients of each VIP that this director acquires, and answers the calls of former owners.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut calls = self.calls.incoming(Topic::Ended);
+        let mut owned = self.owned.clone();
+        let mut former = BTreeSet::new();
+        loop {
+            tokio::select! {
+                Ok(()) = owned.changed() => {}
+                Some(call) = calls.recv() => self.answer(call),
+                () = sleep(EXPIRY_INTERVAL) => {}
+            }
+            self.expire(BootTime::now());
+            let present = self.owned();
+            let acquired = self.addresses(&(&present - &former));
+            former = present;
+            if !acquired.is_empty() {
+                // The addresses have not arrived yet.
+                tokio::spawn(Arc::clone(&self).prompt_after(DROP_RESETS, move |ended| ended.at(&acquired)));
+            }
         }
     }
-}
 
-/// Takes the connections that a former owner has ended.
-pub(super) fn receive(context: &Arc<Context>, mut connections: Vec<Established>) {
-    connections.retain(|connection| context.addresses.contains(&connection.virtual_.address()));
-    context.feed.ended.remember(BootTime::now(), connections.clone());
-    let shared = Arc::clone(context);
-    let of_owned_vips = move || {
-        let owned = shared.settings.addresses(&shared.owned());
-        connections.retain(|connection| owned.contains(&connection.virtual_.address()));
-        connections
-    };
-    tokio::spawn(reset(context, of_owned_vips));
-}
+    fn answer(self: &Arc<Self>, call: Call) {
+        if let Some(Message::Ended(connections)) = Message::decode(call.request) {
+            self.receive(connections, Duration::ZERO);
+            let _ = call.reply.send(vec![true.into()]);
+        }
+    }
 
-pub(super) async fn inventories_end(context: &Context) {
-    let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
-}
+    /// Takes the connections that a former owner has ended. After `delay`, prompts the clients of this director's VIPs among them.
+    pub(super) fn receive(self: &Arc<Self>, mut connections: Vec<Established>, delay: Duration) {
+        let Ok(settings) = self.calls.settings() else { return };
+        let vips: BTreeSet<_> = settings.vips.iter().flat_map(|vip| &vip.addresses).collect();
+        connections.retain(|connection| vips.contains(&connection.virtual_.address()));
+        self.remember(BootTime::now(), connections.clone());
+        let of_owned_vips = move |ended: &Self| {
+            let owned = ended.addresses(&ended.owned());
+            connections.retain(|connection| owned.contains(&connection.virtual_.address()));
+            connections
+        };
+        tokio::spawn(Arc::clone(self).prompt_after(delay, of_owned_vips));
+    }
 
-/// Waits until the lease filter lets resets pass, and prompts the clients that `select` returns then.
-pub(super) fn reset<S: FnOnce() -> Vec<Established>>(
-    context: &Context,
-    select: S,
-) -> impl Future<Output = ()> + use<S> {
-    let owned = context.owned.clone();
-    async move {
-        // The VIP may not have arrived yet.
-        sleep(DROP_RESETS).await;
-        until_resets_pass(&owned).await;
-        let connections = select();
+    /// Waits for `delay`, and until the lease filter lets resets pass. Prompts the clients that `select` returns then.
+    pub(super) async fn prompt_after(
+        self: Arc<Self>,
+        delay: Duration,
+        select: impl FnOnce(&Self) -> Vec<Established>,
+    ) {
+        sleep(delay).await;
+        self.until_resets_pass().await;
+        let connections = select(&self);
         if connections.is_empty() {
             return;
         }
         for _ in 0..ROUNDS {
             send_tickles(connections.clone()).await;
             sleep(PAUSE).await;
-            until_resets_pass(&owned).await;
+            self.until_resets_pass().await;
         }
     }
-}
 
-/// An inventory extends the time without resets for as long as it runs, at most for [`super::MAX_INVENTORY_DELAY`].
-async fn until_resets_pass(owned: &watch::Receiver<BTreeMap<VipId, Ownership>>) {
-    let are_dropped =
-        || owned.borrow().values().any(|ownership| ownership.lease.drops_resets(BootTime::now()));
-    while are_dropped() {
-        sleep(FILTER_CHECK).await;
+    /// An inventory extends the time without resets for as long as it runs, at most for [`super::MAX_INVENTORY_DELAY`].
+    async fn until_resets_pass(&self) {
+        let are_dropped =
+            || self.owned.borrow().values().any(|ownership| ownership.lease.drops_resets(BootTime::now()));
+        while are_dropped() {
+            sleep(FILTER_CHECK).await;
+        }
     }
 }
 

@@ -98,7 +98,7 @@ async fn forget(context: &Context, destinations: &Destinations) {
             }
             false
         });
-        context.feed.ended.remember(ended_at, clients);
+        context.ended.remember(ended_at, clients);
         tokio::task::yield_now().await;
     }
 }

@@ -14,12 +14,11 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::task::yield_now;
 
 use super::daemons::{FLUSH_ADDRESSES, MasterSocket};
-use super::ended::Ended;
 use super::mirror::{Cursor, Entry, GroupId, Mirror, STEP};
 use super::own_checks::OwnChecks;
 use super::translations::{self, may_be_translated};
 use super::uncounted::Uncounted;
-use super::{Context, Update, schedule};
+use super::{Context, DaemonError, Update, schedule};
 
 /// The seconds in which all entries of a large mirror are examined for their expiry. The kernel's timers are up to 16 s late.
 const SWEEP_SECONDS: usize = 10;
@@ -28,23 +27,22 @@ const MIN_SWEEP_STEPS: usize = 16;
 
 /// The mirror with its source. Both outlast a change of the settings, so that no message is lost at a reload.
 pub(super) struct Feed {
-    /// The index of the sync daemons' interface.
-    pub(super) interface: u32,
-    master: AsyncMutex<MasterSocket>,
+    /// The index of the sync daemons' interface. Without daemons, this and `master` are `None`.
+    pub(super) interface: Option<u32>,
+    master: Option<AsyncMutex<MasterSocket>>,
     last_message: Mutex<BootTime>,
     mirror: Mutex<Mirror>,
     pub(super) own_checks: OwnChecks,
     /// The addresses of which the mirror is known to have all connections.
     confirmed: watch::Sender<BTreeSet<IpAddr>>,
-    pub(super) ended: Ended,
     pub(super) uncounted: Uncounted,
     /// The last [`Inputs::tracking_since`](super::Inputs::tracking_since) after which the untracked copies were created again.
     pub(super) recreated_for: Mutex<Option<Instant>>,
 }
 
 impl Feed {
-    pub(super) fn open(interface: u32) -> io::Result<Self> {
-        let master = AsyncMutex::new(MasterSocket::open(interface)?);
+    pub(super) fn open(interface: Option<u32>) -> io::Result<Self> {
+        let master = interface.map(MasterSocket::open).transpose()?.map(AsyncMutex::new);
         Ok(Self {
             interface,
             master,
@@ -52,10 +50,13 @@ impl Feed {
             mirror: Mutex::default(),
             own_checks: OwnChecks::default(),
             confirmed: watch::Sender::default(),
-            ended: Ended::default(),
             uncounted: Uncounted::default(),
             recreated_for: Mutex::default(),
         })
+    }
+
+    pub(super) const fn has_daemons(&self) -> bool {
+        self.interface.is_some()
     }
 
     pub(super) fn mirror(&self) -> MutexGuard<'_, Mirror> {
@@ -99,7 +100,7 @@ impl Feed {
 
 /// Passes the records of the master daemon to the mirror, and those of owned VIPs to the sender tasks of all peers.
 pub(super) async fn relay(context: Arc<Context>) -> anyhow::Result<()> {
-    let mut master = context.feed.master.lock().await;
+    let mut master = context.feed.master.as_ref().ok_or(DaemonError::Stopped)?.lock().await;
     loop {
         let mut messages = Vec::new();
         master.receive(|message| messages.push(message.to_vec())).await?;
@@ -160,7 +161,6 @@ pub(super) async fn sweep(context: Arc<Context>) -> anyhow::Result<()> {
     let mut cursor = Cursor::default();
     loop {
         tokio::time::sleep_until(schedule::next_read()).await;
-        feed.ended.expire(BootTime::now());
         feed.uncounted.expire(BootTime::now());
         if feed.mirror().take_overflow() {
             feed.doubt(|_| true);

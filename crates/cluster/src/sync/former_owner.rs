@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::daemons::MASTER_DELAY;
 use super::listing::Purpose;
 use super::report::Moved;
-use super::{Context, audit, delivery, handshakes, local_sockets};
+use super::{Context, audit, delivery, handshakes};
 
 /// The cluster thread releases a VIP within two seconds, unless the move is cancelled.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -58,7 +58,6 @@ impl FormerOwner {
             tracing::warn!(%error, "cannot hand over the half-open connections");
         }
         delivery::drain(&context).await?;
-        local_sockets::end(&context, &self.vips).await;
 
         let entries = context.counters.read().await?.entries;
         let is_small = entries <= SMALL_TABLE;
@@ -125,12 +124,6 @@ impl Expected {
 fn rescheduled_flows(context: &Context, vip: VipId) -> u64 {
     let vip_filter = context.own_connections(&[vip].into());
     context.feed.mirror().rescheduled_flows(|group| vip_filter.contains(group))
-}
-
-/// What remains of a handover without a stream to the next owner.
-pub(super) async fn without_stream(context: Arc<Context>, vips: BTreeSet<VipId>) {
-    until_released(&context, &vips).await;
-    local_sockets::end(&context, &vips).await;
 }
 
 /// Returns `false` after a timeout.

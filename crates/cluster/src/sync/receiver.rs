@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use failover::{BootTime, Feature, NodeId, VipId};
 use ipvs::sync::Fields;
+use kernel::lease_filter::DROP_RESETS;
 use kernel::nat::conntrack::transfer::ServiceFlow;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
@@ -16,7 +17,7 @@ use super::inventory::{Arrivals, Inventory};
 use super::mirror::{GroupId, Tally};
 use super::report::{Moved, State};
 use super::translations::{dump, local, standby};
-use super::{Context, Update, delivery, ended};
+use super::{Context, Update, delivery};
 use crate::peers::live::LiveSettings;
 use crate::peers::message::Message;
 use crate::peers::stream::{self, Reader, Writer};
@@ -24,6 +25,8 @@ use crate::peers::{Peer, PeerError};
 
 /// The time between two attempts to connect to another director.
 const RETRY: Duration = Duration::from_millis(500);
+/// The time for a director that has closed its streams to begin them again, as it does when it gets its first service.
+const RESTART: Duration = Duration::from_millis(100);
 /// The silence after which a stream counts as dead. The other director sends at least one message each second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a director that has just joined may take to start its daemon.
@@ -46,6 +49,7 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
     let is_new = !context.settings.peers.iter().any(|configured| configured.is_same(&peer));
     // `Some` only for a peer that has joined a running synchronisation, until the first connection to it succeeds.
     let mut joined_at = is_new.then(Instant::now);
+    let mut failed_at: Option<Instant> = None;
     loop {
         let mut inventory = Inventory::default();
         let session = async {
@@ -67,6 +71,12 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
         if let PeerError::Backup(_) = error {
             return Err(error.into());
         }
+        let is_first_failure = failed_at.replace(Instant::now()).is_none_or(|at| at.elapsed() > RETRY * 2);
+        if is_first_failure && is_closed(&error) {
+            context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
+            sleep(RESTART).await;
+            continue;
+        }
         let may_be_starting = joined_at.is_some_and(|at| at.elapsed() <= START_TIMEOUT);
         if !may_be_starting {
             let why = reason(&context, &error);
@@ -78,6 +88,11 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
     }
 }
 
+fn is_closed(error: &PeerError) -> bool {
+    let PeerError::Io(cause) = error else { return false };
+    matches!(cause.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}
+
 /// Describes why the sync stream from a peer failed, with the likely cause of the most frequent errors.
 fn reason(context: &Context, error: &PeerError) -> String {
     let port = context.settings.port;
@@ -87,7 +102,7 @@ fn reason(context: &Context, error: &PeerError) -> String {
             format!("it refuses TCP port {port}: lvsd is stopped, or is an older version")
         }
         io::ErrorKind::TimedOut => format!("it does not answer on TCP port {port}; does a firewall drop it?"),
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+        _ if is_closed(error) => {
             "it has closed the connection: lvsd stops, or does not synchronise connections".to_owned()
         }
         _ => error.to_string(),
@@ -191,7 +206,8 @@ impl Receiver<'_> {
                 }
                 delivery::deliver(context, &connections, BootTime::now()).await.map_err(PeerError::Backup)?;
             }
-            Message::Ended(connections) => ended::receive(context, connections),
+            // A peer with format level 5 sends these before the VIP arrives.
+            Message::Ended(connections) => context.ended.receive(connections, DROP_RESETS),
             Message::Recalled(records) => self.on_recalled(&records).await?,
             Message::Flows(flows) | Message::DetailedFlows(flows) => dump::receive(context, flows).await?,
             Message::Translations(flows) => {

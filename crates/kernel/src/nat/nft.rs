@@ -33,9 +33,9 @@ use super::chain::{Branch, Chain};
 use super::conntrack::{self, StaleFlows};
 use super::rules::{Action, Body, InstalledRule};
 use super::timeouts::{self, Timeouts};
-use crate::netlink::{Subscription, messages};
+use crate::netlink::{NetlinkClient, Subscription, messages};
 use crate::sysctl::{Sysctl, Sysctls};
-use crate::{KernelError, NullKernel};
+use crate::{KernelError, NullKernel, optional_module};
 use capabilities::InUse;
 
 pub(super) use capabilities::Capabilities;
@@ -69,18 +69,30 @@ pub(super) const HEADER: usize = 4;
 const TABLE_NAME: u16 = 1;
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_DELTABLE`
 const DELETE_TABLE: u16 = 10 << 8 | 2;
+/// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN`
+const GET_GENERATION: u16 = 10 << 8 | 16;
 
 /// A failure to run `nft`. The table is unchanged after an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("there is no program nft on this machine: install the package nftables")]
     NotInstalled,
+    #[error("the kernel has no nftables; load it with `modprobe nf_tables` (in a container: on the host)")]
+    NoModule,
     #[error("start nft")]
     Start(#[source] io::Error),
     #[error("nft did not end within {}s, and was killed", .0.as_secs())]
     Timeout(Duration),
     #[error("nft: {0}")]
     Failed(String),
+}
+
+impl Error {
+    /// Whether this machine lacks the program or the kernel's part of nftables. That is no fault while lvsd needs no rules.
+    #[must_use]
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self, Self::NotInstalled | Self::NoModule)
+    }
 }
 
 /// What happened to lvsd's nftables table.
@@ -333,8 +345,16 @@ fn load(runner: &Runner, rules: &[InstalledRule], capabilities: &Capabilities) -
 fn listing(runner: &Runner) -> Result<String, Error> {
     match runner.run(&["list", "table", FAMILY, TABLE], "") {
         Err(Error::Failed(message)) if message.contains("No such file or directory") => Ok(String::new()),
+        Err(Error::Failed(_)) if lacks_module() => Err(Error::NoModule),
         result => result,
     }
+}
+
+/// Whether the kernel cannot provide nftables. Each version of `nft` has other words for that, so this function asks the kernel.
+fn lacks_module() -> bool {
+    let answer = NetlinkClient::open(NETLINK_NETFILTER)
+        .and_then(|mut netlink| netlink.request(GET_GENERATION, 0, &[0; HEADER]));
+    answer.is_err_and(|error| optional_module::is_missing(&error))
 }
 
 /// An `nft` script that atomically replaces lvsd's table, or deletes it if there are no rules.

@@ -255,8 +255,7 @@ impl<'a, T: Table> Worker<'a, T> {
         let installed = match self.installed.take() {
             Some(installed) => installed,
             None => match self.read() {
-                // A missing `nft` is no error as long as no rules are requested.
-                Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
+                Err(error) if error.is_unavailable() && rules.is_empty() => Vec::new(),
                 installed => installed?,
             },
         };

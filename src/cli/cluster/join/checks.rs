@@ -216,7 +216,7 @@ pub(super) fn fitness(
     let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
     let problems: Vec<_> = missing.chain(errors.iter().map(ToString::to_string)).collect();
     ensure!(problems.is_empty(), problems.join("\n"));
-    // The plan needs IPVS and nft, and refuses the services of other programs.
+    // The plan fails without IPVS or nftables if the file needs them, and refuses the services of other programs.
     let try_checks = false;
     block_on(plan::without_daemon(config, Role::Director, try_checks))?;
     Ok(())

@@ -126,7 +126,7 @@ pub(super) async fn end_connections(
             clients.extend(Established::of(&key));
         }
     }
-    context.backup.lock().await.deliver(messages).await?;
+    context.backup().await?.deliver(messages).await?;
     Ok(clients)
 }
 

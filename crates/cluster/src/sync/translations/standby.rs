@@ -147,7 +147,7 @@ pub(in crate::sync) async fn receive(
         !flow.is_closed && context.feed.mirror().get(&mirror_key(flow.key()), now).is_some_and(is_ending)
     };
     if flows.iter().any(is_at_risk) {
-        context.backup.lock().await.drain().await?;
+        context.backup().await?.drain().await?;
         sleep(RESCHEDULE_TIME).await;
     }
 

@@ -4,17 +4,23 @@
 //! former source and port, the connection continues. Otherwise, the realserver resets it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use failover::{BootTime, VipId};
+use kernel::lease_filter::DROP_RESETS;
 use kernel::mirror::Established;
 use kernel::nat::conntrack::transfer::{self, Existing, FlowKey};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::services::SourceKind;
 use super::{flow_key, local, standby};
 use crate::sync::Context;
-use crate::sync::ended::{PAUSE, ROUNDS, inventories_end, reset, send_tickles};
+use crate::sync::ended::{PAUSE, ROUNDS, send_tickles};
 use crate::sync::mirror::{STEP, Translation};
+
+/// How long the tickles wait for a former owner that can still send missing connections.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Client {
     key: FlowKey,
@@ -27,11 +33,11 @@ pub(in crate::sync) async fn inherit(context: &Context, vips: &BTreeSet<VipId>) 
     if !context.inputs.borrow().has_source_nat {
         return;
     }
-    inventories_end(context).await;
+    let _ = timeout(INVENTORY_TIMEOUT, context.translations.inventories.closed()).await;
     let ended = local::end_connections(context, vips).await;
     let ended = context.translations.log_failure(ended).unwrap_or_default();
     // The task outlives this function, which the arrival of another VIP cancels.
-    tokio::spawn(reset(context, move || ended));
+    tokio::spawn(Arc::clone(&context.ended).prompt_after(DROP_RESETS, move |_| ended));
     let waiting = adopt(context, vips).await;
     prompt(context, waiting).await;
 }

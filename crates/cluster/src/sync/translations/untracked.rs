@@ -76,7 +76,7 @@ async fn recreate(context: &Context, untracked: &HashSet<FlowKey>) -> io::Result
     let keys: HashSet<_> = keys.into_iter().collect();
 
     // No later record may renew an entry meanwhile. All streams and handovers wait for this lock.
-    let mut backup = context.backup.lock().await;
+    let mut backup = context.backup().await?;
     let mut bytes = Vec::new();
     let collect_record = |entry: Entry<'_>| {
         if keys.contains(&flow_key(&entry.fields())) {
