@@ -151,6 +151,15 @@ pub struct ManageQuery {
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub struct UnmanageQuery {
+    pub vip: String,
+    /// Reserves the VIP even if the kernel does not enforce its lease. Its addresses may then leave with the daemon.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct VipQuery {
     pub vip: String,
 }
@@ -239,7 +248,7 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .command(
             "/v1/vip/unmanage",
             "Keeps a VIP at its node, also while its daemon is stopped",
-            |VipQuery { vip }, reply| Request::UnmanageVip { vip, reply },
+            |UnmanageQuery { vip, force }, reply| Request::UnmanageVip { vip, force, reply },
         )
         .command(
             "/v1/vip/manage",

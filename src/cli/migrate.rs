@@ -13,6 +13,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use failover::BootTime;
 use ipnet::IpNet;
+use lvsd::api::UnmanageQuery;
 use lvsd::cluster::sync;
 use lvsd::config::text::shell_word;
 use lvsd::config::{Config, Interface, Purpose};
@@ -21,10 +22,10 @@ use lvsd::kernel::{InterfaceAddress, interface_names, lease_filter, missing_inte
 use lvsd::reconcile::state::Store;
 use lvsd::rollout::last_loaded_copy;
 use lvsd::status::Status;
+use lvsd::support::format::error_text;
 
-use super::operator::{self, VipCommand};
 use super::output::Format;
-use super::{client, run};
+use super::{client, operator, run};
 
 use sync_daemons::StoppedDaemons;
 
@@ -72,10 +73,13 @@ fn replace(file: &Path, unit: &str) -> anyhow::Result<()> {
     if let Some(why) = config.vips.iter().find_map(|vip| missing_interface(vip, &links)) {
         bail!(why);
     }
-    if config.cluster.is_some() {
-        lease_filter::check_support().context(
-            "this kernel cannot enforce leases, so the VIPs would be unavailable for some seconds",
-        )?;
+    if config.cluster.is_some()
+        && let Err(error) = lease_filter::check_support()
+    {
+        eprintln!(
+            "This kernel cannot enforce leases, so the VIPs of this machine will be missing for a few seconds: {}",
+            error_text(&error)
+        );
     }
 
     let mut stopped = StoppedDaemons::default();
@@ -169,9 +173,10 @@ fn restore(socket: &Path, file: &Path, unit: &str) -> anyhow::Result<()> {
         for vip in status.vips.into_iter().filter(|vip| vip.mine) {
             addresses.extend(vip.addresses);
             // Unmanage the VIP, or another director would take it over when lvsd stops.
-            if status.cluster.is_some() {
-                let unmanage = VipCommand::Unmanage { vip: vip.name };
-                let exit_code = operator::vip(socket, unmanage, Format { json: false })?;
+            if let Some(cluster) = &status.cluster {
+                // The other program adds the addresses again, so they need no lease that outlasts the daemon.
+                let query = UnmanageQuery { vip: vip.name, force: cluster.enforcement_error.is_some() };
+                let exit_code = operator::unmanage(socket, &query, Format { json: false })?;
                 if exit_code != ExitCode::SUCCESS {
                     bail!("lvsd still runs");
                 }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use lvsd::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
+use lvsd::api::{
+    CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, UnmanageQuery, VipQuery,
+};
 use lvsd::cluster::sync;
 use lvsd::daemon::stale_vips;
 use lvsd::kernel::nat::RulesThread;
@@ -140,13 +142,17 @@ pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow:
             announce(socket, "/v1/vip/release", &query)?;
             post(socket, format, "/v1/vip/release", &query)
         }
-        VipCommand::Unmanage { vip } => post(socket, format, "/v1/vip/unmanage", &VipQuery { vip }),
+        VipCommand::Unmanage { vip } => unmanage(socket, &UnmanageQuery { vip, force: false }, format),
         VipCommand::Manage { vip, force } => {
             post(socket, format, "/v1/vip/manage", &ManageQuery { vip, force })
         }
         VipCommand::Drill(options) => drill::drill(socket, &options),
         VipCommand::Explain(options) => explain::vips(socket, options),
     }
+}
+
+pub(super) fn unmanage(socket: &Path, query: &UnmanageQuery, format: Format) -> anyhow::Result<ExitCode> {
+    post(socket, format, "/v1/vip/unmanage", query)
 }
 
 /// Prints the log level of the daemon, or changes it.

@@ -99,9 +99,10 @@ pub enum Request {
         token: Option<String>,
         reply: Reply,
     },
-    /// Keeps a VIP where it is while the daemon there is stopped.
+    /// Keeps a VIP where it is while the daemon there is stopped. With `force`, its lease need not be enforced.
     UnmanageVip {
         vip: String,
+        force: bool,
         reply: Reply,
     },
     /// Returns an unmanaged VIP to the cluster's control. With `force`, the host that has the VIP is known to be down.
@@ -172,9 +173,9 @@ impl Director {
                     Ok(member.run_command(member.clean_up(&vip, node.as_deref())?, None))
                 });
             }
-            Request::UnmanageVip { vip, reply } => {
+            Request::UnmanageVip { vip, force, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    member.maintain(&vip, "is unmanaged", async |maintenance| maintenance.unmanage().await)
+                    member.maintain(&vip, "is unmanaged", move |maintenance| maintenance.unmanage(force))
                 });
             }
             Request::ManageVip { vip, force, reply } => {

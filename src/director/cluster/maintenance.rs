@@ -38,11 +38,11 @@ pub(in crate::director) struct Maintenance {
 }
 
 impl Maintenance {
-    pub(in crate::director) async fn unmanage(mut self) -> Result<String, RequestError> {
+    pub(in crate::director) async fn unmanage(mut self, force: bool) -> Result<String, RequestError> {
         self.wait_for_cluster().await;
         let owner = self.owner().ok_or_else(|| self.refuse("it has no owner"))?;
         let reservations = self.reservations();
-        if self.is_unenforced() {
+        if self.is_unenforced() && !force {
             return Err(self.refuse("the kernel here does not enforce its lease; `lvsd status` says why"));
         }
 

@@ -43,7 +43,7 @@ async fn a_vip_cannot_be_unmanaged_without_enforced_leases() {
     let names = Names::default();
     let deadtime = Duration::ZERO;
     let maintenance = Maintenance { vip: "web".into(), proposer, report, names, deadtime };
-    let error = maintenance.unmanage().await.unwrap_err().to_string();
+    let error = maintenance.unmanage(false).await.unwrap_err().to_string();
     assert!(error.contains("the kernel here does not enforce its lease"), "{error}");
 }
 
@@ -57,7 +57,7 @@ async fn a_daemon_that_has_just_started_waits_for_the_owner() {
     let maintenance =
         Maintenance { vip: "web".into(), proposer, report, names: Names::default(), deadtime: TIMEOUT };
     let (result, _) =
-        tokio::join!(biased; maintenance.unmanage(), async { reports.send_replace(state.report) });
+        tokio::join!(biased; maintenance.unmanage(false), async { reports.send_replace(state.report) });
     let error = result.unwrap_err().to_string();
     assert!(error.contains("does not enforce its lease"), "the command must find the owner: {error}");
 }
