@@ -28,6 +28,7 @@ mod first_checks;
 mod loading;
 mod names;
 mod overrides;
+mod owner_monitors;
 mod page;
 mod plan;
 mod prediction;
@@ -84,6 +85,7 @@ use candidate::Loaded;
 use cluster::{ClusterMember, NextEvent};
 use first_checks::Watches;
 use loading::{ConfigLoader, Job, Step};
+use owner_monitors::OwnerMonitors;
 use realservers::Realservers;
 use status::StatusPublisher;
 use storage::Storage;
@@ -135,6 +137,7 @@ pub struct Director {
     /// This director's cluster membership. Must be dropped before `nat`, which then removes the NAT rules of this node's VIPs.
     cluster: Option<ClusterMember>,
     vip_programs: VipPrograms,
+    owner_monitors: OwnerMonitors,
     nat: RulesThread,
     status: StatusPublisher,
     page: page::Page,
@@ -173,6 +176,7 @@ impl Director {
             alerts: alerts::new(&node, events.clone(), calls, Arc::clone(&store)),
             cluster: cluster.map(|handle| ClusterMember::new(handle, &node, events.clone())),
             vip_programs: VipPrograms::new(faults.clone()),
+            owner_monitors: OwnerMonitors::new(events.clone()),
             nat,
             status: StatusPublisher::new(node.clone()),
             page: page::Page::default(),
@@ -381,7 +385,9 @@ impl Director {
             ..LocalStatus::default()
         };
 
-        member.report_monitors(self.realservers.checks().vip_results(&self.config, health));
+        let mut results = self.realservers.checks().vip_results(&self.config, health);
+        self.owner_monitors.apply(&mut results, &self.config.vips, member, &self.vip_programs);
+        member.report_monitors(results);
         member.report_readiness(status, self.realservers.checks());
         member.report_to_peers(
             &self.config,

@@ -64,8 +64,13 @@ impl Director {
         for fault in self.faults.all() {
             problems.push((fault.kind.start(), fault.object));
         }
-        for (key, _) in self.config.vips.iter().flat_map(vip_monitors) {
-            if self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up) {
+        for (key, monitor) in self.config.vips.iter().flat_map(vip_monitors) {
+            let may_fail = if monitor.owner_only {
+                self.owner_monitors.has_failed(&key.object())
+            } else {
+                self.realservers.health().get(&key).is_none_or(|record| record.health != Health::Up)
+            };
+            if may_fail {
                 problems.push((Kind::VipMonitorFailed, key.object()));
             }
         }

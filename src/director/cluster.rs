@@ -225,6 +225,13 @@ impl ClusterMember {
         faults.replace(FaultKind::Stream, streams, "sync");
     }
 
+    /// Whether a VIP is placed on a director on which all its monitors pass.
+    pub(super) fn has_working_owner(&self, vip: VipId) -> bool {
+        let view = &self.handle.report.borrow().view;
+        let Some(owner) = view.vip(vip).and_then(|vip| view.node(vip.owner?)) else { return false };
+        owner.status.verdicts.iter().all(|verdicts| verdicts.vip != vip || verdicts.failing == 0)
+    }
+
     pub(super) const fn expired_monitors(&self) -> &BTreeSet<Object> {
         &self.expired_monitors
     }

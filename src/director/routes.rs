@@ -58,6 +58,7 @@ impl Director {
         }
         if routes.cleaned != former.cleaned {
             self.vip_programs.clean_up(&routes.cleaned);
+            self.owner_monitors.clean_up(&routes.cleaned);
         }
         self.vip_programs.update(&self.config.vips, &routes.owned);
         // After a pause of the daemon, the last report can name a lease that has ended.

@@ -201,6 +201,12 @@ impl VipPrograms {
         self.report_faults();
     }
 
+    /// Whether a VIP's `on_release` or `on_acquire` runs.
+    pub(super) fn runs_hook(&self, vip: &Name) -> bool {
+        let job = self.vips.get(vip).and_then(|state| state.job.as_ref());
+        matches!(job, Some(Job::Hook(_) | Job::Assignment { step: Step::Request, .. }))
+    }
+
     #[must_use]
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_empty()

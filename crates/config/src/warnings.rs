@@ -17,6 +17,7 @@ use crate::diagnostic::{Diagnostic, Place};
 use crate::tables::cluster::TieBreak;
 use crate::tables::service::VirtualService;
 use crate::tables::sync;
+use crate::tables::vip::Vip;
 use crate::text;
 
 pub use cluster::QuorumRisk;
@@ -33,6 +34,7 @@ impl Config {
                 warnings.extend(self.gateway_warnings(gateway));
             }
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
+            warnings.extend(self.vips.iter().filter_map(Vip::stopped_program_warning));
             warnings.extend(
                 self.services.iter().filter_map(|service| self.director_as_realserver_warning(service)),
             );

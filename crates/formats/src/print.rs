@@ -166,8 +166,10 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("redundancy_timeout", *redundancy_timeout)
         // Earlier releases can read the result unless the file uses this key.
         .with_some("arp_probe", (!arp_probe).then_some(false));
-    let vip_monitors =
-        vip_monitors.iter().map(|entry| monitor(&entry.monitor).with("required", entry.required));
+    let vip_monitors = vip_monitors.iter().map(|entry| {
+        let keys = monitor(&entry.monitor).with("required", entry.required);
+        keys.with_some("owner_only", entry.owner_only.then_some(true))
+    });
     if !is_cluster {
         return keys.with_some("monitor", list(vip_monitors));
     }

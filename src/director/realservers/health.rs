@@ -170,7 +170,8 @@ impl Realservers {
     ) -> Option<(Kind, &'static str)> {
         let is_first_result = change.from == Health::Unknown;
         match (&change.key, change.to) {
-            (_, Health::Unknown) | (Key::Draining(..), _) => None,
+            // `OwnerMonitors` records the failures of the monitors that count on the owner alone.
+            (_, Health::Unknown) | (Key::Draining(..) | Key::VipMonitor { owner_only: true, .. }, _) => None,
             // Finding a replica at the start is no failure.
             (Key::Realserver(service, realserver), Health::Down)
                 if is_first_result && self.health.has_other_role(service, realserver) =>

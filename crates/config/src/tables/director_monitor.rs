@@ -21,6 +21,8 @@ pub struct VipMonitor {
     pub monitor: Arc<Monitor>,
     /// Whether a director on which the monitor fails must not own the VIP.
     pub required: bool,
+    /// Whether the monitor watches a program that runs only on the owner of the VIP.
+    pub owner_only: bool,
 }
 
 impl VipMonitor {
@@ -74,9 +76,10 @@ pub(crate) fn of_vip(
         return Err(section.problems.add(spec.span, what, "take some out, or combine them in one program"));
     }
     collect_all(specs.into_iter().map(|spec| {
-        let MonitorSpec { ref monitor, span, required, .. } = spec;
+        let MonitorSpec { ref monitor, span, required, owner_only, .. } = spec;
         let has_vip_address = addresses.iter().any(|net| monitor.address == Some(net.addr()));
-        if monitor.origin.via == Some(Via::Vip) || has_vip_address {
+        // A program that runs only on the owner often listens only at the VIP.
+        if monitor.origin.via == Some(Via::Vip) || (has_vip_address && !owner_only) {
             let what = "a check of the vip reaches its owner, and says nothing about the other directors";
             return Err(section.problems.add(span, what, "use address = \"127.0.0.1\", without `via`"));
         }
@@ -96,7 +99,15 @@ pub(crate) fn of_vip(
             );
             return Err(section.problems.add(span, what, "use type = \"tcp\", or take `required` out"));
         }
-        Ok(VipMonitor { monitor: complete(section, spec, context)?, required })
+        if owner_only && !cluster.has_cluster()? {
+            let what = "without a [cluster], this director always owns the vip, so `owner_only` has no use";
+            return Err(section.problems.add(span, what, "take it out, and add it after `lvsd cluster init`"));
+        }
+        if owner_only && required {
+            let what = "a required monitor must pass before a director gets the vip, so it cannot count on the owner alone";
+            return Err(section.problems.add(span, what, "take `required` or `owner_only` out"));
+        }
+        Ok(VipMonitor { monitor: complete(section, spec, context)?, required, owner_only })
     }))
 }
 

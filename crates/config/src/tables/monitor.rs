@@ -86,7 +86,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 48] = [
+const KEYS: [(&str, &[Kind]); 49] = [
     ("type", Kind::VARIANTS),
     ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
@@ -109,6 +109,7 @@ const KEYS: [(&str, &[Kind]); 48] = [
     ),
     ("fall", CHECKS),
     ("required", CHECKS),
+    ("owner_only", CHECKS),
     ("path", WITH_HTTP),
     ("method", WITH_HTTP),
     ("host", &[Http, Https, Grpc]),
@@ -192,6 +193,12 @@ impl MonitorContext {
     }
 }
 
+/// The keys that only the monitors of a VIP have, each with the error for other monitors.
+const VIP_KEYS: [(&str, &str); 2] = [
+    ("required", "only a monitor of a [[vip]] can be required"),
+    ("owner_only", "only a monitor of a [[vip]] can count on its owner alone"),
+];
+
 /// A monitor before it is known which realservers it checks.
 #[derive(Clone, Debug)]
 pub(crate) struct MonitorSpec {
@@ -199,8 +206,9 @@ pub(crate) struct MonitorSpec {
     pub(crate) span: Span,
     /// The monitor's `address` and `source` with their spans, for reporting a mismatch of address families.
     pub(crate) addresses: Vec<At<IpAddr>>,
-    /// Only the monitors of a VIP can be required.
+    /// Only the monitors of a VIP can be required, or count on its owner alone.
     pub(crate) required: bool,
+    pub(crate) owner_only: bool,
 }
 
 /// Reads `monitor` of a service or a realserver.
@@ -253,11 +261,13 @@ fn monitor(
             let kind = section.required("type", "add type = \"http\"", value::variant)?;
             let keys_check = check_keys(&section, kind);
             let spec = spec(&section, kind, context);
-            if let Some(span) = section.key_span("required")
-                && parent.schema.title != "[[vip]]"
-            {
-                let help = "take it out, or move the monitor to the [[vip]] that needs it";
-                return Err(problems.add(span, "only a monitor of a [[vip]] can be required", help));
+            for (key, what) in VIP_KEYS {
+                if let Some(span) = section.key_span(key)
+                    && parent.schema.title != "[[vip]]"
+                {
+                    let help = "take it out, or move the monitor to the [[vip]] that needs it";
+                    return Err(problems.add(span, what, help));
+                }
             }
             keys_check?;
             spec
@@ -299,6 +309,7 @@ fn spec(
     let via = section.optional("via", value::word(&WAYS));
     let timeout = section.optional("timeout", value::duration_between("10ms", "60s"));
     let required = section.optional("required", value::boolean);
+    let owner_only = section.optional("owner_only", value::boolean);
     let pace = pace(section, kind);
     let check = check(section, kind, context);
 
@@ -334,7 +345,9 @@ fn spec(
     local::warn_of_hidden_processes(section, &monitor.check);
     warn_of_unfinished_logins(section.problems, section.span, &monitor, []);
     let addresses = [address, source].into_iter().flatten().collect();
-    Ok(Some(MonitorSpec { monitor, span: section.span, addresses, required: required?.unwrap_or_default() }))
+    let required = required?.unwrap_or_default();
+    let owner_only = owner_only?.unwrap_or_default();
+    Ok(Some(MonitorSpec { monitor, span: section.span, addresses, required, owner_only }))
 }
 
 /// Records a monitor's inline passwords as secrets in the file, and warns about passwords sent without TLS.

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::{MAX_VIPS, Role, Score, VipId};
+use healthcheck::Check;
 use ipnet::IpNet;
 use toml::de::DeValue;
 
@@ -134,6 +135,26 @@ impl Vip {
             && self.addresses == other.addresses
             && self.declared_interface == other.declared_interface
             && self.monitors == other.monitors
+    }
+
+    /// Warns about monitors that would have to pass on directors where `on_release` has stopped their program.
+    pub(crate) fn stopped_program_warning(&self) -> Option<Diagnostic> {
+        let release = &self.on_release.as_ref()?.program;
+        let has_argument = |word: &str| release.arguments.iter().any(|argument| argument == word);
+        if !has_argument("stop") || self.monitors.iter().any(|entry| entry.owner_only) {
+            return None;
+        }
+        let may_watch_program = |entry: &&VipMonitor| match &entry.monitor.check {
+            Check::Systemd(unit) => has_argument(unit) || !release.path.ends_with("systemctl"),
+            Check::Link(_) | Check::Ping => false,
+            _ => !entry.required,
+        };
+        let monitor = self.monitors.iter().find(may_watch_program)?.name();
+        let what = format!(
+            "`on_release` stops a program; if the monitor {monitor} watches that program, it fails on all other directors, and cannot move the vip"
+        );
+        let place = Place::Named(format!("vip {}", self.name));
+        Some(Diagnostic::warning(place, what, "add owner_only = true to that monitor").into_advice())
     }
 
     /// Warns if `prefer` rules out all directors.

@@ -29,7 +29,7 @@ pub enum Key {
     /// A monitor of `[cluster]` by its position, with a description.
     Monitor(usize, String),
     /// A monitor of a VIP. The description names both.
-    VipMonitor { position: u8, required: bool, description: Box<str> },
+    VipMonitor { position: u8, required: bool, owner_only: bool, description: Box<str> },
 }
 
 /// Each realserver's monitors of the forwarding path through the VIP. They replace the configured monitors with `via = "vip"`.
@@ -68,7 +68,8 @@ fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monit
 pub fn vip_monitors(vip: &Vip) -> impl Iterator<Item = (Key, &VipMonitor)> {
     (0..).zip(&vip.monitors).map(|(position, monitor)| {
         let description = format!("monitor {} of vip {}", monitor.name(), vip.name).into();
-        (Key::VipMonitor { position, required: monitor.required, description }, monitor)
+        let VipMonitor { required, owner_only, .. } = *monitor;
+        (Key::VipMonitor { position, required, owner_only, description }, monitor)
     })
 }
 
