@@ -5,13 +5,14 @@ mod sources;
 use std::collections::BTreeSet;
 use std::env;
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
 use failover::BootTime;
 use failover::keys::ReadError;
 use lvsd::cluster::not_enforced_text;
-use lvsd::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, Severity, read_keys};
+use lvsd::config::{Cluster, Config, Diagnostic, Place, Role, Severity, read_keys};
 use lvsd::daemon;
 use lvsd::kernel::address::Addresses;
 use lvsd::kernel::ftp_modules::FtpModules;
@@ -134,11 +135,13 @@ fn network_warnings(config: &Config) -> Vec<Diagnostic> {
         return Vec::new();
     };
 
-    let mut realservers = config.services.iter().flat_map(|service| &service.realservers);
-    let shares_subnet = |realserver: &Realserver| {
-        kernel.addresses.iter().any(|local| local.net.contains(&realserver.endpoint.address()))
+    let is_on_link = |address: IpAddr| kernel.addresses.iter().any(|local| local.net.contains(&address));
+    let is_director = if config.services.is_empty() {
+        config.vip_addresses().any(is_on_link)
+    } else {
+        config.realservers().any(|(_, realserver)| is_on_link(realserver.endpoint.address()))
     };
-    if !realservers.any(shares_subnet) {
+    if !is_director {
         return Vec::new();
     }
 
@@ -195,5 +198,11 @@ fn key_warnings(cluster: &Cluster) -> Vec<Diagnostic> {
 
 fn summary(config: &Config) -> String {
     let realservers = config.realservers().count();
-    format!("{}, {}", count(config.services.len(), "service"), count(realservers, "realserver"))
+    let mut counts = vec![count(config.services.len(), "service"), count(realservers, "realserver")];
+    let vips = config.vips.len() + config.routed_vips.len();
+    if config.services.is_empty() && vips > 0 {
+        let monitors: usize = config.vips.iter().map(|vip| vip.monitors.len()).sum();
+        counts.extend([count(vips, "VIP"), count(monitors, "monitor")]);
+    }
+    counts.join(", ")
 }

@@ -75,6 +75,10 @@ pub(crate) fn build(
     ages::carry_over(&mut status, &snapshot.previous);
     if let Some(cluster) = &mut status.cluster {
         cluster.cut_off = snapshot.cut_off(cluster);
+        // A floating address often runs in a container, whose operator cannot have leases enforced. A problem would never end there.
+        if snapshot.config.services.is_empty() {
+            cluster.risks.extend(cluster.lease_risk(snapshot.node));
+        }
     }
 
     // The problems and the findings are derived from the rest of the status.

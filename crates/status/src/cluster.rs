@@ -76,6 +76,20 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The other director of a pair, if its kernel does not enforce leases.
+    pub(crate) fn unenforced_partner(&self) -> Option<&str> {
+        self.pair.as_ref().filter(|pair| pair.partner_unenforced).map(|pair| pair.partner.as_str())
+    }
+
+    /// The entry of `risks` for directors whose kernels do not enforce leases. `node` is this director.
+    #[must_use]
+    pub fn lease_risk(&self, node: &str) -> Option<String> {
+        let this_director = self.enforcement_error.as_ref().map(|_| node);
+        let directors: Vec<_> = this_director.into_iter().chain(self.unenforced_partner()).collect();
+        let place = (!directors.is_empty()).then(|| directors.join(" and "))?;
+        Some(format!("leases are not enforced on {place}, so a hanging lvsd can cause two owners"))
+    }
+
     /// What the cluster does without a majority.
     #[must_use]
     pub fn quorum_rule(&self) -> QuorumRule {

@@ -120,13 +120,9 @@ impl<'a> Deliveries<'a> {
         let owned = status.vips.iter().map(|vip| (vip.name.as_str(), owner(status, vip)));
         let routed = status.routed_vips.iter().map(|vip| (vip.name.as_str(), advertiser(status, vip)));
         let mut vips: FxHashMap<_, _> = owned.collect();
-        // A standalone director keeps its addresses on an interface that is down.
-        // The problems are sorted by severity, so the critical ones come first.
-        for problem in status.problems.iter().take_while(|problem| problem.severity == Health::Critical) {
-            if status.cluster.is_none()
-                && let Object::Vip(name) = &problem.object
-            {
-                vips.insert(name, Location::Nowhere);
+        if status.cluster.is_none() {
+            for vip in status.vips.iter().filter(|vip| has_no_link(status, vip)) {
+                vips.insert(&vip.name, Location::Nowhere);
             }
         }
         vips.extend(routed);
@@ -216,13 +212,18 @@ impl<'a> Deliveries<'a> {
         }
     }
 
+    /// How much attention a VIP needs, also for the monitors of its owner.
+    pub(super) fn level(&self, vip: &Vip) -> Level {
+        if vip.failing_monitor().is_some() { Level::Bad } else { self.of_vip(&vip.name).level() }
+    }
+
     /// The owner of a VIP in the same words on all directors.
     pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
         let level = self.of_vip(&vip.name).level();
         if level == Level::Good
             && let Some(owner) = &vip.owner
         {
-            return (level, format!("on {owner}"));
+            return (self.level(vip), format!("on {owner}"));
         }
         let (_, location) = vip.location();
         (level, location)
@@ -240,6 +241,16 @@ impl<'a> Deliveries<'a> {
             Some(Location::Unknown) | None => Delivery::Unknown,
         }
     }
+}
+
+/// Whether the VIP of a standalone director has a critical problem besides those of its monitors. The addresses stay on an interface that
+/// is down.
+fn has_no_link(status: &Status, vip: &Vip) -> bool {
+    // The problems are sorted by severity, so the critical ones come first.
+    let critical = status.problems.iter().take_while(|problem| problem.severity == Health::Critical);
+    let of_vip = critical.filter(|problem| matches!(&problem.object, Object::Vip(name) if *name == vip.name));
+    // Each failing monitor is one problem. The topic would tell them apart, but a status that was read from JSON has no topics.
+    of_vip.count() > vip.failing_monitors().count()
 }
 
 fn missing_addresses(vip: &Vip) -> Vec<IpAddr> {

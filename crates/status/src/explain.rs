@@ -329,6 +329,9 @@ impl Vip {
 impl VipMonitor {
     fn explain(&self) -> String {
         let mut parts = vec![self.name.clone()];
+        if self.owner_only {
+            parts.push("counts on the owner alone".to_owned());
+        }
         if !self.passes_on.is_empty() {
             parts.push(format!("passes on {}", self.passes_on.join(", ")));
         }

@@ -48,6 +48,8 @@ pub enum Topic {
     FailedChecks,
     /// A service lacks realservers.
     Service,
+    /// A monitor of a VIP fails.
+    Program,
     /// Packets may not get from a VIP to a realserver and back.
     Path,
     FileDiffers,

@@ -1,4 +1,8 @@
 //! The title of the status: whether clients are served, what has happened, and what the next failure would do.
+//!
+//! Without services, `floating` writes the first sentences.
+
+mod floating;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -41,7 +45,7 @@ impl Headline {
         let vips = by_delivery(vip_names.map(|name| (deliveries.of_vip(name), name)));
 
         let mut sentences = if services.is_empty() {
-            describe(&vips, "VIP", Predicate::of_vips)
+            floating::sentences(status, &deliveries, describe(&vips, "VIP", Predicate::of_vips))
         } else {
             describe(&services, "service", Predicate::of_services)
         };
@@ -74,6 +78,9 @@ impl Headline {
                 sentences.push(format!("No director answers for {}.", names(unowned)));
             }
             sentences.extend(foreign_vips(status));
+            if !services.is_empty() {
+                sentences.extend(failing_monitors(status));
+            }
             if let Some(cluster) = &status.cluster {
                 sentences.extend(failures_and_moves(status, cluster, now));
             }
@@ -84,9 +91,13 @@ impl Headline {
 
         // `Delivery` sorts from best to worst.
         let worst = services.keys().last().or_else(|| vips.keys().last());
+        let mut level = worst.map_or(Level::Note, |delivery| delivery.level());
+        if services.is_empty() && status.vips.iter().any(|vip| vip.failing_monitor().is_some()) {
+            level = Level::Bad;
+        }
         let mut sentences = sentences.into_iter();
         Self {
-            level: worst.map_or(Level::Note, |delivery| delivery.level()),
+            level,
             clients: sentences.next().unwrap_or_default(),
             details: sentences.take(MAX_DETAILS).collect(),
         }
@@ -224,7 +235,7 @@ fn foreign_vips(status: &Status) -> Option<String> {
     Some(format!("{} may still answer for {}.", names(&directors), names(&vip_names)))
 }
 
-/// Sentences about failing monitors, absent nodes, moved VIPs and the remaining redundancy.
+/// Sentences about absent nodes, moved VIPs and the remaining redundancy.
 fn failures_and_moves(status: &Status, cluster: &Cluster, now: Timestamp) -> impl Iterator<Item = String> {
     let in_state = |state, predicate| clause(&node_names(cluster, |node| node.state == state), predicate);
     let has_failed_over = |vip: &&Vip| {
@@ -238,7 +249,6 @@ fn failures_and_moves(status: &Status, cluster: &Cluster, now: Timestamp) -> imp
         latest_move(other_vips, now),
     ];
     let sentences = [
-        failing_monitors(status),
         deaths(cluster, &failed_over, now),
         joined(absences_and_moves, "; "),
         redundancy_warning(status, cluster).map(str::to_owned),
@@ -248,15 +258,9 @@ fn failures_and_moves(status: &Status, cluster: &Cluster, now: Timestamp) -> imp
 
 /// Names the VIPs with a monitor that fails on their owner.
 fn failing_monitors(status: &Status) -> Option<String> {
-    let mut failing = Vec::new();
-    for vip in &status.vips {
-        if let Some(owner) = &vip.owner
-            && vip.monitors.iter().any(|monitor| monitor.fails_on.contains(owner))
-        {
-            failing.push(vip.name.as_str());
-        }
-    }
-    clause(&failing, ["fails a monitor on its owner", "fail monitors on their owners"])
+    let failing = status.vips.iter().filter(|vip| vip.failing_monitor().is_some());
+    let failing: Vec<_> = failing.map(|vip| vip.name.as_str()).collect();
+    clause(&failing, ["fails a monitor on its owner.", "fail monitors on their owners."])
 }
 
 /// Says which nodes have died, and where their VIPs have moved.

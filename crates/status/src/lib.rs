@@ -11,7 +11,7 @@
 //! The daemon builds a `Status` from its components, and publishes it. The API and the command line render that value with this crate,
 //! which starts no threads. A `Finding` that lowers the director's `Health` is called a problem.
 //!
-//! - This file, `cluster`, `routed_vip`, `keywords`, `finding` and `code` define the data model. `former_names` adds the deprecated
+//! - This file, `cluster`, `routed_vip`, `vip_monitor`, `keywords`, `finding` and `code` define the data model. `former_names` adds the deprecated
 //!   JSON fields.
 //! - `problems` collects the problems of a status, and finds those that follow from its other fields.
 //! - `summary` is the part of the status that directors exchange.
@@ -50,6 +50,7 @@ pub mod sample;
 pub mod summary;
 pub mod text;
 pub mod usage;
+mod vip_monitor;
 pub mod wording;
 
 use std::collections::BTreeMap;
@@ -77,6 +78,7 @@ pub use model::{Persistence, ServiceState};
 pub use reported_cause::ReportedCause;
 pub use reported_cause::WithCauses;
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
+pub use vip_monitor::VipMonitor;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
@@ -363,18 +365,6 @@ impl Vip {
     fn failed_over_from(&self, node: &cluster::Node) -> bool {
         self.has_moved() && self.was_lost_with(node)
     }
-}
-
-/// A monitor of a VIP. A director that is in neither list has no result yet, is not heard, or has another file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct VipMonitor {
-    /// What the monitor checks, such as `process haproxy`.
-    pub name: String,
-    pub required: bool,
-    pub passes_on: Vec<String>,
-    pub fails_on: Vec<String>,
-    /// The code and the detail of this director's last check.
-    pub last_check: Option<String>,
 }
 
 /// A director to which a VIP moves later.

@@ -14,6 +14,7 @@ mod context;
 mod events;
 mod frame;
 mod limits;
+mod monitors;
 mod object;
 mod overview;
 mod plot;

@@ -7,6 +7,7 @@ mod owners;
 mod pair;
 mod redundancy;
 mod services;
+mod vip_monitors;
 mod voters;
 
 use std::cmp::Reverse;

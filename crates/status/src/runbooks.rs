@@ -21,8 +21,8 @@ pub(crate) static ALL: &[Runbook] = embed! {
     "alert-storm" "checks-late" "connection-refused" "connections-break" "dr-arp" "drain-does-not-end"
     "everything-held" "file-differs" "foreign-mac" "heartbeats-late" "keys-refused" "link-down"
     "lvsd-refuses" "moving-to-lvsd" "nat-replies-lost" "no-alert" "no-quorum" "node-dead" "one-realserver"
-    "other-problems" "overload" "pair-divided" "realserver-down" "reboot" "redundancy-lost" "rules"
-    "slow-failover" "source-ports" "status-page" "table-changed" "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
+    "other-problems" "overload" "pair-divided" "program-down" "realserver-down" "reboot" "redundancy-lost"
+    "rules" "slow-failover" "source-ports" "status-page" "table-changed" "tun-mtu" "two-answer" "vip-flaps" "vip-nowhere"
 };
 
 #[must_use]
@@ -40,6 +40,7 @@ pub(super) const fn name_for(topic: Topic) -> &'static str {
         Topic::Held => "everything-held",
         Topic::FailedChecks => "realserver-down",
         Topic::Service => "connection-refused",
+        Topic::Program => "program-down",
         Topic::FileDiffers => "file-differs",
         Topic::Refused => "lvsd-refuses",
         Topic::Unowned | Topic::Takeover => "vip-nowhere",

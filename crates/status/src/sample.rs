@@ -8,6 +8,7 @@
     reason = "only tests use this module"
 )]
 
+pub mod floating;
 pub(crate) mod scenario;
 
 use jiff::{SignedDuration, Timestamp};
@@ -259,6 +260,7 @@ fn vips() -> Vec<Vip> {
         pending: false,
         assignment_failed: Vec::new(),
         missing_addresses: Vec::new(),
+        has_routes: false,
         incomplete_on: Vec::new(),
         failed_on: Vec::new(),
         banned: Vec::new(),

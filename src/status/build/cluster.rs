@@ -181,7 +181,7 @@ impl ClusterSnapshot<'_> {
             moves_total: self.history.changes(Subject::Vip(id)),
             last_move: self.last_move(id),
             with: vip.with.as_ref().map(ToString::to_string),
-            monitors: self.monitors(id, vip),
+            monitors: self.monitors(id, vip, owner),
             isolated: self
                 .directors_with(id, |reachability| reachability.network.is_isolated(is_network_reached)),
             pending: owner_view.is_some_and(lacks_assignment),
@@ -239,15 +239,16 @@ impl ClusterSnapshot<'_> {
         heard.filter(|node| matches(node)).map(|node| node.name.clone()).collect()
     }
 
-    fn monitors(&self, id: VipId, vip: &config::Vip) -> Vec<VipMonitor> {
+    fn monitors(&self, id: VipId, vip: &config::Vip, owner: Option<NodeId>) -> Vec<VipMonitor> {
         let passing = |verdicts: &Verdicts| !(verdicts.failing | verdicts.unknown);
         let failing = |verdicts: &Verdicts| verdicts.failing;
-        let monitors = vip.monitors.iter().enumerate().map(|(position, monitor)| VipMonitor {
-            name: monitor.name(),
-            required: monitor.required,
-            passes_on: self.nodes_with_verdict(id, position, passing),
-            fails_on: self.nodes_with_verdict(id, position, failing),
-            last_check: None,
+        let owner = owner.map(|owner| self.names.node(owner));
+        let monitors = vip.monitors.iter().enumerate().map(|(position, monitor)| {
+            let mut passes_on = self.nodes_with_verdict(id, position, passing);
+            // The other directors report a pass only so that they can get the VIP.
+            passes_on.retain(|node| !monitor.owner_only || owner.as_ref() == Some(node));
+            let fails_on = self.nodes_with_verdict(id, position, failing);
+            VipMonitor { passes_on, fails_on, ..VipMonitor::of(monitor) }
         });
         monitors.collect()
     }

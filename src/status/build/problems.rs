@@ -33,6 +33,10 @@ pub(super) fn find(
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => local::standalone_vips(&mut list, &status.vips, snapshot.kernel),
     }
+    // Without services, `risks` has this fact instead.
+    if let Some(cluster) = status.cluster.as_ref().filter(|_| !snapshot.config.services.is_empty()) {
+        list.unenforced_leases(cluster);
+    }
     list.redundancy(status, redundancy_timeouts(snapshot.config));
     vip_monitors::vip_monitors(&mut list, snapshot, status);
     local::missing_links(&mut list, snapshot);

@@ -74,11 +74,9 @@ impl Snapshot<'_> {
             let nodes_with =
                 |wanted| if health == Some(wanted) { vec![self.node.to_owned()] } else { Vec::new() };
             VipMonitor {
-                name: monitor.name(),
-                required: monitor.required,
                 passes_on: nodes_with(Health::Up),
                 fails_on: nodes_with(Health::Down),
-                last_check: None,
+                ..VipMonitor::of(monitor)
             }
         });
         monitors.collect()

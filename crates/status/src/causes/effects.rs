@@ -13,7 +13,7 @@ use crate::delivery::{Deliveries, Delivery};
 use crate::headline::{Predicate, by_delivery, moves, quorum_effect};
 use crate::impairment::Impairment;
 use crate::wording::{clause, joined, names};
-use crate::{Finding, Persistence, RealserverState, Service, Status, Topic, Vip};
+use crate::{Finding, Health, Persistence, RealserverState, Service, Status, Topic, Vip};
 
 pub(super) struct Effects<'a> {
     status: &'a Status,
@@ -139,9 +139,42 @@ impl<'a> Effects<'a> {
             (_, Object::Vip(name)) if self.deliveries.of_vip(name) == Delivery::Unreachable => {
                 Some(format!("No client reaches {}.", names(&[name])))
             }
+            (Topic::Program, Object::Vip(name)) => self.of_program(name, problem.severity),
+            (topic, _) if self.status.services.is_empty() => {
+                effect_without_services(topic).map(str::to_owned)
+            }
             _ => None,
         };
         specific.unwrap_or_else(|| usual_effect(problem.topic).to_owned())
+    }
+
+    /// The effect of a failing monitor of a VIP. The problem is critical if the monitor fails on the owner.
+    fn of_program(&self, vip: &str, severity: Health) -> Option<String> {
+        let vip = self.status.vips.iter().find(|other| other.name == vip)?;
+        let name = names(&[&vip.name]);
+        let owner = names(&[vip.owner.as_deref()?]);
+        if severity != Health::Critical {
+            return Some(format!(
+                "Clients notice nothing while {name} is on {owner}, but a failover may not serve them."
+            ));
+        }
+
+        let monitor = vip.failing_monitor()?;
+        let has_services = self.status.services.iter().any(|service| service.has_vip(&vip.name));
+        let clients = match monitor.program() {
+            Some(program) if !has_services => {
+                format!("Clients reach {owner}, but {program} does not answer them.")
+            }
+            _ => format!("Clients reach {owner}, but may not be served."),
+        };
+        let outlook = if self.status.cluster.is_none() {
+            " There is no other director."
+        } else if monitor.failure_everywhere(self.status).is_some() {
+            " A move would not help."
+        } else {
+            ""
+        };
+        Some(clients + outlook)
     }
 
     /// Says what the clients of some services get, the worst first.
@@ -179,6 +212,15 @@ impl<'a> Effects<'a> {
         let vips: Vec<_> =
             vips.filter(|name| self.deliveries.of_vip(name) == Delivery::Unreachable).collect();
         (!vips.is_empty()).then(|| format!("No client reaches {}.", names(&vips)))
+    }
+}
+
+/// The effects that differ from the usual ones if the clients use a program on the director.
+const fn effect_without_services(topic: Topic) -> Option<&'static str> {
+    match topic {
+        Topic::FileDiffers => Some("After a failover, other addresses or monitors can apply."),
+        Topic::Sync => Some("After a move, clients can wait in vain for the former owner's program."),
+        _ => None,
     }
 }
 

@@ -125,10 +125,8 @@ fn a_failing_monitor_and_a_missing_counter_are_explained() {
         it.services[0].realservers[0].in_kernel = false;
         it.vips[0].monitors = vec![VipMonitor {
             name: "process haproxy".into(),
-            required: false,
-            passes_on: Vec::new(),
             fails_on: vec!["lb2".into()],
-            last_check: None,
+            ..VipMonitor::default()
         }];
     });
     let removed = format!("realserver https/{}", status.services[0].realservers[0].name);

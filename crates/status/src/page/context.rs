@@ -61,6 +61,11 @@ impl<'a> Context<'a> {
         self.deliveries.location(vip)
     }
 
+    /// Whether the pages have any traffic to show. lvsd does not count that of programs on a director.
+    pub(super) const fn has_services(&self) -> bool {
+        !self.status.services.is_empty()
+    }
+
     pub(super) fn is_counted(&self, node: &Node) -> bool {
         self.status.is_counted(node)
     }

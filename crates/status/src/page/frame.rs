@@ -55,6 +55,11 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
+    fn navigation(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let has_services = !self.status.services.is_empty();
+        NAVIGATION.into_iter().filter(move |(target, _)| has_services || *target != "/services")
+    }
+
     pub(super) fn new(status: &'a Status, title: &str, now: Timestamp) -> Self {
         let is_outdated = now.duration_since(status.generated_at) > MAX_AGE;
         Self { status, title: short(title), path: "", filter: None, is_outdated, main: "" }

@@ -106,7 +106,7 @@ fn charts(
             services.map(|service| Part::new(&service.name, service.name.clone())).collect()
         }
     };
-    if parts.is_empty() {
+    if parts.is_empty() || !cx.has_services() {
         return Vec::new();
     }
 

@@ -12,6 +12,7 @@ use super::cards::{Cards, Numbered, numbered};
 use super::context::Context;
 use super::events;
 use super::limits::{Limited, long, short, worst};
+use super::monitors::Monitors;
 use super::plot::{Chart, Part};
 use super::rows::{Expand, Rows};
 use super::tiles::{Tile, tiles};
@@ -39,6 +40,7 @@ pub(super) struct Overview<'a> {
     elsewhere: Vec<(&'a str, Numbered<'a>)>,
     chart: Option<Chart>,
     rows: Rows<'a>,
+    monitors: Monitors<'a>,
     vips: Limited<&'a Vip>,
     routed_vips: Limited<&'a RoutedVip>,
     events: Vec<&'a Event>,
@@ -54,7 +56,7 @@ impl<'a> Overview<'a> {
             if is_filtered { events::matches(event, &filter) } else { event.is_important() }
         };
         let expand = if is_filtered { Expand::All } else { Expand::NotUp };
-        let has_chart = !is_filtered && !status.services.is_empty();
+        let has_chart = !is_filtered && cx.has_services();
 
         let mut elsewhere = Vec::new();
         if !is_filtered {
@@ -74,7 +76,8 @@ impl<'a> Overview<'a> {
             elsewhere,
             chart: has_chart.then(|| traffic(cx, &window)),
             rows: Rows::new(cx, &window, &filter, expand),
-            vips: worst(&status.vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
+            monitors: Monitors::new(cx, &filter),
+            vips: worst(&status.vips, MAX_VIPS, |vip| cx.deliveries.level(vip)),
             routed_vips: worst(&status.routed_vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
             events: cx.events.iter().filter(is_listed).take(MAX_EVENTS).collect(),
             filter,

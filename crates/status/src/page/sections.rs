@@ -57,7 +57,7 @@ impl<'a> ClusterPage<'a> {
             range,
             chart: chart.by("director"),
             paths: traffic::paths(cx),
-            vips: worst(&cx.status.vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
+            vips: worst(&cx.status.vips, MAX_VIPS, |vip| cx.deliveries.level(vip)),
             routed_vips: worst(&cx.status.routed_vips, MAX_VIPS, |vip| vip.state.level()),
         }
     }

@@ -21,13 +21,13 @@ pub(super) struct Tile {
 }
 
 pub(super) fn tiles(cx: &Context<'_>) -> Vec<Tile> {
-    if cx.status.services.is_empty() {
-        return vec![directors(cx)];
+    if !cx.has_services() {
+        return vips(cx).into_iter().chain([directors(cx)]).collect();
     }
     vec![services(cx), realservers(cx), directors(cx), traffic(cx)]
 }
 
-/// A service, realserver or director that a tile counts.
+/// A service, realserver, VIP or director that a tile counts.
 struct CountedObject {
     is_working: bool,
     level: Level,
@@ -77,6 +77,15 @@ fn services(cx: &Context<'_>) -> Tile {
         Some(CountedObject { is_working: delivery == Delivery::Served, level, state })
     });
     count("Services", "/services", "served", offered)
+}
+
+fn vips(cx: &Context<'_>) -> Option<Tile> {
+    let vips = cx.status.vips.iter().map(|vip| {
+        let level = cx.deliveries.level(vip);
+        let state = if vip.failing_monitor().is_some() { "with a failing monitor" } else { "not reachable" };
+        CountedObject { is_working: level == Level::Good, level, state }
+    });
+    (!cx.status.vips.is_empty()).then(|| count("VIPs", "/cluster", "working", vips))
 }
 
 fn realservers(cx: &Context<'_>) -> Tile {

@@ -69,7 +69,7 @@ pub(super) fn paths<'a>(cx: &Context<'a>) -> Limited<VipPath<'a>> {
             Some(cluster) => cluster.directors().map(|node| director(cluster, vip, node)).collect(),
             None => vec![this_director(status, vip.mine)],
         };
-        let level = deliveries.of_vip(&vip.name).level();
+        let level = deliveries.level(vip);
         let vip_box = VipBox { name: &vip.name, addresses: vip.address_texts(), level };
         let services = take_services(Some(vip_box.name));
         paths.push(VipPath { vip: Some(vip_box), directors, services });

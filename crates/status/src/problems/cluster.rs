@@ -39,6 +39,19 @@ impl ProblemList<'_> {
         }
     }
 
+    /// Adds the directors whose kernels do not enforce leases.
+    pub fn unenforced_leases(&mut self, cluster: &Cluster) {
+        if let Some(error) = &cluster.enforcement_error {
+            self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
+        }
+        if let Some(partner) = cluster.unenforced_partner() {
+            let what =
+                "its kernel does not enforce leases, so the pair can have two owners if lvsd hangs there";
+            let command = format!("ssh {} lvsd status", operand(&partner));
+            self.degraded(Kind::Enforcement, Object::Node(partner.to_owned()), what, command);
+        }
+    }
+
     /// Adds the problems that impair this node's part in the cluster, such as a lost quorum.
     fn membership(&mut self, cluster: &Cluster, has_vips: bool) {
         if cluster.age_seconds > MAX_REPORT_AGE {
@@ -58,9 +71,6 @@ impl ProblemList<'_> {
         if let Some(error) = &cluster.sync_error {
             let what = format!("are not synchronised, and break when a vip moves: {error}");
             self.degraded(Kind::Sync, Object::Connections, what, SHOW_LOG);
-        }
-        if let Some(error) = &cluster.enforcement_error {
-            self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
         }
         if !cluster.quorate {
             self.no_quorum(cluster, has_vips);

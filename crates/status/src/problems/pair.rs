@@ -51,12 +51,6 @@ impl ProblemList<'_> {
             );
             self.degraded(Kind::LostBroadcasts, "cluster".into(), what, "lvsd cluster token --witness");
         }
-        if pair.partner_unenforced {
-            let what =
-                "its kernel does not enforce leases, so the pair can have two owners if lvsd hangs there";
-            let command = format!("ssh {} lvsd status", operand(partner));
-            self.degraded(Kind::Enforcement, Object::Node(partner.clone()), what, command);
-        }
 
         let waiting = vips.iter().filter(|vip| vip.lease == LeaseState::Requested && !is_partner_heard);
         for vip in waiting.filter(|vip| vip.monitors.iter().any(|monitor| monitor.required)) {

@@ -56,7 +56,7 @@ fn a_standby_counts_only_if_no_successor_is_left() {
         required: true,
         passes_on: vec!["lb2".into()],
         fails_on: vec!["lb3".into()],
-        last_check: None,
+        ..VipMonitor::default()
     });
     assert!(LostRedundancy::of(&status).is_none());
 }

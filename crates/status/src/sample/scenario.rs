@@ -370,6 +370,7 @@ fn problems_of(status: &Status) -> Vec<Finding> {
     if let Some(cluster) = &status.cluster {
         list.cluster(cluster, &status.vips, false, &status.config.path);
     }
+    list.vip_monitors(status);
     list.services(&status.services);
     list.finish().0
 }

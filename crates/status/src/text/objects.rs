@@ -176,6 +176,7 @@ impl<'a> Objects<'a> {
             vip.remark()
         } else {
             let notes = [
+                vip.failing_monitor().map(|monitor| monitor.failure("there")),
                 vip.moved_to.as_ref().map(|node| format!("pinned to {node}")),
                 vip.unmanaged_at.as_ref().map(|node| format!("unmanaged on {node}")),
                 vip.awaits.as_ref().map(|next| format!("moves to {} later: {}", next.node, next.why)),

@@ -7,14 +7,11 @@ use super::{Kind, ProblemList};
 use crate::config;
 use crate::config::text::operand;
 use crate::status::build::snapshot::Snapshot;
-use crate::status::cluster::{Cluster, NodeState};
-use crate::status::{Health, Status, Topic, Vip};
+use crate::status::{Status, Vip};
 use crate::support::object::Object;
 
 pub(super) fn vip_monitors(list: &mut ProblemList<'_>, snapshot: &Snapshot<'_>, status: &Status) {
-    for vip in &status.vips {
-        failing_monitors(list, status.cluster.as_ref(), vip);
-    }
+    list.vip_monitors(status);
 
     let Some(cluster) = &snapshot.cluster else { return };
     for (vip, configured) in status.vips.iter().zip(&snapshot.config.vips) {
@@ -46,61 +43,6 @@ fn several_primaries(list: &mut ProblemList<'_>, vip: &Vip, config: &config::Vip
                 what,
                 format!("lvsd explain vip {}", operand(&vip.name)),
             );
-        }
-    }
-}
-
-fn failing_monitors(list: &mut ProblemList<'_>, cluster: Option<&Cluster>, vip: &Vip) {
-    let nodes = cluster.map(|cluster| cluster.nodes.as_slice()).unwrap_or_default();
-    let is_online =
-        |name: &String| nodes.iter().any(|node| node.name == *name && node.state == NodeState::Online);
-    for (position, monitor) in vip.monitors.iter().enumerate() {
-        let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
-            Health::Critical
-        } else if !monitor.required && monitor.fails_on.iter().any(is_online) {
-            Health::Degraded
-        } else {
-            // A required monitor fails on all replicas of a database that works.
-            continue;
-        };
-        let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
-        let command = format!("lvsd explain vip {}", operand(&vip.name));
-        let object = Object::Vip(vip.name.clone());
-        // The problem is as old as the oldest failure that still lasts.
-        let mut starts = Vec::new();
-        for node in &monitor.fails_on {
-            let start = list.record_start(Kind::Monitor(position, node.clone()), &object);
-            starts.push(start);
-        }
-        let since = starts.into_iter().min().unwrap_or_else(|| list.now());
-        list.add(Topic::Other, severity, object, what, command, since);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::ProblemStarts;
-    use super::*;
-    use crate::status::VipMonitor;
-    use crate::status::sample::{Scenario, before};
-
-    #[test]
-    fn a_failure_does_not_inherit_its_start_from_another_node() {
-        let mut status = Scenario::Healthy.status();
-        let mut starts = ProblemStarts::default();
-        for (nodes, ago, since) in [("lb2", 30, 30), ("lb1", 20, 20), ("lb1 lb2", 10, 20)] {
-            status.vips[0].monitors = vec![VipMonitor {
-                name: "process haproxy".into(),
-                required: false,
-                passes_on: Vec::new(),
-                fails_on: nodes.split(' ').map(str::to_owned).collect(),
-                last_check: None,
-            }];
-            let mut list = ProblemList::new(&starts, before(ago));
-            failing_monitors(&mut list, status.cluster.as_ref(), &status.vips[0]);
-            let (problems, next_starts) = list.finish();
-            assert_eq!(problems[0].since, before(since), "{nodes}");
-            starts = next_starts;
         }
     }
 }

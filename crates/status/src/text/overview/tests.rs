@@ -1,9 +1,11 @@
 //! `UPDATE=1 cargo test --lib golden` writes the files in `screens` again after an intended change.
 
+use strum::VariantArray as _;
 use unicode_width::UnicodeWidthStr;
 
 use super::*;
 use crate::explain::Subject;
+use crate::sample::floating::Floating;
 use crate::sample::scenario::fail;
 use crate::sample::{Scenario, hostile, many, now, rich};
 use crate::text::{lists, render_explanation};
@@ -89,6 +91,17 @@ fn six_states_match_their_golden_screens() {
         }
         let full = crate::text::render(&status, now(), Style::default());
         assert_eq!(screen(&status, 80).lines().next(), full.lines().next());
+    }
+}
+
+#[test]
+fn six_states_of_a_floating_address_match_their_golden_screens() {
+    for state in Floating::VARIANTS {
+        let status = WithCauses::new(&state.status(), &[], now()).received();
+        compare(&format!("floating-{}-80", <&str>::from(state)), &screen(&status, 80));
+        for width in 40..=120 {
+            assert_fits(&screen(&status, width), width);
+        }
     }
 }
 
