@@ -62,6 +62,7 @@ impl Director {
             monitors: self.reconciler.path_monitors(&self.config),
             hops: self.reconciler.hops().clone(),
             routing_problems: self.reconciler.routing_problems().to_vec(),
+            route_warnings: self.reconciler.route_warnings().clone(),
             host: self.reconciler.host(&self.config),
             kernel: Arc::clone(self.reconciler.observed()),
             status: self.status.latest(),

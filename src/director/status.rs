@@ -304,6 +304,7 @@ impl Director {
                 None => reconciler.conflicts(),
             },
             routing_problems: reconciler.routing_problems(),
+            route_warnings: reconciler.route_warnings(),
             nat_rules: config
                 .vips
                 .iter()

@@ -87,5 +87,6 @@ pub(crate) fn build(
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
     let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);
     findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, snapshot.checks));
+    findings.extend(findings::routes::findings(snapshot.config, snapshot.route_warnings));
     (Status { health, problems, findings, ..status }, starts)
 }

@@ -22,7 +22,7 @@
 //! - `routed_vips` decides which routed VIPs this director advertises.
 //! - `shared_drains` drains the realservers that the owner of a VIP drains.
 //! - `sources` keeps the source NAT and the marks of draining services.
-//! - `vip_routes` keeps the routes and policy rules of the VIPs that are on this director.
+//! - `vip_routes` keeps the routes and policy rules of the VIPs that are on this director, and `route_effects` judges them.
 //! - `release` removes everything that lvsd owns.
 
 mod apply;
@@ -38,6 +38,7 @@ pub mod path_checks;
 pub mod paths;
 mod plan;
 mod release;
+pub mod route_effects;
 pub mod routed_vips;
 mod shared_drains;
 mod sources;

@@ -5,6 +5,7 @@
 //!
 //! - `host` checks sysctls, and how full the conntrack and neighbour tables are.
 //! - `services` checks schedulers, bursts of SYNs, and whether failed checks through VIPs can be trusted.
+//! - `routes` reports the routes and rules of VIPs that miss their purpose.
 //! - `peers` compares the nodes' versions and clocks.
 //! - `limits` reports the limits that health checks have reached.
 
@@ -12,6 +13,7 @@ pub mod host;
 pub(crate) mod limits;
 pub(crate) mod peers;
 pub mod ports;
+pub mod routes;
 pub(crate) mod services;
 
 use config::Config;

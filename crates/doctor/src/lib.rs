@@ -46,6 +46,7 @@ use std::time::Instant;
 use balancer::realservers::health::PathMonitors;
 use balancer::reconcile::path_checks::Hops;
 use balancer::reconcile::paths::RoutingProblem;
+use balancer::reconcile::route_effects::RouteWarning;
 use config::{Config, Name, VirtualService};
 use kernel::tables::{self, Overflows};
 use kernel::{Host, KernelState};
@@ -96,6 +97,7 @@ pub struct DoctorRun {
     pub kernel: Arc<KernelState>,
     pub host: Host,
     pub routing_problems: Vec<RoutingProblem>,
+    pub route_warnings: BTreeSet<RouteWarning>,
     pub hops: Hops,
     pub monitors: PathMonitors,
     /// The effects of lvsd's sysctls on the host and on other services.
@@ -122,6 +124,7 @@ impl DoctorRun {
         let findings = &mut diagnosis.findings;
         findings.extend(self.local_clients());
         findings.extend(self.routing_problems());
+        findings.extend(findings::routes::findings(&self.config, &self.route_warnings));
         findings.extend(self.asymmetric_routes());
         findings.extend(self.unrouted_answers());
         findings.extend(host::findings(&self.config, &self.host));

@@ -2,13 +2,15 @@
 //!
 //! firewalld and Docker are asked only about services that `transit` cannot trace, as on a standby director.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod networkd;
+
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use config::text::{decode, shell_word};
+use config::text::shell_word;
 use healthcheck::interface_index;
 use status::{Code, Finding, ForwardingMethod, Service, Status};
 use support::events::{Event, Subkind};
@@ -21,16 +23,13 @@ const MANAGERS: [(&str, Test); 7] = [
     ("keepalived", |_, _| vec![balancer("keepalived")]),
     ("ldirectord", |_, _| vec![balancer("ldirectord")]),
     ("kube-proxy", |_, _| kube_proxy().into_iter().collect()),
-    ("systemd-network", |status, _| interfaces(status).into_iter().filter_map(networkd).collect()),
+    ("systemd-network", |status, _| networkd::findings(status)),
     ("NetworkManager", |status, events| {
         interfaces(status).into_iter().filter_map(|interface| network_manager(interface, events)).collect()
     }),
     ("firewalld", |status, _| firewalld(status)),
     ("dockerd", |status, _| docker(status).into_iter().collect()),
 ];
-
-/// Where systemd-networkd looks for drop-ins, in order of precedence. `/lib` differs from `/usr/lib` on systems without a merged `/usr`.
-const NETWORKD_PREFIXES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
 
 /// Finds programs in this network namespace that interfere with lvsd, by querying them and reading their files.
 #[must_use]
@@ -95,51 +94,6 @@ fn kube_proxy() -> Option<Finding> {
         what,
         "kubectl -n kube-system edit configmap kube-proxy",
     ))
-}
-
-/// Reports an interface from which systemd-networkd would remove the VIPs. Source: systemd.network(5), `KeepConfiguration=`.
-fn networkd(interface: &str) -> Option<Finding> {
-    let index = interface_index(interface).ok()?;
-    let link = fs::read_to_string(format!("/run/systemd/netif/links/{index}")).ok()?;
-    let network_file = Path::new(value(&link, "NETWORK_FILE=")?);
-    if keeps_addresses(Path::new("/"), network_file) {
-        return None;
-    }
-
-    let etc_directory = Path::new("/etc").join(drop_in_directory(network_file));
-    let command = format!(
-        "mkdir -p {0} && printf '[Network]\\nKeepConfiguration=static\\n' > {0}/lvsd.conf && networkctl reload",
-        shell_word(&etc_directory.to_string_lossy())
-    );
-    let what =
-        "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
-    Some(Code::NetworkdRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
-}
-
-/// The directory with the drop-ins of a `.network` file, relative to each of [`NETWORKD_PREFIXES`].
-fn drop_in_directory(network_file: &Path) -> String {
-    format!("systemd/network/{}.d", network_file.file_name().unwrap_or_default().display())
-}
-
-/// Whether a `.network` file and its drop-ins below `root` make systemd-networkd keep the addresses of other programs.
-fn keeps_addresses(root: &Path, network_file: &Path) -> bool {
-    // Drop-ins apply in the order of their names. Of several with one name, networkd reads only the first.
-    let mut drop_ins = BTreeMap::new();
-    for prefix in NETWORKD_PREFIXES {
-        for path in directory_entries(root.join(prefix).join(drop_in_directory(network_file))) {
-            if path.extension().is_some_and(|extension| extension == "conf") {
-                let name = path.file_name().unwrap_or_default().to_owned();
-                drop_ins.entry(name).or_insert(path);
-            }
-        }
-    }
-
-    // The last setting counts, so the drop-ins follow the main file.
-    let files = [network_file].into_iter().chain(drop_ins.values().map(PathBuf::as_path));
-    let contents = files.filter_map(|file| fs::read(file).ok());
-    let texts: Vec<_> = contents.map(|bytes| decode(&bytes).into_owned()).collect();
-    let text = texts.join("\n").replace(' ', "");
-    matches!(value(&text, "KeepConfiguration="), Some("static" | "yes" | "true" | "on" | "1"))
 }
 
 /// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
@@ -268,25 +222,4 @@ fn docker(status: &Status) -> Option<Finding> {
     let what = "it has set the policy of FORWARD to DROP";
     let command = format!("iptables -I DOCKER-USER -s {} -j ACCEPT", Vec::from_iter(addresses).join(","));
     Some(Code::DockerDropsForwarding.finding("program dockerd", what, command))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn networkd_drop_ins_apply_by_name_and_hide_each_other() {
-        let root = tempfile::tempdir().unwrap();
-        let network_file = root.path().join("eth0.network");
-        let keeps_after_adding = |prefix: &str, name: &str, setting: &str| {
-            let directory = root.path().join(prefix).join("systemd/network/eth0.network.d");
-            fs::create_dir_all(&directory).unwrap();
-            fs::write(directory.join(name), format!("[Network]\n{setting}\n")).unwrap();
-            keeps_addresses(root.path(), &network_file)
-        };
-        assert!(keeps_after_adding("usr/lib", "20.conf", "KeepConfiguration=static"));
-        assert!(keeps_after_adding("etc", "10.conf", "KeepConfiguration=no"), "the later name wins");
-        assert!(!keeps_after_adding("run", "20.conf", ""), "the drop-in in /usr/lib is hidden");
-        assert!(keeps_after_adding("usr/local/lib", "30.conf", "KeepConfiguration=yes"));
-    }
 }

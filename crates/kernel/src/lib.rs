@@ -78,7 +78,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use config::Interface;
+use config::{Interface, VipRoute};
 use ipvs::{Endpoint, ServiceId, Timeouts};
 use support::threads;
 use support::watchdog::{Component, Watchdog};
@@ -111,7 +111,7 @@ pub use state::{
 pub use sysctl::Sysctl;
 pub use table_poll::TablePoll;
 pub use vip_routes::remove_routing_entries;
-pub use vip_routes::{Addition, RoutingEntry};
+pub use vip_routes::{Addition, RouteLookup, RoutingEntry};
 pub use wakeups::Wakeups;
 
 /// The minimum time between two polls for kernel changes by other programs.
@@ -192,6 +192,16 @@ pub trait Kernel: Send + 'static {
 
     fn remove_routing_entry(&mut self, _entry: &RoutingEntry) -> io::Result<()> {
         Ok(())
+    }
+
+    /// The route that the kernel selects for a packet. `None` if that is no plain unicast route.
+    fn select_route(&mut self, _lookup: RouteLookup) -> Option<VipRoute> {
+        None
+    }
+
+    /// Whether a policy rule of any program can select the table of this route.
+    fn has_rule_for(&mut self, _route: &VipRoute) -> io::Result<bool> {
+        Ok(true)
     }
 
     /// Reads the kernel settings that lvsd does not manage, including the sysctls of the given interfaces.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use config::Interface;
+use config::{Interface, VipRoute};
 use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Connection, Op, ServiceId, Timeouts};
 use support::pacer::Pacer;
@@ -22,7 +22,7 @@ use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::table_cache::TableCache;
 use super::table_poll::TablePoll;
-use super::vip_routes::{self, Addition, RoutingEntry};
+use super::vip_routes::{self, Addition, RouteLookup, RoutingEntry};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
 use super::{Applied, Counters, Failure, Kernel, KernelError, ServiceLoad};
@@ -385,6 +385,14 @@ impl Kernel for Linux {
 
     fn remove_routing_entry(&mut self, entry: &RoutingEntry) -> io::Result<()> {
         vip_routes::remove(entry, &self.state)
+    }
+
+    fn select_route(&mut self, lookup: RouteLookup) -> Option<VipRoute> {
+        vip_routes::select(lookup, &self.state)
+    }
+
+    fn has_rule_for(&mut self, route: &VipRoute) -> io::Result<bool> {
+        vip_routes::has_rule_for(route)
     }
 
     fn listen(&mut self, vips: &BTreeSet<InterfaceAddress>) {

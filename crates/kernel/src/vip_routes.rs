@@ -26,6 +26,7 @@ const FRA_SRC: u16 = 2;
 const FRA_PRIORITY: u16 = 6;
 const FRA_FWMARK: u16 = 10;
 const FRA_TABLE: u16 = 15;
+const FRA_L3MDEV: u16 = 19;
 const FRA_PROTOCOL: u16 = 21;
 
 /// Routes sort before rules, so that a table is complete before a rule selects it.
@@ -53,6 +54,51 @@ pub enum Addition {
     Foreign,
     /// A different route has the same destination, table and metric.
     Conflict,
+}
+
+/// A packet that this machine sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RouteLookup {
+    pub to: IpAddr,
+    /// An address of this machine, unless the kernel chooses one.
+    pub from: Option<IpAddr>,
+    pub fwmark: Option<u32>,
+}
+
+/// The route that the kernel selects for a packet, as `ip route get fibmatch` shows it. `None` if `routes` cannot describe the result.
+pub(super) fn select(lookup: RouteLookup, state: &KernelState) -> Option<VipRoute> {
+    let RouteLookup { to, from, fwmark } = lookup;
+    let length = IpNet::from(to).prefix_len();
+    let mut message = RouteMessage::default();
+    message.header.address_family = family(to);
+    message.header.destination_prefix_length = length;
+    message.header.flags = RouteFlags::FibMatch | RouteFlags::LookupTable;
+    message.attributes = vec![RouteAttribute::Destination(to.into())];
+    if let Some(from) = from {
+        message.header.source_prefix_length = length;
+        message.attributes.push(RouteAttribute::Source(from.into()));
+    }
+    message.attributes.extend(fwmark.map(RouteAttribute::Mark));
+
+    let mut requests = NetlinkClient::open(NETLINK_ROUTE).ok()?;
+    let answer = requests.request(libc::RTM_GETROUTE, 0, &bytes(&message)).ok()?.pop()?;
+    parse_route(&answer, all_addresses(to.is_ipv4()), state)
+}
+
+/// Whether a rule of any program can select the table of this route.
+pub(super) fn has_rule_for(route: &VipRoute) -> io::Result<bool> {
+    let filter = RouteHeader { address_family: family(route.to.addr()), ..RouteHeader::default() };
+    let rules = dump(&mut NetlinkClient::open(NETLINK_ROUTE)?, libc::RTM_GETRULE, &bytes(&filter))?;
+    let may_select = |body: &Vec<u8>| {
+        let Ok(header) = RouteHeader::parse(body) else { return true };
+        let attributes = after(&header, body);
+        // The rule for VRFs selects the table of each VRF.
+        let is_for_vrfs = attribute(attributes, FRA_L3MDEV, parse_u8).is_ok_and(|flag| flag.is_some());
+        is_for_vrfs
+            || attribute(attributes, FRA_TABLE, parse_u32).is_ok_and(|table| table == Some(route.table))
+    };
+    // A kernel without policy routing lists no rules, and has only one table.
+    Ok(rules.is_empty() || rules.iter().any(may_select))
 }
 
 /// The entries with lvsd's protocol number.

@@ -62,6 +62,14 @@ pub enum Code {
     AddressMissing,
     #[strum(message = "some reach the other host, and connections break")]
     AddressConflict,
+    #[strum(message = "their packets, or the answers, take another way than the file says")]
+    RouteUnused,
+    #[strum(message = "those in the network of the vip hang, unless the router sends their answers back")]
+    LocalAnswersRouted,
+    #[strum(message = "they are refused, or hang")]
+    ProgramMissesVip,
+    #[strum(message = "they drop its answers")]
+    UdpAnswersFromOtherAddress,
     #[strum(message = "all share one realserver while the others are idle")]
     SchedulerUsesOneRealserver,
     #[strum(message = "the kernel drops their packets, or the answers to checks through the vip")]
@@ -84,6 +92,8 @@ pub enum Code {
     OtherBalancer,
     #[strum(message = "connections stall whenever it configures the interface again")]
     NetworkdRemovesVips,
+    #[strum(message = "their answers take another way whenever it configures any interface")]
+    NetworkdRemovesRoutes,
     #[strum(message = "connections stall whenever it configures the interface again")]
     NetworkManagerRemovesVips,
     #[strum(message = "all are refused")]
@@ -123,6 +133,7 @@ impl Code {
                 | Self::PathsLimited
                 | Self::ChecksLimited
                 | Self::SchedulerUsesOneRealserver
+                | Self::RouteUnused
                 | Self::ConnReuseMode
                 | Self::ConntrackBuckets
                 | Self::PeerVersion

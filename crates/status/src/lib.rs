@@ -294,6 +294,9 @@ pub struct Vip {
     pub conflicts_total: u64,
     /// The VIP's source NAT rules. Null if no configured rule uses the VIP as a source address.
     pub snat: Option<Snat>,
+    /// Whether the VIP has `routes` or `rules`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_routes: bool,
     /// The VIP that this VIP stays with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
@@ -451,7 +454,7 @@ impl Service {
 
     /// Whether the service is offered at this VIP.
     #[must_use]
-    pub(crate) fn has_vip(&self, name: &str) -> bool {
+    pub fn has_vip(&self, name: &str) -> bool {
         self.vips().any(|vip| vip == name)
     }
 

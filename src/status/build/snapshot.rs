@@ -1,6 +1,6 @@
 //! All that the status is built from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
 use crate::reconcile::paths::RoutingProblem;
+use crate::reconcile::route_effects::RouteWarning;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::handshakes::Handshakes;
@@ -63,6 +64,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,
     pub(crate) conflicts: &'a Conflicts,
     pub(crate) routing_problems: &'a [RoutingProblem],
+    pub(crate) route_warnings: &'a BTreeSet<RouteWarning>,
 
     /// For each VIP of `config`: its source NAT rules, and whether they are installed.
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,

@@ -21,6 +21,7 @@ impl Snapshot<'_> {
                 Some(cluster) => cluster.vip(vip),
                 None => self.standalone_vip(vip),
             };
+            status.has_routes = !vip.routes.is_empty() || !vip.rules.is_empty();
             status.snat = (!rules.is_empty()).then(|| Snat { rules: rules.clone(), active: *active });
             for (monitor, (key, _)) in zip(&mut status.monitors, vip_monitors(vip)) {
                 let last = self.targets.get(&key).and_then(|target| target.last_check.as_ref());

@@ -16,6 +16,7 @@ use support::faults::FaultKind;
 use support::object::Object;
 use support::pacer::Pacer;
 
+use super::route_effects::{self, RouteWarning};
 use super::state::State;
 use super::vip_routing::VipRouting;
 use super::{Plan, Reconciler};
@@ -29,6 +30,7 @@ pub(super) struct VipRoutes {
     wanted: BTreeMap<RoutingEntry, Name>,
     /// The entries that were in the kernel after the last comparison.
     installed: BTreeSet<RoutingEntry>,
+    warnings: BTreeSet<RouteWarning>,
     pub(super) next_poll: Option<Instant>,
 }
 
@@ -152,8 +154,29 @@ impl Reconciler {
 
         self.faults.replace(FaultKind::Route, failures, Cause::Retry);
         self.vip_routes.wanted = wanted;
+        self.judge_routes();
         let pause = POLLS.pause_after(start.elapsed());
         self.vip_routes.next_poll = Some(Instant::now() + pause);
+    }
+
+    /// The routes and rules of this director's VIPs that do not have the intended effect.
+    #[must_use]
+    pub fn route_warnings(&self) -> &BTreeSet<RouteWarning> {
+        &self.vip_routes.warnings
+    }
+
+    fn judge_routes(&mut self) {
+        let mut warnings = BTreeSet::new();
+        let is_present = |address: &InterfaceAddress| address.is_in_with_any_prefix(&self.observed.addresses);
+        for vip in self.desired.vip_routing.iter().filter(|vip| vip.addresses.iter().any(is_present)) {
+            let effects = route_effects::find(vip, &self.vip_routes.installed, &mut *self.kernel.lock());
+            warnings.extend(effects.into_iter().map(|effect| RouteWarning { vip: vip.name.clone(), effect }));
+        }
+        let describe =
+            |warning: &RouteWarning| (Object::Vip(warning.vip.to_string()), warning.effect.to_string());
+        let new = warnings.difference(&self.vip_routes.warnings);
+        self.events.record_all(Kind::Warned, new, describe, "not listed", Cause::Drift);
+        self.vip_routes.warnings = warnings;
     }
 
     fn own_routes(&mut self, entries: BTreeSet<String>) {

@@ -1,6 +1,6 @@
 //! The routes and rules that the configuration gives each VIP. `vip_routes` keeps them in the kernel.
 
-use config::{Config, Name};
+use config::{Config, Name, VipRule};
 use kernel::{InterfaceAddress, RoutingEntry};
 
 /// The entries of one VIP.
@@ -9,6 +9,15 @@ pub(super) struct VipRouting {
     pub(super) name: Name,
     pub(super) addresses: Vec<InterfaceAddress>,
     pub(super) entries: Vec<RoutingEntry>,
+}
+
+impl VipRouting {
+    pub(super) fn rules(&self) -> impl Iterator<Item = &VipRule> {
+        self.entries.iter().filter_map(|entry| match entry {
+            RoutingEntry::Rule(rule) => Some(rule),
+            RoutingEntry::Route(_) => None,
+        })
+    }
 }
 
 /// The VIPs that have routes or rules.

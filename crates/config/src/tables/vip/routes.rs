@@ -57,6 +57,13 @@ pub struct VipRule {
     pub table: u32,
 }
 
+impl VipRoute {
+    #[must_use]
+    pub const fn is_in_main_table(&self) -> bool {
+        self.table == MAIN_TABLE
+    }
+}
+
 impl VipRule {
     /// Midway between the kernel's rules for the tables `local` and `main`.
     pub const DEFAULT_PRIORITY: u32 = 16_384;
