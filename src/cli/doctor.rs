@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use lvsd::api::DoctorQuery;
-use lvsd::doctor::managers;
+use lvsd::doctor::{managers, processes};
 use lvsd::status::{Diagnosis, Status, text};
 use lvsd::support::events::Event;
 use lvsd::support::format::printable_json;
@@ -49,5 +49,8 @@ pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow:
     let mut untraced = status.clone();
     untraced.services.retain(|service| !diagnosis.traced.contains(&service.name));
     diagnosis.findings.extend(managers::findings(&untraced, &events));
+    if query.service.is_none() {
+        diagnosis.notes.extend(processes::notes(&status));
+    }
     Ok((diagnosis, status))
 }

@@ -1,8 +1,6 @@
 //! Notes: what a director exposes, and what other programs do to its services. Notes are no faults, and change no exit status.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 
 use config::{Config, VirtualService};
 use ipvs::{Endpoint, Forward, Protocol, ServiceId};
@@ -11,6 +9,7 @@ use kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
 use support::format::listed;
 
 use super::DoctorRun;
+use super::listeners::listeners;
 
 /// How many ports, networks, rules or services a note names.
 const MAX_LISTED: usize = 8;
@@ -51,6 +50,10 @@ impl DoctorRun {
 
     /// Names the director's servers that listen at all addresses, unless services hide their port at every VIP.
     fn own_ports(&self) -> Option<String> {
+        // Without services, the VIPs exist for these servers.
+        if self.config.services.is_empty() {
+            return None;
+        }
         let ids: BTreeSet<_> = self.config.services.iter().flat_map(|service| &service.ids).collect();
         let marks = self.config.marks();
         let mut open_ports = Vec::new();
@@ -93,17 +96,8 @@ pub(super) fn uses_nat(service: &VirtualService) -> bool {
 
 /// The ports of the sockets that are bound to all addresses.
 fn wildcard_ports(protocol: Protocol) -> BTreeSet<u16> {
-    let files =
-        ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{}{family}", protocol.name())));
-    let lines =
-        files.into_iter().flatten().flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
-    let port = |line: String| {
-        // The second column is the local address and port in hexadecimal, such as `00000000:0016`.
-        let local_address = line.split_whitespace().nth(1)?;
-        let port = local_address.trim_start_matches('0').strip_prefix(':')?;
-        u16::from_str_radix(port, 16).ok()
-    };
-    lines.filter_map(port).collect()
+    let addresses = listeners(protocol).into_iter().map(|listener| listener.address);
+    addresses.filter(|address| address.ip().is_unspecified()).map(|address| address.port()).collect()
 }
 
 /// Notes on how lvsd's rules and those of other programs affect each other. `is_tracked` is the value of `net.ipv4.vs.conntrack`.

@@ -12,13 +12,14 @@
 //!
 //! - `transit` follows a client's handshake through this director's firewall and IPVS, with the TCP of `client`.
 //! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
+//! - `local_programs` probes the programs at VIPs without services.
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
 //! - `routing` examines local routes and reverse path filtering, and `exposure` and `buckets` write the notes.
 //! - `flowtables` finds rules that take flows away from IPVS.
 //! - `peers` compares the nodes' configurations and probes the heartbeat links. `links` warns about link addresses from DHCP.
 //!
-//! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
-//! client of `lvsd vip drill`.
+//! Three modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, [`processes`] for
+//! monitored programs that do not listen at their VIP, and `drill` is the test client of `lvsd vip drill`.
 
 mod buckets;
 mod client;
@@ -27,11 +28,14 @@ pub mod exposure;
 pub mod findings;
 mod flowtables;
 mod links;
+mod listeners;
+mod local_programs;
 pub mod managers;
 mod mtu;
 mod network;
 mod paths;
 mod peers;
+pub mod processes;
 mod routing;
 #[cfg(test)]
 mod tests;
@@ -120,6 +124,9 @@ impl DoctorRun {
         }
 
         self.examine_addresses(&mut diagnosis);
+        if self.examined.len() == self.config.services.len() && !self.config.is_witness {
+            runtime.block_on(self.examine_local_programs(&mut diagnosis));
+        }
         self.examine_flowtables(&mut diagnosis);
         let findings = &mut diagnosis.findings;
         findings.extend(self.local_clients());

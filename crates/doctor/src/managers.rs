@@ -7,7 +7,6 @@ mod networkd;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use config::text::shell_word;
@@ -15,6 +14,8 @@ use healthcheck::interface_index;
 use status::{Code, Finding, ForwardingMethod, Service, Status};
 use support::events::{Event, Subkind};
 use support::object::Object;
+
+use super::processes;
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
 
@@ -45,23 +46,7 @@ pub fn findings(status: &Status, events: &[Event]) -> Vec<Finding> {
 
 /// The names of the processes in this network namespace.
 fn process_names() -> BTreeSet<String> {
-    let own_namespace = fs::read_link("/proc/thread-self/ns/net").ok();
-    let mut names = BTreeSet::new();
-    for process in directory_entries("/proc") {
-        if fs::read_link(process.join("ns/net")).ok() == own_namespace
-            && let Ok(comm) = fs::read_to_string(process.join("comm"))
-            && let Some(name) = comm.strip_suffix('\n')
-        {
-            names.insert(name.to_owned());
-        }
-    }
-    names
-}
-
-/// The paths in a directory, as far as it can be read.
-fn directory_entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten();
-    entries.filter_map(Result::ok).map(|entry| entry.path())
+    processes::all().filter_map(|process| processes::name(&process)).collect()
 }
 
 fn interfaces(status: &Status) -> BTreeSet<&str> {

@@ -17,7 +17,7 @@ use super::DoctorRun;
 use crate::findings::edit;
 use crate::findings::host::rp_filter;
 
-const fn remote_client(vip: IpAddr) -> IpAddr {
+pub(super) const fn remote_client(vip: IpAddr) -> IpAddr {
     let [ipv4, ipv6] = REMOTE;
     if vip.is_ipv4() { ipv4 } else { ipv6 }
 }

@@ -9,7 +9,8 @@ use healthcheck::interface_index;
 use status::{Code, Finding, Status};
 use support::object::Object;
 
-use super::{directory_entries, interfaces, value};
+use super::{interfaces, value};
+use crate::processes::directory_entries;
 
 /// Where systemd-networkd looks for drop-ins, in order of precedence. `/lib` differs from `/usr/lib` on systems without a merged `/usr`.
 const NETWORKD_PREFIXES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
@@ -28,7 +29,9 @@ pub(super) fn findings(status: &Status) -> Vec<Finding> {
 fn removed_routes() -> Finding {
     const DIRECTORY: &str = "/etc/systemd/networkd.conf.d";
     let [routes, rules] = FOREIGN_ROUTES;
-    let what = format!("it deletes the routes and rules of vips, unless networkd.conf has {routes}=no and {rules}=no");
+    let what = format!(
+        "it deletes the routes and rules of vips, unless networkd.conf has {routes}=no and {rules}=no"
+    );
     // A reload does not read networkd.conf.
     let command = format!(
         "mkdir -p {DIRECTORY} && printf '[Network]\\n{routes}=no\\n{rules}=no\\n' > {DIRECTORY}/lvsd.conf && systemctl restart systemd-networkd"
@@ -38,10 +41,12 @@ fn removed_routes() -> Finding {
 
 /// Whether `networkd.conf` and its drop-ins below `root` make systemd-networkd keep the routes and rules of other programs.
 fn keeps_routes(root: &Path) -> bool {
-    let mut candidates = NETWORKD_PREFIXES.iter().map(|prefix| root.join(prefix).join("systemd/networkd.conf"));
+    let mut candidates =
+        NETWORKD_PREFIXES.iter().map(|prefix| root.join(prefix).join("systemd/networkd.conf"));
     let main_file = candidates.find(|file| file.exists()).unwrap_or_default();
     let text = settings(root, &main_file, "systemd/networkd.conf.d");
-    let is_off = |key| matches!(value(&text, &format!("{key}=")), Some("no" | "n" | "false" | "f" | "off" | "0"));
+    let is_off =
+        |key| matches!(value(&text, &format!("{key}=")), Some("no" | "n" | "false" | "f" | "off" | "0"));
     FOREIGN_ROUTES.into_iter().all(is_off)
 }
 
