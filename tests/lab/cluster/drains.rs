@@ -5,7 +5,9 @@ use std::time::Duration;
 use harness::client::{Activity, Client, Load};
 use harness::realserver::Forward;
 use harness::responder::Responder;
-use harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets};
+use harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, drop_packets, with_witness,
+};
 use harness::topology::named_service;
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
@@ -191,4 +193,33 @@ fn a_vip_does_not_return_to_a_director_where_a_realserver_was_down_at_its_deleti
     accept_all(&cluster.nodes[0]);
     cluster.run(0, ["node", "online", NAMES[0]]);
     assert_only_a_warned_move_breaks(&cluster, &connections);
+}
+
+/// The directors of a cluster load a file one after the other, so one of them can get the copy of a flow whose service it has deleted.
+#[test]
+fn a_flow_of_a_deleted_service_is_no_loss_of_a_move() {
+    let keys = "vip = 'web'\nforward = 'nat'\nmonitor = 'none'\ndrain_timeout = '0s'\nport = 80";
+    let web = named_service("web", keys, ["'192.168.71.220'".to_owned()]);
+    let dns = named_service("dns", &format!("{keys}\nprotocol = 'udp'"), ["'192.168.71.221'".to_owned()]);
+    let without_dns = [&with_witness(), VIPS, &web].concat();
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{without_dns}{dns}"));
+    cluster.until_settled();
+
+    assert!(cluster.directors[1].reload(&without_dns).status.success());
+    let port = cluster.client.datagrams_to(&format!("{VIP}:80"));
+    port.request().unwrap();
+    // Only the standby's mirror keeps the flow. The copies of later connections show that it has arrived.
+    let connections = Load::connections(&cluster.client, &format!("{VIP}:80"), CONNECTIONS);
+    until("the standby has the copies", || super::sync::established(&cluster, 1).len() >= CONNECTIONS);
+    for index in [0, 2] {
+        assert!(cluster.directors[index].reload(&without_dns).status.success());
+    }
+    cluster.until_settled();
+
+    for name in [NAMES[1], NAMES[0]] {
+        let output = cluster.directors[0].expect_exit(0, &format!("vip move web {name}"));
+        assert!(output.contains(&format!("{CONNECTIONS} of {CONNECTIONS} connections survived")), "{output}");
+    }
+    connections.stop().assert_no_failures();
 }

@@ -3,8 +3,7 @@
 //! The VIP is served meanwhile, so a connection that has changed here since the handover keeps its state. While connections are added,
 //! this director sends no resets, so that TCP clients without a copy retransmit.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +13,7 @@ use ipvs::sync::Fields;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::mirror::{Target, Translation};
+use super::mirror::{Forwardable, Target, Translation};
 use super::report::Moved;
 use super::translations::local::{self, OwnServers};
 use super::{Context, conntrack, delivery};
@@ -118,16 +117,7 @@ impl Inventory {
         let own_servers = OwnServers::new(&inputs);
         let mirror = context.feed.mirror();
         let now = BootTime::now();
-        let known_realservers = LazyCell::new(|| {
-            let endpoints = inputs.kernel.table.values().flat_map(|service| service.destinations.keys());
-            endpoints.map(|endpoint| endpoint.address()).collect::<BTreeSet<_>>()
-        });
-        // The data connections of `ip_vs_ftp` have no service, but their realserver has. Other such connections belong to a deleted service.
-        let has_realserver = |target: &Target| {
-            target.destination(&inputs.kernel).is_some()
-                || (!target.lacks_realserver(&inputs.kernel)
-                    && known_realservers.contains(&target.realserver.ip()))
-        };
+        let forwardable = Forwardable::new(&inputs.kernel);
 
         for fields in part.iter().filter(|fields| fields.is_open()) {
             let target = Target::of(fields);
@@ -143,7 +133,7 @@ impl Inventory {
                 _ => !overdue_addresses.contains(&fields.virtual_.ip()),
             };
             let survivors = self.survivors.entry(fields.virtual_.ip()).or_default();
-            if can_continue && !has_local_end && has_realserver(&target) {
+            if can_continue && !has_local_end && forwardable.contains(&target) {
                 survivors.synced += 1;
             }
             survivors.total += 1;

@@ -20,7 +20,7 @@ use ipvs::sync::Fields;
 use group::{Group, Key};
 
 pub(super) use group::{Entry, Replaced, Translation};
-pub(super) use target::{GroupId, Tally, Target};
+pub(super) use target::{Forwardable, GroupId, Tally, Target};
 
 /// The limit of the mirror, at which it takes 250 to 350 MB. The kernel needs 1.3 GB for as many entries.
 const MAX_ENTRIES: usize = 4_000_000;

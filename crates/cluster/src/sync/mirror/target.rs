@@ -1,5 +1,7 @@
 //! What many entries of the mirror have in common, and the units in which entries are counted.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::iter::Sum;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
@@ -109,6 +111,32 @@ impl Target {
     pub(in crate::sync) fn lacks_realserver(&self, kernel: &KernelState) -> bool {
         self.destination(kernel).is_none()
             && self.destinations().any(|(service, _)| kernel.table.contains_key(&service))
+    }
+}
+
+/// Tells the targets that a kernel can forward from those that have lost their realserver or their service.
+pub(in crate::sync) struct Forwardable<'a> {
+    kernel: &'a KernelState,
+    /// The addresses of all realservers, collected when first needed.
+    realservers: OnceCell<BTreeSet<IpAddr>>,
+}
+
+impl<'a> Forwardable<'a> {
+    pub(in crate::sync) const fn new(kernel: &'a KernelState) -> Self {
+        Self { kernel, realservers: OnceCell::new() }
+    }
+
+    /// The data connections of `ip_vs_ftp` have no service, but their realserver has. Other such connections belong to a deleted service.
+    pub(in crate::sync) fn contains(&self, target: &Target) -> bool {
+        target.destination(self.kernel).is_some()
+            || (!target.lacks_realserver(self.kernel) && self.realservers().contains(&target.realserver.ip()))
+    }
+
+    fn realservers(&self) -> &BTreeSet<IpAddr> {
+        self.realservers.get_or_init(|| {
+            let endpoints = self.kernel.table.values().flat_map(|service| service.destinations.keys());
+            endpoints.map(|endpoint| endpoint.address()).collect()
+        })
     }
 }
 

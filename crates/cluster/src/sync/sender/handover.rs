@@ -16,7 +16,7 @@ use crate::peers::PeerError;
 use crate::peers::message::{MAX_ENDED, Message};
 use crate::sync::Handover;
 use crate::sync::former_owner::{Expected, FormerOwner};
-use crate::sync::mirror::{Cursor, GroupId};
+use crate::sync::mirror::{Cursor, Forwardable, GroupId};
 use crate::sync::report::Moved;
 use crate::sync::translations::dump::{self, TransferredFlows};
 use crate::sync::translations::{ftp, owner};
@@ -166,7 +166,11 @@ impl Sender<'_> {
 
     pub(super) async fn continue_inventory(&mut self, mut cursor: Cursor) -> Result<(), PeerError> {
         let kernel = Arc::clone(&self.context.inputs.borrow().kernel);
-        let records = self.read(&mut cursor, |target| !target.lacks_realserver(&kernel));
+        // The peer would count the other connections as lost, although they were dead before the move.
+        let records = {
+            let forwardable = Forwardable::new(&kernel);
+            self.read(&mut cursor, |target| forwardable.contains(target))
+        };
         self.send_late(records, Message::Inventory).await?;
         self.context.reporter.sending(self.peer, |direction| direction.last_inventory = Some(Instant::now()));
         if cursor.is_at_end() {
