@@ -141,6 +141,21 @@ test_guides() {
     stop_machine witness
 }
 
+# Each of the next two needs a guest of its own.
+test_floating_address_without_modules() {
+    printf 'install %s /bin/false\n' ip_vs nf_tables >/etc/modprobe.d/absent.conf
+    # The guest's own table keeps the module in use.
+    nft delete table inet keep
+    modprobe --remove nf_tables
+    test_floating_address
+    check "the kernel has had neither IPVS nor nftables" fails grep -E '^(ip_vs|nf_tables) ' /proc/modules
+}
+
+test_floating_address_in_containers() {
+    modprobe -a ip_vs nf_tables
+    UNPRIVILEGED=1 test_floating_address
+}
+
 # The guest itself is the router that breaks the tie.
 test_floating_address() {
     local vip=192.0.2.210 name

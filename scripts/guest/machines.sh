@@ -14,6 +14,11 @@ build_switch() {
 # add_host NAME ADDRESS: adds a network namespace to the network, with the interface eth0.
 add_host() {
     ip netns add "$1"
+    connect_host "$@"
+}
+
+# connect_host NAME ADDRESS: the same for a network namespace that exists.
+connect_host() {
     ip link add "$1" type veth peer name eth0 netns "$1"
     ip link set "$1" master switch up
     ip -n "$1" link set lo up
@@ -25,7 +30,8 @@ add_host() {
 create_machine() {
     local directory=$MACHINES_DIRECTORY/$1 root=/roots/$2
     mkdir -p "$directory"/{new,work,root}
-    mount -t overlay -o "lowerdir=$root,upperdir=$directory/new,workdir=$directory/work" overlay "$directory/root"
+    # An unprivileged machine changes the owners of all files, which must not copy their contents.
+    mount -t overlay -o "lowerdir=$root,upperdir=$directory/new,workdir=$directory/work${UNPRIVILEGED:+,metacopy=on}" overlay "$directory/root"
     echo "$1" >"$directory/root/etc/hostname"
     # These find disks, terminals and the like, at each start and each `systemctl daemon-reload`, which takes three seconds.
     rm -r "$directory/root/usr/lib/systemd/system-generators"
@@ -50,14 +56,35 @@ satisfy_rpm() {
         rm -r lvsd.rpm needs.spec rpmbuild'
 }
 
-# boot_machine NAME ADDRESS: boots it, and waits until systemd has started everything.
+# spawn_machine NAME OPTION...: starts its container.
+spawn_machine() {
+    local directory=$MACHINES_DIRECTORY/$1
+    systemd-nspawn --quiet --boot --register=no --console=pipe --machine="$1" --directory="$directory/root" "${@:2}" >"$directory/log" 2>&1 &
+    echo $! >"$directory/pid"
+}
+
+# spawn_unprivileged_machine NAME ADDRESS: starts a container with a user namespace, as Proxmox does. Its network belongs to that namespace.
+spawn_unprivileged_machine() {
+    local directory=$MACHINES_DIRECTORY/$1
+    spawn_machine "$1" --private-users=$((${2##*.} << 16)):65536 --private-users-ownership=chown --private-network
+    until in_machine "$1" test -e /run/systemd/container 2>/dev/null; do
+        kill -0 "$(cat "$directory/pid")" || { cat "$directory/log" >&2; return 1; }
+        sleep 0.5
+    done
+    ip netns attach "$1" "$(first_process "$1")"
+    connect_host "$1" "$2"
+}
+
+# boot_machine NAME ADDRESS: boots it, and waits until systemd has started everything. With UNPRIVILEGED set, it gets a user namespace.
 boot_machine() {
     local directory=$MACHINES_DIRECTORY/$1
-    add_host "$1" "$2"
-    SYSTEMD_NSPAWN_API_VFS_WRITABLE=network systemd-nspawn --quiet --boot --register=no --console=pipe --machine="$1" \
-        --directory="$directory/root" --network-namespace-path="/run/netns/$1" --capability=all \
-        --system-call-filter="bpf perf_event_open" --bind=/sys/fs/bpf >"$directory/log" 2>&1 &
-    echo $! >"$directory/pid"
+    if [ -n "${UNPRIVILEGED:-}" ]; then
+        spawn_unprivileged_machine "$1" "$2" || return 1
+    else
+        add_host "$1" "$2"
+        SYSTEMD_NSPAWN_API_VFS_WRITABLE=network spawn_machine "$1" --network-namespace-path="/run/netns/$1" --capability=all \
+            --system-call-filter="bpf perf_event_open" --bind=/sys/fs/bpf
+    fi
     # Asking often would take more time than the start. The exit status is not 0 if a unit has failed. At first, the process still has the
     # files of the guest.
     until { in_machine "$1" sh -c 'test -e /run/systemd/container && systemctl is-system-running --wait' 2>/dev/null || true; } |

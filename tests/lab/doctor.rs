@@ -2,6 +2,7 @@
 
 mod cluster;
 mod firewalls;
+mod floating;
 mod host;
 mod managers;
 mod realservers;

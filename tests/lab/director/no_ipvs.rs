@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use harness::director::{LVSD, error_message};
 use harness::modules::module_requests;
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, config_with_realservers, with_witness};
 use harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
 use harness::wait::until;
 use lvsd::kernel::nat::conntrack::transfer;
@@ -44,6 +45,16 @@ impl Drop for HiddenModules {
 }
 
 const MODULES: &str = "/lib/modules";
+
+fn unload_ipvs() {
+    until("IPVS is unloaded", || {
+        Command::new("modprobe")
+            .args(["--remove", "ip_vs_lblc", "ip_vs_lblcr", "ip_vs"])
+            .status()
+            .unwrap()
+            .success()
+    });
+}
 
 #[test]
 fn start_fails_with_a_remedy_and_changes_nothing() {
@@ -145,4 +156,54 @@ fn a_witness_starts_without_privileges() {
     });
     assert!(lvsd(&[], &["release"]).status().unwrap().success());
     assert!(daemon.wait().unwrap().success());
+}
+
+#[test]
+fn an_unprivileged_container_gets_its_vip_and_refuses_a_service() {
+    const INSIDE: &str = "ip link set lo up
+        $0 run -c lvsd.toml --socket lvsd.sock &
+        until ip address | grep -q 192.0.2.205; do kill -0 $!; sleep 0.2; done
+        until $0 --socket lvsd.sock status; do sleep 0.2; done
+        mv service.toml lvsd.toml
+        $0 --socket lvsd.sock reload 2>&1 && exit 1
+        $0 --socket lvsd.sock release";
+    let directory = tempfile::tempdir().unwrap();
+    let (vip, _) = FILE.split_once("[[service]]").unwrap();
+    fs::write(directory.path().join("lvsd.toml"), vip).unwrap();
+    fs::write(directory.path().join("service.toml"), FILE).unwrap();
+    let mut command = Command::new("timeout");
+    command.args(["60", "unshare", "--map-root-user", "--net", "sh", "-ec", INSIDE, LVSD]);
+    let output =
+        command.current_dir(directory.path()).env("STATE_DIRECTORY", directory.path()).output().unwrap();
+    // The other tests here need a kernel without IPVS.
+    unload_ipvs();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("IPVS needs CAP_NET_ADMIN in the initial user namespace"), "{text}");
+}
+
+/// This test is the last of this file, since it loads IPVS.
+#[test]
+fn vips_need_no_ipvs_before_the_first_service() {
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    unload_ipvs();
+    let hidden = HiddenModules::new();
+    cluster.start_with(&[&with_witness(), VIPS].concat());
+    cluster.until_settled();
+    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
+    until("all nodes are healthy", || (0..3).all(|index| cluster.status(index).problems.is_empty()));
+    for director in &cluster.directors {
+        let errors: Vec<_> =
+            director.events().into_iter().filter(|event| event.kind.ends_with("_error")).collect();
+        assert!(errors.is_empty(), "{errors:?}");
+    }
+
+    let file = config_with_realservers(&with_witness(), VIPS, 1);
+    let refusal = error_message(&cluster.directors[0].reload(&file));
+    assert!(refusal.contains("the kernel has no IPVS"), "{refusal}");
+    drop(hidden);
+    for director in &cluster.directors {
+        assert!(director.reload(&file).status.success());
+    }
+    until("a client is served", || cluster.client.request(&format!("{VIP}:80")).is_ok());
 }

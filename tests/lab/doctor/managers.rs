@@ -12,7 +12,7 @@ use super::{Healthy, Shell};
 
 impl Shell {
     /// Starts a process with this name.
-    fn start(&self, name: &str) -> Process {
+    pub(super) fn start(&self, name: &str) -> Process {
         self.install(
             name,
             &format!("echo $$ > $HOME/{name}.pid; mkfifo $HOME/{name}; read -r _ < $HOME/{name}"),
