@@ -48,10 +48,7 @@ fn keeps_one_owner_without_heartbeats(gateway: &str) {
     }
     assert_eq!(cluster.status(1).vips[0].owner.as_deref(), Some(NAMES[0]));
     let status = cluster.directors[1].expect_exit(2, "status");
-    assert!(
-        status.contains("The VIP web has a director") && !status.contains("One more failure"),
-        "{status}"
-    );
+    assert!(status.contains("The VIP web is on ") && !status.contains("One more failure"), "{status}");
     let refusal = cluster.directors[0].expect_exit(1, "vip unmanage web");
     assert!(refusal.contains("would take the vip"), "{refusal}");
 

@@ -19,7 +19,7 @@ fn a_witness_votes_but_never_owns_a_vip() {
     for (index, start, part) in [
         (0, "The service http is not served by this director. ", "litsha22 and litsha23 are not heard."),
         (1, "The service http is served. litsha21 died ", failover),
-        (2, "The VIP web has a director. ", failover),
+        (2, "The VIP web is on litsha22. ", failover),
     ] {
         until(start, || {
             let output = cluster.directors[index].lvsd(["status"]);
