@@ -35,7 +35,7 @@ fn init_asks_about_source_nat_and_the_vip_outlasts_the_daemon() {
     let load = Load::start(&network.client, SERVICE, 2);
     for command in ["cluster init --yes", "cluster init"] {
         let output = first.lvsd.expect_exit(0, command);
-        assert_eq!(output.matches("lvsd cluster join").count(), 2, "{output}");
+        assert_eq!(output.matches("lvsd cluster join").count(), 3, "{output}");
     }
     assert_eq!(backups.map(|it| fs::read_to_string(it).unwrap()), ["older", "newer"]);
     until("the cluster's document has the override", || {
