@@ -145,7 +145,7 @@ test_guides() {
 test_floating_address_without_modules() {
     printf 'install %s /bin/false\n' ip_vs nf_tables >/etc/modprobe.d/absent.conf
     # The guest's own table keeps the module in use.
-    nft delete table inet keep
+    chroot /mnt nft delete table inet keep
     modprobe --remove nf_tables
     test_floating_address
     check "the kernel has had neither IPVS nor nftables" fails grep -E '^(ip_vs|nf_tables) ' /proc/modules
