@@ -18,6 +18,8 @@ pub(super) const FALL: u32 = 2;
 pub(super) const DEADTIME: Duration = Duration::from_secs(2);
 /// The port of the program that the monitors of VIPs check.
 pub(super) const PROGRAM_PORT: u16 = 7000;
+/// The port of a program on each director that answers at the VIPs.
+pub(super) const LOCAL_PORT: u16 = 9800;
 pub(super) const WEBHOOK_PORT: u16 = 8080;
 pub(super) const PAGERDUTY_PORT: u16 = 8081;
 
@@ -103,12 +105,12 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
         lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));
         lines.extend(vip.with.map(|leader| format!("with = 'vip{leader}'")));
         lines.extend(vip.has_provider.then(|| provider::KEYS.to_owned()));
-        lines.extend(vip_monitors(&model.scenario, vip));
+        lines.extend(vip_monitors(&model.scenario, vip, &addresses[0]));
     }
     lines
 }
 
-fn vip_monitors(scenario: &Scenario, vip: &Vip) -> Option<String> {
+fn vip_monitors(scenario: &Scenario, vip: &Vip, address: &str) -> Option<String> {
     let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
     let mut monitors = Vec::new();
     if scenario.monitor.is_some() && vip.with.is_none() {
@@ -119,6 +121,11 @@ fn vip_monitors(scenario: &Scenario, vip: &Vip) -> Option<String> {
     }
     if vip.has_link_monitor {
         monitors.push(format!("{{ type = 'link', interface = 'lo', {times} }}"));
+    }
+    if vip.has_owner_monitor {
+        monitors.push(format!(
+            "{{ type = 'tcp', address = '{address}', port = {LOCAL_PORT}, {times}, owner_only = true }}"
+        ));
     }
     (!monitors.is_empty()).then(|| format!("monitor = [{}]", monitors.join(", ")))
 }

@@ -141,6 +141,7 @@ fn the_fixed_seeds_have_each_key_and_each_step() {
         ".vip.arp_probe",
         ".vip.interface = \"auto\"",
         ".vip.monitor.type = \"link\"",
+        ".vip.monitor.owner_only",
         ".vip.on_acquire.retry",
         ".vip.verify.run",
         ".vip.with",

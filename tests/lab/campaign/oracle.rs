@@ -79,7 +79,7 @@ impl Rule {
         self.violated_after(Duration::ZERO, what)
     }
 
-    const fn violated_after(self, grace: Duration, what: String) -> Violation {
+    pub(super) const fn violated_after(self, grace: Duration, what: String) -> Violation {
         Violation { rule: self, what, grace }
     }
 }
@@ -93,11 +93,11 @@ impl History {
         self.phases.iter().filter_map(|phase| phase.action)
     }
 
-    fn models(&self) -> impl Iterator<Item = &Model> {
+    pub(super) fn models(&self) -> impl Iterator<Item = &Model> {
         [&self.before].into_iter().chain(self.phases.iter().map(|phase| &phase.model))
     }
 
-    fn forwarders_seen(&self, vip: usize) -> BTreeSet<usize> {
+    pub(super) fn forwarders_seen(&self, vip: usize) -> BTreeSet<usize> {
         self.phases.iter().flat_map(|phase| &phase.forwarders[vip].seen).copied().collect()
     }
 
@@ -105,7 +105,7 @@ impl History {
         self.phases.iter().any(|phase| phase.forwarders[vip].changed.is_some())
     }
 
-    fn is_blackout(&self) -> bool {
+    pub(super) fn is_blackout(&self) -> bool {
         action::is_blackout(self.actions())
     }
 

@@ -16,6 +16,7 @@ use super::clients::{self, Clients, Kind, Slot};
 use super::config::{PAGERDUTY_PORT, WEBHOOK_PORT};
 use super::filler;
 use super::forwarders::ForwarderWatcher;
+use super::local_clients::LocalClients;
 use super::model::Model;
 use super::operator::Operator;
 use super::oracle::connections::Tracked;
@@ -45,6 +46,8 @@ pub(super) struct Run {
     /// By service.
     clients: Vec<Clients>,
     sessions: Vec<Tracked>,
+    /// `None` with a release, which lets these clients wait.
+    local_clients: Option<LocalClients>,
     forwarders: ForwarderWatcher,
     arp_watchers: Vec<(String, ArpWatcher)>,
     webhook: Webhook,
@@ -76,6 +79,7 @@ impl Run {
                 .map(|it| Clients::new(&cluster.client, scenario, it))
                 .collect(),
             sessions: Vec::new(),
+            local_clients: (!runs_release()).then(|| LocalClients::new(&cluster.client)),
             forwarders: ForwarderWatcher::start(&model, cluster),
             arp_watchers: owned.flat_map(|vip| scenario.vip_addresses(vip)).map(watch).collect(),
             webhook: Webhook::start(&cluster.client, WEBHOOK_PORT, None),
@@ -170,6 +174,7 @@ impl Run {
         violations.extend(self.sessions.iter().filter_map(|it| it.judge_gap(&history, &mut self.gaps)));
         self.sessions.retain_mut(|it| it.finish_step(&history, observed, &mut self.exemptions));
         self.open_sessions(history.now());
+        violations.extend(self.local_clients.iter_mut().flat_map(|it| it.finish_step(&history)));
         if history.has_slow_disk() {
             self.disks_were_slow = Some(Instant::now());
         }
@@ -279,6 +284,7 @@ impl Run {
             }
             !is_broken
         });
+        found.extend(self.local_clients.iter_mut().flat_map(|it| it.judge(history)));
         let mut is_changing =
             history.now().forwarders.iter().any(|it| it.changed.is_some_and(|at| at + PAUSE > began));
         is_changing |= placement::may_still_return(history);

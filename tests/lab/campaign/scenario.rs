@@ -44,6 +44,8 @@ pub(super) struct Vip {
     pub(super) has_auto_interface: bool,
     /// This monitor watches `lo`, and so always passes.
     pub(super) has_link_monitor: bool,
+    /// This monitor checks the VIP itself. It fails while the VIP has no owner, and that must move nothing.
+    pub(super) has_owner_monitor: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -148,6 +150,9 @@ impl Scenario {
             vip.skips_arp_probe = random.once_in(3);
             vip.has_auto_interface = random.once_in(3);
             vip.has_link_monitor = random.once_in(3) && vip.with.is_none();
+        }
+        for vip in self.vips.iter_mut().filter(|vip| !vip.is_routed && vip.with.is_none()) {
+            vip.has_owner_monitor = random.once_in(2);
         }
     }
 

@@ -19,6 +19,7 @@ use harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, dro
 use harness::tokens;
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use socket2::Protocol;
 
 use super::action::{Action, Command, Fault, Outage, Slowness};
 use super::model::Model;
@@ -32,6 +33,8 @@ pub(super) struct Testbed {
     servers: BTreeMap<(usize, u16), Responder>,
     /// What the monitors of VIPs check, by director.
     programs: BTreeMap<usize, Responder>,
+    /// What answers at the VIPs, by director.
+    local_programs: BTreeMap<usize, Responder>,
     disks: [SlowDisk; NODES],
     runtime_disks: [Disk; NODES],
     /// The number of bytes of each log that have been printed.
@@ -49,6 +52,7 @@ impl Testbed {
             program,
             servers: BTreeMap::new(),
             programs: BTreeMap::new(),
+            local_programs: BTreeMap::new(),
             disks,
             runtime_disks,
             printed: [0; NODES],
@@ -212,7 +216,20 @@ impl Testbed {
         self.cluster.nodes.get(host).unwrap_or_else(|| &self.cluster.realservers[host - NODES])
     }
 
+    fn update_local_programs(&mut self, model: &Model) {
+        for node in 0..model.scenario.directors {
+            if model.outage(node) == Some(Outage::PoweredOff) {
+                self.local_programs.remove(&node);
+                continue;
+            }
+            let everywhere = [endpoint("::", config::LOCAL_PORT)];
+            let start = || Responder::for_streams(Protocol::TCP, &self.cluster.nodes[node], everywhere);
+            self.local_programs.entry(node).or_insert_with(start);
+        }
+    }
+
     fn update_servers(&mut self, model: &Model) {
+        self.update_local_programs(model);
         let scenario = &model.scenario;
         self.programs.retain(|node, _| model.program_runs(*node));
         for node in (0..scenario.directors).filter(|it| scenario.monitor.is_some() && model.program_runs(*it))
