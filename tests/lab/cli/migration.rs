@@ -20,12 +20,13 @@ use fixtures::repository;
 use harness::client::Load;
 use harness::director::{Director, LVSD};
 use harness::network::{Lab, Node, Process};
-use harness::three_directors::{NAMES, ThreeDirectors, VIP};
+use harness::responder::Responder;
+use harness::three_directors::{NAMES, ThreeDirectors, VIP, VIPS, with_witness};
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
 use toml::{Table, Value};
 
-use machine::Machine;
+use machine::{Machine, WITHOUT_BPF};
 
 /// The configuration of one of two directors with keepalived.
 ///
@@ -166,6 +167,41 @@ fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
     let results = probe.stop();
     println!("{} requests answered, longest gap {:?}", results.answered(), results.longest_gap());
     results.assert_no_failures();
+}
+
+#[test]
+fn a_floating_address_migrates_and_returns_where_leases_cannot_be_enforced() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let node = cluster.nodes[0].clone();
+    let _program = Responder::start(&node, [format!("{VIP}:80")]);
+    let is_served = |cluster: &ThreeDirectors| {
+        cluster.owners() == [0] && cluster.client.request(&format!("{VIP}:80")).is_ok()
+    };
+    let conf = format!(
+        "vrrp_instance web {{\n  interface eth0\n  virtual_router_id 51\n  priority 255\n  virtual_ipaddress {{\n    {VIP}/24\n  }}\n}}\n"
+    );
+    fs::write(node.directory().join("keepalived.conf"), conf).unwrap();
+    let mut keepalived = start_keepalived(&node, "keepalived.conf", &[]);
+    until("keepalived serves the VIP", || is_served(&cluster));
+
+    cluster.prepare(3, &[&with_witness(), VIPS].concat());
+    let machine = Machine::new(&node, &keepalived).without_bpf();
+    let report = machine.expect_exit(0, "lvsd migrate keepalived");
+    assert!(report.contains("cannot enforce leases"), "{report}");
+    keepalived.wait();
+    for index in [2, 0] {
+        cluster.directors[index].start_through(&WITHOUT_BPF);
+        cluster.directors[index].start_with(&["--adopt", "--node", NAMES[index]]);
+    }
+    until("lvsd serves the VIP", || cluster.status(0).vips[0].mine && is_served(&cluster));
+
+    assert!(cluster.directors[0].expect_exit(1, "vip unmanage web").contains("does not enforce"));
+    machine.set_substate("running");
+    let socket = cluster.directors[0].socket().display().to_string();
+    machine.expect_exit(0, &format!("lvsd migrate --back keepalived --socket {socket}"));
+    cluster.stop(0, Signal::SIGTERM);
+    let _keepalived = start_keepalived(&node, "keepalived.conf", &[]);
+    until("keepalived serves the VIP again", || is_served(&cluster));
 }
 
 #[test]

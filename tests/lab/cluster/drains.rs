@@ -211,7 +211,7 @@ fn a_flow_of_a_deleted_service_is_no_loss_of_a_move() {
     port.request().unwrap();
     // Only the standby's mirror keeps the flow. The copies of later connections show that it has arrived.
     let connections = Load::connections(&cluster.client, &format!("{VIP}:80"), CONNECTIONS);
-    until("the standby has the copies", || super::sync::established(&cluster, 1).len() >= CONNECTIONS);
+    until("the standby has the copies", || established(&cluster, 1).len() >= CONNECTIONS);
     for index in [0, 2] {
         assert!(cluster.directors[index].reload(&without_dns).status.success());
     }

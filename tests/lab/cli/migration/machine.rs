@@ -30,7 +30,14 @@ export PATH="$PWD:$PATH" STATE_DIRECTORY="$PWD"
 exec "$@"
 "#;
 
-pub(super) struct Machine(Node);
+/// Runs a command as a container does that may not load BPF programs.
+pub(super) const WITHOUT_BPF: [&str; 2] = ["setpriv", "--bounding-set=-bpf,-sys_admin"];
+
+pub(super) struct Machine {
+    node: Node,
+    /// The command that starts lvsd, if any.
+    launcher: &'static [&'static str],
+}
 
 impl Machine {
     pub(super) fn new(node: &Node, keepalived: &Process) -> Self {
@@ -42,25 +49,30 @@ impl Machine {
         let systemctl = node.directory().join("systemctl");
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).unwrap();
-        Self(node.clone())
+        Self { node: node.clone(), launcher: &[] }
+    }
+
+    pub(super) fn without_bpf(self) -> Self {
+        Self { launcher: &WITHOUT_BPF, ..self }
     }
 
     pub(super) fn fail_next_start(&self) {
-        fs::write(self.0.directory().join("fails"), "").unwrap();
+        fs::write(self.node.directory().join("fails"), "").unwrap();
     }
 
     pub(super) fn set_substate(&self, substate: &str) {
-        fs::write(self.0.directory().join("substate"), substate).unwrap();
+        fs::write(self.node.directory().join("substate"), substate).unwrap();
     }
 
     /// Runs a command line of lvsd, which must end with this exit status. Returns standard output, then standard error.
     #[track_caller]
     pub(super) fn expect_exit(&self, expected: i32, line: &str) -> String {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "--uts", "sh", "-ec", SURROUNDINGS, self.0.name(), LVSD]);
+        command.args(["--mount", "--uts", "sh", "-ec", SURROUNDINGS, self.node.name()]);
+        command.args(self.launcher).arg(LVSD);
         command.args(line.strip_prefix("lvsd ").unwrap().split(' '));
-        command.current_dir(self.0.directory());
-        let Output { status, stdout, stderr } = self.0.enter(|| command.output()).unwrap();
+        command.current_dir(self.node.directory());
+        let Output { status, stdout, stderr } = self.node.enter(|| command.output()).unwrap();
         let text = String::from_utf8([stdout, stderr].concat()).unwrap();
         assert_eq!(status.code(), Some(expected), "{line}: {text}");
         text
@@ -68,6 +80,6 @@ impl Machine {
 
     /// The kernel's sync daemons with all their settings, one in each line.
     pub(super) fn sync_daemons(&self) -> String {
-        self.0.run(["ipvsadm", "-L", "--daemon"])
+        self.node.run(["ipvsadm", "-L", "--daemon"])
     }
 }
