@@ -11,6 +11,7 @@ mod directors;
 mod events;
 mod owner;
 mod packets;
+mod pair;
 mod sustained;
 mod tcx;
 mod wire;
@@ -24,9 +25,11 @@ use nix::sched::{CloneFlags, setns};
 
 use wire::Forward;
 
+const NANOSECONDS_PER_SECOND: f64 = 1e9;
+
 type Row = fn() -> Outcome<Vec<Line>>;
 
-const ROWS: [(&str, Row); 13] = [
+const ROWS: [(&str, Row); 14] = [
     ("dr", || packets::in_cluster("packet in a cluster, direct routing", Forward::Direct)),
     ("nat", || packets::in_cluster("packet in a cluster, NAT", Forward::Nat)),
     ("tcx", packets::with_tcx),
@@ -40,20 +43,28 @@ const ROWS: [(&str, Row); 13] = [
     ("failure", checks::failure),
     ("stop", owner::stop),
     ("idle", owner::idle),
+    ("idle-pair", pair::idle),
 ];
 
 /// One comparison of lvsd with another program.
 struct Line {
     work: &'static str,
-    ours: Duration,
-    theirs: Duration,
+    /// In nanoseconds or bytes.
+    ours: f64,
+    theirs: f64,
     /// The highest desired ratio.
     goal: Option<f64>,
 }
 
 impl Line {
     fn new(work: &'static str, ours: Duration, theirs: Duration) -> Self {
+        let [ours, theirs] = [ours, theirs].map(|time| time.as_secs_f64() * NANOSECONDS_PER_SECOND);
         Self { work, ours, theirs, goal: None }
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "the sizes are far below 2^52")]
+    fn bytes(work: &'static str, ours: u64, theirs: u64) -> Self {
+        Self { work, ours: ours as f64, theirs: theirs as f64, goal: None }
     }
 
     fn goal(self, goal: f64) -> Self {
@@ -61,13 +72,8 @@ impl Line {
     }
 
     fn print(&self, row: &str) {
-        let ratio = self.ours.div_duration_f64(self.theirs);
-        print!(
-            "{row:<13}{:<47}{:>10}{:>12}{ratio:>8.3}",
-            self.work,
-            self.ours.as_nanos(),
-            self.theirs.as_nanos()
-        );
+        let ratio = self.ours / self.theirs;
+        print!("{row:<13}{:<47}{:>10.0}{:>12.0}{ratio:>8.3}", self.work, self.ours, self.theirs);
         match self.goal {
             Some(goal) => println!("{goal:>7.2}  {}", if ratio <= goal { "met" } else { "missed" }),
             None => println!(),
@@ -111,7 +117,7 @@ fn print_rates() -> Outcome<()> {
     println!("{:<47}{:>10}{:>12}", "per second of one processor", "lvsd", "keepalived");
     for (_, measure) in ROWS.iter().filter(|(name, _)| ["dr", "nat", "flow"].contains(name)) {
         for Line { work, ours, theirs, .. } in measure()? {
-            let [ours, theirs] = [ours, theirs].map(|time| time.as_secs_f64().recip());
+            let [ours, theirs] = [ours, theirs].map(|time| NANOSECONDS_PER_SECOND / time);
             println!("{work:<47}{ours:>10.0}{theirs:>12.0}");
         }
     }
