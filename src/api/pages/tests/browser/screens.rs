@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use strum::VariantArray;
+
 use super::site::Site;
 use super::webdriver::{Browser, DESKTOP, PHONE};
 use crate::status::RealserverState;
+use crate::status::sample::floating::Floating;
 use crate::status::sample::{Scenario, many, rich};
 
 /// The name of the pictures, and what a reader must learn: whether clients are served, what has happened, and what to do.
@@ -78,6 +81,38 @@ async fn the_first_screen_tells_each_scenario() {
         );
         if scenario == Scenario::Healthy {
             assert_eq!(browser.examine::<u32>("document.documentElement.scrollHeight").await, DESKTOP.1);
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+const fn floating_story(state: Floating) -> &'static [&'static str] {
+    match state {
+        Floating::Healthy => &["is on lb1, and haproxy runs there"],
+        Floating::DeadOnOwner => &["is on lb2, and haproxy runs there", "ssh lb1 systemctl status haproxy"],
+        Floating::DeadEverywhere => &["haproxy runs on no director", "systemctl status haproxy", "Runbook"],
+        Floating::PartnerDead => &["lb1 died 25s ago", "No other director can take over"],
+        Floating::HeartbeatsLost => &["lb1 runs, but its heartbeats are lost"],
+        Floating::SingleMachine => &["haproxy does not run there", "systemctl status haproxy"],
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn the_first_screen_of_a_floating_address_speaks_about_its_program() {
+    let browser = Browser::start().await;
+    let mut faults = Vec::new();
+    for &state in Floating::VARIANTS {
+        let site = Site::with_status(state.status(), Vec::new()).await;
+        let name = format!("floating-{}", <&str>::from(state));
+        browser.open(&site.url("/")).await;
+        faults.extend(browser.audit(&name).await);
+        for screen in [PHONE, DESKTOP] {
+            browser.emulate(screen, false).await;
+            let text: String = browser.examine("firstScreen()").await;
+            let missing = floating_story(state).iter().filter(|part| !text.contains(**part));
+            faults.extend(missing.map(|part| format!("{name} {screen:?}: {part:?} is not in {text:?}")));
+            assert!(!text.to_lowercase().contains("service"), "{name}: {text}");
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));

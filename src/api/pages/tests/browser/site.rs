@@ -13,7 +13,7 @@ use crate::status::config_history::PublicVersion;
 use crate::status::history::sample::quarter_hour;
 use crate::status::sample::Scenario;
 use crate::status::{Status, sample};
-use crate::support::events::Events;
+use crate::support::events::{Event, Events};
 use crate::support::watchdog::Watchdog;
 
 /// The secret of the token `alice`, which can operate.
@@ -30,8 +30,10 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(scenario: Scenario) -> Self {
-        let status = scenario.status();
-        let events = scenario.events();
+        Self::with_status(scenario.status(), scenario.events()).await
+    }
+
+    pub(super) async fn with_status(status: Status, events: Vec<Event>) -> Self {
         let history = quarter_hour(&status, &events);
         let keys = vec!["service api: changed scheduler".into()];
         let versions = vec![PublicVersion { name: "7".into(), at: status.config.loaded_at, keys }];
