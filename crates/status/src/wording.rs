@@ -170,6 +170,12 @@ impl Cluster {
         if self.quorate { (Level::Good, "quorate") } else { (Level::Bad, "no quorum") }
     }
 
+    /// The word for the state of a node. A minority cannot tell dead nodes from a broken network, and a partner that claims a VIP runs.
+    pub(crate) fn state_of(&self, node: &Node) -> &'static str {
+        let may_run = !self.quorate || self.is_divided_from(node);
+        if node.is_lost() && may_run { "not heard" } else { node.state.into_str() }
+    }
+
     /// Compares the voters that are heard with the size of a majority.
     pub(super) fn heard(&self) -> String {
         let Self { votes, votes_needed, .. } = self;

@@ -99,10 +99,12 @@ fn realservers(cx: &Context<'_>) -> Tile {
 }
 
 fn directors(cx: &Context<'_>) -> Tile {
-    let directors = cx.directors().map(|node| CountedObject {
-        is_working: node.state == NodeState::Online,
-        level: node.level(),
-        state: node.state.into_str(),
+    let directors = cx.status.cluster.iter().flat_map(|cluster| {
+        cluster.directors().map(|node| CountedObject {
+            is_working: node.state == NodeState::Online,
+            level: node.level(),
+            state: cluster.state_of(node),
+        })
     });
     let tile = count("Directors", "/cluster", "online", directors);
     match &cx.status.cluster {

@@ -126,7 +126,7 @@ fn director<'a>(cluster: &Cluster, vip: &Vip, node: &'a Node) -> DirectorBox<'a>
         NodeState::Online if !cluster.quorate => (Level::Warn, "has no quorum"),
         NodeState::Online if vip.obstacles.contains_key(&node.name) => (Level::Warn, "cannot take over"),
         NodeState::Online => (Level::Note, "ready"),
-        state => (node.level(), state.into_str()),
+        _ => (node.level(), cluster.state_of(node)),
     };
     DirectorBox { name: &node.name, level, role, serves }
 }

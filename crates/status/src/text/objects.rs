@@ -321,11 +321,8 @@ struct VipEntry<'a> {
     note: String,
 }
 
-/// A minority cannot tell dead nodes from a broken network.
 fn node_state(cluster: &Cluster, node: &Node) -> Cell {
-    let may_run = !cluster.quorate || cluster.is_divided_from(node);
-    let state = if node.is_lost() && may_run { "not heard" } else { node.state.into_str() };
-    Cell::coloured(node.level(), state)
+    Cell::coloured(node.level(), cluster.state_of(node))
 }
 
 /// Writes names with their states, such as `Nodes: lb1 (dead), lb2 and lb3 (online)`.

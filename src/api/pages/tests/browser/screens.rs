@@ -92,7 +92,7 @@ const fn floating_story(state: Floating) -> &'static [&'static str] {
         Floating::DeadOnOwner => &["is on lb2, and haproxy runs there", "ssh lb1 systemctl status haproxy"],
         Floating::DeadEverywhere => &["haproxy runs on no director", "systemctl status haproxy", "Runbook"],
         Floating::PartnerDead => &["lb1 died 25s ago", "No other director can take over"],
-        Floating::HeartbeatsLost => &["lb1 runs, but its heartbeats are lost"],
+        Floating::HeartbeatsLost => &["lb1 runs, but its heartbeats are lost", "1 not heard"],
         Floating::SingleMachine => &["haproxy does not run there", "systemctl status haproxy"],
     }
 }
