@@ -83,7 +83,7 @@ pub fn run(file: &Path, store: Store, options: &Options, on_ready: impl FnOnce()
         return Ok(End::Removed(removal));
     }
 
-    let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
+    let warnings = settings.as_ref().map_or_default(ClusterSettings::warnings);
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let (kernel, nat) = open_kernel(settings.as_ref(), &store, &watchdog)?;

@@ -155,7 +155,7 @@ impl Director {
         let config =
             if cluster.as_ref().is_some_and(|handle| handle.witness) { config.for_witness() } else { config };
         let store = Arc::new(store);
-        let calls = cluster.as_ref().map(|handle| handle.sync.calls.clone()).unwrap_or_default();
+        let calls = cluster.as_ref().map_or_default(|handle| handle.sync.calls.clone());
         let faults = Faults::new(events.clone());
         let reconciler =
             Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone(), faults.clone())?;

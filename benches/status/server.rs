@@ -26,7 +26,7 @@ pub(crate) fn run(port: u16) -> Outcome<()> {
         let (director, status) = watch::channel(Arc::new(new_status(1)));
         let api = StatusApi::new(status, Events::default(), Watchdog::default());
         tokio::spawn(async move {
-            for snapshot in 2.. {
+            for snapshot in 2..=u64::MAX {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 director.send_replace(Arc::new(new_status(snapshot)));
             }

@@ -18,7 +18,7 @@ impl BootTime {
     #[must_use]
     pub fn now() -> Self {
         // Reading `CLOCK_BOOTTIME` fails only on kernels before 2.6.39, which are too old for this daemon.
-        Self(nix::time::ClockId::CLOCK_BOOTTIME.now().map(Duration::from).unwrap_or_default())
+        Self(nix::time::ClockId::CLOCK_BOOTTIME.now().map_or_default(Duration::from))
     }
 
     #[must_use]

@@ -80,7 +80,7 @@ pub struct Senders {
 impl Claim {
     #[must_use]
     pub fn stake(&self, vip: VipId) -> Stake {
-        self.vips.iter().find(|(id, _)| *id == vip).map(|(_, stake)| *stake).unwrap_or_default()
+        self.vips.iter().find(|(id, _)| *id == vip).map_or_default(|(_, stake)| *stake)
     }
 
     /// The VIPs that the sender holds or requests.

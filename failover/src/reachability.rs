@@ -121,7 +121,7 @@ impl Reachabilities {
             *counts.entry(*reachability).or_default() += 1;
         }
         let most_frequent = counts.into_iter().max_by_key(|(_, count)| *count);
-        let usual = most_frequent.map(|(reachability, _)| reachability).unwrap_or_default();
+        let usual = most_frequent.map_or_default(|(reachability, _)| reachability);
         vips.retain(|(_, reachability)| *reachability != usual);
         Self { usual, exceptions: vips }
     }

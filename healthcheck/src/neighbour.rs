@@ -8,11 +8,12 @@ use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
-use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{Emitable as _, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::neighbour::{NeighbourAttribute, NeighbourMessage, NeighbourState};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType, RouteVia};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
-use netlink_sys::{Socket, protocols::NETLINK_ROUTE};
+use netlink_sys::Socket;
+use nix::libc::NETLINK_ROUTE;
 use tokio::sync::oneshot;
 
 use crate::{Origin, interface_index};
@@ -149,8 +150,9 @@ fn family(address: IpAddr) -> AddressFamily {
 /// Sends an rtnetlink request that is answered by one message.
 fn request(socket: &Socket, message: RouteNetlinkMessage) -> io::Result<RouteNetlinkMessage> {
     send(socket, message)?;
-    let mut answer = Vec::with_capacity(MAX_ANSWER);
-    socket.recv(&mut answer, 0)?;
+    let mut answer = vec![0; MAX_ANSWER];
+    let length = socket.recv(&mut answer, 0)?;
+    answer.truncate(length);
     let answer = NetlinkMessage::deserialize(&answer).map_err(io::Error::other)?;
     match answer.payload {
         NetlinkPayload::InnerMessage(message) => Ok(message),
@@ -162,9 +164,8 @@ fn request(socket: &Socket, message: RouteNetlinkMessage) -> io::Result<RouteNet
 fn send(socket: &Socket, message: RouteNetlinkMessage) -> io::Result<()> {
     let mut message = NetlinkMessage::from(message);
     message.header.flags = NLM_F_REQUEST;
-    message.finalize();
-    let mut bytes = vec![0; message.buffer_len()];
-    message.serialize(&mut bytes);
+    let mut bytes = Vec::new();
+    message.emit(&mut bytes).map_err(io::Error::other)?;
     socket.send(&bytes, 0).map(drop)
 }
 
@@ -186,7 +187,7 @@ mod tests {
             (NeighbourState::Reachable, 40, false),
             (NeighbourState::Stale, 600, false),
             (NeighbourState::Permanent, 600, false),
-            (NeighbourState::Noarp, 600, false),
+            (NeighbourState::NoArp, 600, false),
         ];
         for (state, seconds, absent) in cases {
             let mut entry = NeighbourMessage::default();

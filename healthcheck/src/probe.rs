@@ -193,7 +193,7 @@ struct Attempt<'a> {
 
 impl<'a> Attempt<'a> {
     /// The cap on check timeouts: longer than any check, but short enough to be added to an [`Instant`] and accepted by the kernel.
-    const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+    const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
     fn new(address: SocketAddr, monitor: &'a Monitor) -> Self {
         let timeout = monitor.timeout.min(Self::MAX_TIMEOUT);

@@ -29,7 +29,7 @@ impl Monitor {
                     Some((path, _)) => (path, format!("?{REDACTED}")),
                     None => (&*http.path, String::new()),
                 };
-                let host = http.host.as_ref().map(|host| format!(", Host: {host}")).unwrap_or_default();
+                let host = http.host.as_ref().map_or_default(|host| format!(", Host: {host}"));
                 format!(
                     "{} {kind}://{address}{}{query}{host}",
                     http.method,

@@ -7,10 +7,22 @@ use std::sync::Arc;
 use rustls::AlertDescription as Alert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+/// The cryptography of all TLS in lvsd: ring, which also signs the messages of the cluster. It has no post-quantum key exchange.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "aws-lc-rs would be a second library for cryptography, with much more C to compile for each target"
+)]
+pub fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
 
 /// A TLS client configuration that accepts the certificates in `trusted`, and certificates issued by the authorities among them.
 pub fn client(trusted: RootCertStore) -> Result<ClientConfig, Error> {
@@ -19,7 +31,7 @@ pub fn client(trusted: RootCertStore) -> Result<ClientConfig, Error> {
 
 /// A TLS client configuration with a custom certificate verifier.
 pub(crate) fn client_with(verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
     let builder = builder.with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
@@ -48,11 +60,7 @@ impl Verifier {
     /// Creates a verifier that trusts these certificates and the authorities among them.
     #[must_use]
     pub fn new(trusted: RootCertStore) -> Self {
-        Self {
-            trusted,
-            algorithms: ring::default_provider().signature_verification_algorithms,
-            verifies_name: true,
-        }
+        Self { trusted, algorithms: provider().signature_verification_algorithms, verifies_name: true }
     }
 
     /// Creates a verifier that ignores the names in certificates, like `sslmode=verify-ca` of PostgreSQL's clients.

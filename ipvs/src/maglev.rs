@@ -111,7 +111,7 @@ fn lookup_table(family: Family, destinations: &[Candidate]) -> Vec<usize> {
     let weights = || destinations.iter().map(|destination| destination.weight);
     let Some(divisor) = weights().reduce(greatest_common_divisor) else { return Vec::new() };
     let heaviest = weights().max().unwrap_or_default();
-    let bits = u32::BITS - (heaviest / divisor).leading_zeros();
+    let bits = (heaviest / divisor).bit_width();
     let shift = bits.saturating_sub(MAX_TURN_BITS);
 
     let mut candidates: Vec<_> = destinations

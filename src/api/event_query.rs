@@ -25,8 +25,10 @@ pub struct EventQuery {
     /// Only so many events: the last that match.
     pub limit: Option<usize>,
     /// Only events at or after this time.
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub from: Option<Timestamp>,
     /// Only events at or before this time.
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub until: Option<Timestamp>,
     /// Only events with this object, or with this name in their object.
     pub object: Option<String>,

@@ -118,7 +118,7 @@ async fn invite(admission: &Arc<Admission>, role: Role, name: Option<&str>) -> a
         Role::Witness => (" --witness", "gives the keys of the heartbeats, and a vote"),
         Role::Director => ("", "amounts to root on all directors"),
     };
-    let node = name.map(|name| format!(" --node={}", shell_word(name))).unwrap_or_default();
+    let node = name.map_or_default(|name| format!(" --node={}", shell_word(name)));
     let (token, at) = admission.issue(role).await?;
     let address = if at.port() == DEFAULT_PORT { at.ip().to_string() } else { at.to_string() };
 

@@ -17,7 +17,7 @@ use crate::director::{OverrideCommand, RealserverQuery, Request};
 use crate::model::Action;
 use crate::status::usage::Usage;
 
-const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
+const MAX_DURATION: Duration = Duration::from_hours(366 * 24);
 
 /// The parameters of a realserver override. Unused parameters are omitted, since an older daemon rejects parameters that it does not know.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

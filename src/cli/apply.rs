@@ -169,7 +169,7 @@ pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode>
             Some(_) if *number == history.current => " (current)",
             Some(_) => "",
         };
-        let by_user = user.as_ref().map(|name| format!(" by {name}")).unwrap_or_default();
+        let by_user = user.as_ref().map_or_default(|name| format!(" by {name}"));
         writeln!(out, "version {}{remark}  {}  {origin}{by_user} on {node}", version.name(), instant(*at))?;
         for line in comment.as_deref().unwrap_or_default().lines() {
             writeln!(out, "  # {line}")?;

@@ -27,7 +27,6 @@ use lvsd::support::format::{count, error_text};
 use super::output::{JsonDiagnostic, exit_status, print_validation};
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
-#[must_use]
 pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
     match super::load_discovered(&super::this_node(node), path) {
         Ok((config, lookups)) => {

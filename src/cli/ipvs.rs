@@ -42,7 +42,6 @@ pub(super) fn invocation(arguments: &[OsString]) -> Option<(String, Vec<OsString
 }
 
 /// Runs a command of ipvsadm.
-#[must_use]
 pub(super) fn run(program: &str, arguments: &[OsString]) -> ExitCode {
     let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let arguments: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();

@@ -97,5 +97,5 @@ fn json_without_services(status: Status) -> serde_json::Result<Value> {
 }
 
 fn array<'a>(json: &'a Value, pointer: &str) -> &'a [Value] {
-    json.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+    json.pointer(pointer).and_then(Value::as_array).map_or_default(Vec::as_slice)
 }

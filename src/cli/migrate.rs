@@ -268,7 +268,7 @@ fn is_ready(unit: &str) -> bool {
 pub(super) fn property(unit: &str, name: &str) -> String {
     let output =
         Command::new("systemctl").args(["show", &format!("--property={name}"), "--value", unit]).output();
-    output.map(|output| String::from_utf8_lossy(output.stdout.trim_ascii()).into_owned()).unwrap_or_default()
+    output.map_or_default(|output| String::from_utf8_lossy(output.stdout.trim_ascii()).into_owned())
 }
 
 pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use failover::core::View;
 use healthcheck::Health;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use tokio::sync::mpsc;
 
 use super::Director;
@@ -55,7 +55,11 @@ impl Director {
         let samples = self.realservers.samples(&self.config).await;
         let directors =
             self.cluster.as_ref().and_then(|member| member.directors(&self.config, self.realservers.peers()));
-        self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
+        self.alerts.observe(
+            &Moment { instant: now, wall: ZonedDateTime::now() },
+            &samples,
+            directors.as_ref(),
+        );
     }
 
     /// The lasting faults, the failing monitors of VIPs, and the present problems for which a new daemon records no event.

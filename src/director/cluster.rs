@@ -526,7 +526,7 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
             (Kind::QuorumLost, "cluster".into(), "no majority with a DC is heard".to_owned())
         }
         Notice::Placed { vip: id, from, to, reason } => {
-            let from = from.map(|from| format!("from {} ", names.node(from))).unwrap_or_default();
+            let from = from.map_or_default(|from| format!("from {} ", names.node(from)));
             let to = to.map_or_else(|| "to no node".to_owned(), |to| format!("to {}", names.node(to)));
             (
                 Kind::VipMoved,

@@ -19,7 +19,7 @@ impl Director {
     /// The realservers whose last check has failed, directly or else through the VIP.
     pub(super) async fn failed_checks(&self) -> Vec<FailedCheck> {
         let overview = self.realservers.checks().checker.overview().await;
-        let targets = overview.map(|overview| overview.targets).unwrap_or_default();
+        let targets = overview.map_or_default(|overview| overview.targets);
         let failed = |(service, realserver): (&VirtualService, &Realserver)| {
             let target = targets.get(&Key::Realserver(service.name.clone(), realserver.name.clone()))?;
             let check =

@@ -248,7 +248,7 @@ fn scope(Confirmation { late, absent, other_file }: &Confirmation) -> String {
 
 /// The realserver overrides in the cluster's committed CIB, and those that this director is adding to it.
 pub(super) fn shared_overrides(cluster: Option<&ClusterMember>) -> Overrides {
-    cluster.map(|member| member.overrides.in_force()).unwrap_or_default()
+    cluster.map_or_default(|member| member.overrides.in_force())
 }
 
 /// Saves realserver overrides in this director's state file, with one write.

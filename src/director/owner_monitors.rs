@@ -51,7 +51,7 @@ impl OwnerMonitors {
             let monitors = vip.monitors.iter().zip(results).enumerate();
             for (position, (entry, result)) in monitors.filter(|(_, (entry, _))| entry.owner_only) {
                 let known = former.remove(&(id, position)).filter(|record| record.object == result.object);
-                let mut judge = known.map(|record| record.judge).unwrap_or_default();
+                let mut judge = known.map_or_default(|record| record.judge);
                 let situation = Situation {
                     is_owner: cluster.routes.owned.contains(&id),
                     runs_hook: programs.runs_hook(&vip.name),

@@ -241,8 +241,7 @@ impl Director {
         self.status.source_ports.update(Instant::now(), loads, &self.realservers.checks().runtime);
 
         let overview = self.realservers.checks().checker.overview().await;
-        let (targets, checks) =
-            overview.map(|overview| (overview.targets, overview.counters)).unwrap_or_default();
+        let (targets, checks) = overview.map_or_default(|overview| (overview.targets, overview.counters));
         Readings { now, instant: Instant::now(), counters, counters_at, targets, checks }
     }
 

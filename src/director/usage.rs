@@ -51,7 +51,7 @@ impl Director {
             }
         };
 
-        let inquiry = self.cluster.as_ref().map(|member| Inquiry::start(member, &query)).unwrap_or_default();
+        let inquiry = self.cluster.as_ref().map_or_default(|member| Inquiry::start(member, &query));
         tokio::spawn(async move {
             let own_destinations = own_usage.await;
             let usage = inquiry.finish(own_destinations).await;

@@ -176,7 +176,7 @@ impl Founder {
             self.node, cluster.name
         )];
         // Unlike the warnings of a draft, this one needs no confirmation, which scripts for earlier releases would not give.
-        let links = cluster.node(&self.node).map(|me| me.links.clone()).unwrap_or_default();
+        let links = cluster.node(&self.node).map_or_default(|me| me.links.clone());
         let warnings = self.in_background(move |_| Ok(dynamic_links(&links))).await;
         message.extend(warnings.unwrap_or_default());
         Progress::Complete(message.join("\n"))

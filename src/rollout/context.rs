@@ -122,7 +122,7 @@ impl RolloutContext {
 
     /// The other nodes with which this node shares its versions.
     pub(super) fn others(&self) -> Vec<OtherNode> {
-        self.cluster().map(|(peers, _)| peers.others(&self.name)).unwrap_or_default()
+        self.cluster().map_or_default(|(peers, _)| peers.others(&self.name))
     }
 
     pub(crate) fn heard_directors(&self) -> Vec<OtherNode> {

@@ -41,6 +41,7 @@ pub struct Version {
     #[schemars(with = "String")]
     pub checksum: Checksum,
     pub origin: Origin,
+    #[schemars(with = "support::schema::DateTime")]
     pub at: Timestamp,
     pub user: Option<String>,
     pub node: String,

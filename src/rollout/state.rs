@@ -163,7 +163,7 @@ impl VersionState {
     /// Continues with the follower of the last daemon.
     pub(super) fn restore(&self, Saved { mut follower, is_shared, deadline }: Saved, highest_version: u64) {
         // A deadline in the past gives a negative duration, which counts as zero.
-        let left = deadline.map(|deadline| Timestamp::now().duration_until(deadline)).unwrap_or_default();
+        let left = deadline.map_or_default(|deadline| Timestamp::now().duration_until(deadline));
         let left = Duration::try_from(left).unwrap_or_default();
         if is_shared {
             follower.resume_in_cluster(BootTime::now(), left);

@@ -1,7 +1,5 @@
 //! HAProxy and lvsd get the same answers of an agent. `docs/concepts/health.md` has the differences.
 
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

@@ -3,8 +3,6 @@
 //! The expected output for each case is in `tests/import`: `CASE.toml`, and `CASE.notes` with what is on standard error.
 //! `UPDATE=1 cargo test --test host import::` writes them again after an intended change.
 
-#![expect(clippy::unwrap_used, reason = "tests may panic")]
-
 mod directives;
 mod kinds;
 mod samples;

@@ -1,7 +1,5 @@
 //! Short inputs that describe very much. lvsd has a gigabyte of address space for each.
 
-#![expect(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::fs;
 use std::process::Command;
 

@@ -1,7 +1,5 @@
 //! Checks exported documents with Pacemaker's `crm_verify`, which is in Debian's package pacemaker-cli-utils.
 
-#![expect(clippy::unwrap_used, reason = "a test")]
-
 use std::process::Command;
 
 use failover::cib::Cib;

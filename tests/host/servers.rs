@@ -1,7 +1,5 @@
 //! Monitors against Debian's servers, which the tests start on the loopback interface.
 
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
-
 mod databases;
 mod grpc;
 mod long;

@@ -87,8 +87,7 @@ fn run_seed(seed: u64) {
     if let Some(selection) = variable("STEPS") {
         steps.retain(|(number, _)| is_selected(&selection, *number));
     }
-    let prefix =
-        release.as_ref().map(|commit| format!("LVSD_CAMPAIGN_RELEASE={commit} ")).unwrap_or_default();
+    let prefix = release.as_ref().map_or_default(|commit| format!("LVSD_CAMPAIGN_RELEASE={commit} "));
     println!("seed {seed}\n{}", config::file(&model));
     println!("repeat it with: {prefix}LVSD_CAMPAIGN_SEED={seed} ./scripts/test campaign::chosen_seed");
 

@@ -2,8 +2,6 @@
 //!
 //! The guest uses the programs of this machine: iproute2, ipvsadm, nftables, nginx and tcpdump.
 
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
-
 mod alert;
 mod campaign;
 mod cli;

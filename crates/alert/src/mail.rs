@@ -6,11 +6,13 @@ use std::net::IpAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use config::Mail;
+use config::address::mailbox;
 use healthcheck::percent_decoded;
 use healthcheck::tls::Verifier;
 use jiff::tz::TimeZone;
 use lettre::address::{Address, Envelope};
-use lettre::message::header::ContentType;
+use lettre::message::Mailboxes;
+use lettre::message::header::{self, ContentType};
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, CertificateStore, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
@@ -79,18 +81,19 @@ async fn transfer(
     let subject = message.subject();
     // The Message-ID is the same for all attempts, so that recipients can recognise duplicates.
     let id = format!("<{}.{:x}@{node}>", message.at.as_nanosecond(), FxBuildHasher.hash_one(&subject));
+    // lettre's builder parses the addresses in its headers again, and refuses `_` in a domain. It therefore gets a placeholder.
     let mut letter = lettre::Message::builder()
         .message_id(Some(id))
-        .from(from)
+        .envelope(envelope)
+        .from(Address::new("lvsd", "localhost")?.into())
         .subject(subject)
-        .header(ContentType::TEXT_PLAIN);
-    for recipient in &mail.to {
-        letter = letter.to(recipient.clone());
-    }
-    let letter = letter.body(body(node, message))?;
+        .header(ContentType::TEXT_PLAIN)
+        .body(body(node, message))?;
+    letter.headers_mut().set(header::From::from(Mailboxes::from(from)));
+    letter.headers_mut().set(header::To::from(Mailboxes::from_iter(mail.to.clone())));
 
     let mut server = connect(mail, host, trusted).await?;
-    server.send(&envelope, &letter.formatted()).await.map_err(refused)?;
+    server.send(letter.envelope(), &letter.formatted()).await.map_err(refused)?;
     server.abort().await;
     Ok(())
 }
@@ -114,7 +117,7 @@ async fn connect(
         SMTP_PORT
     };
     let hello = match url.path().trim_matches('/') {
-        "" => own_name.map(ClientId::Domain).unwrap_or_default(),
+        "" => own_name.map_or_default(ClientId::Domain),
         name => ClientId::Domain(name.to_owned()),
     };
 
@@ -168,13 +171,14 @@ pub(super) fn default_sender(
         || host(server).parse().is_ok_and(|address: IpAddr| address.is_loopback());
     let domain = if is_local || node.contains('.') {
         node
-    } else if let Ok(login) = percent_decoded(server.username()).parse() {
-        return Ok(login);
+    } else if let Some(login) = mailbox(&percent_decoded(server.username())) {
+        return Ok(login.email);
     } else {
         own_name.unwrap_or_else(|| to.domain())
     };
-    Address::new("lvsd", domain)
-        .map_err(|_| Undelivered::later(format!("{domain:?} cannot be a domain; set `from`")))
+    let sender =
+        Address::new("lvsd", domain).ok().or_else(|| Some(mailbox(&format!("lvsd@{domain}"))?.email));
+    sender.ok_or_else(|| Undelivered::later(format!("{domain:?} cannot be a domain; set `from`")))
 }
 
 pub(super) fn body(node: &str, message: &Message) -> String {
@@ -182,7 +186,7 @@ pub(super) fn body(node: &str, message: &Message) -> String {
     if !message.text.detail.is_empty() {
         let _ = writeln!(body, "{}\n", message.text.detail.trim_end());
     }
-    let time = message.at.to_zoned(TimeZone::system());
+    let time = message.at.to_zoned_datetime(TimeZone::system());
     let _ = write!(
         body,
         "Reported by {node} at {}.\n\n\

@@ -101,7 +101,7 @@ impl Message {
             services: 1,
             realservers: sample.realservers.iter().map(Name::to_string).collect(),
             failing: current.iter().flat_map(|outage| &outage.failing).map(failing).collect(),
-            text: outage.map(|outage| outage.text.clone()).unwrap_or_default(),
+            text: outage.map_or_default(|outage| outage.text.clone()),
             at: now.timestamp(),
             history: tracker.history,
             is_repetition: false,
@@ -212,19 +212,17 @@ fn digest(messages: &[Message]) -> Option<Message> {
         names.push("...");
     }
 
-    let object;
-    let summary;
-    if matches!(first.occasion, Occasion::Event(_)) {
-        object = format!("{count} events");
-        summary = format!("{count} more events ({occasions}): {}", names.join(", "));
+    let (object, summary) = if matches!(first.occasion, Occasion::Event(_)) {
+        let summary = format!("{count} more events ({occasions}): {}", names.join(", "));
+        (format!("{count} events"), summary)
     } else {
         let failing: usize = messages.iter().map(|message| message.failing.len()).sum();
-        object = format!("{count} services");
-        summary = format!(
+        let summary = format!(
             "{count} more services ({occasions}) with {failing} failing realservers: {}",
             names.join(" ")
         );
-    }
+        (format!("{count} services"), summary)
+    };
 
     let line = |Message { occasion, group, service, text, .. }: &Message| {
         format!("{} {group}/{service}: {}\n", occasion.name(), text.summary)

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use config::{After, Name, Occasion};
 use healthcheck::Code;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 
 /// The first line of a downtime log.
@@ -22,7 +22,7 @@ pub struct Moment {
     /// The monotonic time, used for durations because the wall clock can jump.
     pub instant: Instant,
     /// The local wall-clock time, used for timestamps and alert periods.
-    pub wall: Zoned,
+    pub wall: ZonedDateTime,
 }
 
 impl Moment {

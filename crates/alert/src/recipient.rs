@@ -41,9 +41,7 @@ impl Recipient {
             Action::Mail(mail) => mail.to.iter().map(|mailbox| mailbox.email.to_string()).collect(),
         };
         let user_or_server = match &alert.action {
-            Action::Program(program) => {
-                program.user.as_ref().map(|user| user.name.clone()).unwrap_or_default()
-            }
+            Action::Program(program) => program.user.as_ref().map_or_default(|user| user.name.clone()),
             Action::Webhook(_) => String::new(),
             Action::Mail(mail) => mail.server.expose().to_string(),
         };

@@ -94,7 +94,7 @@ impl Clock {
     }
 
     fn after(&self, elapsed: Duration) -> Moment {
-        let start = date(2026, 11, 20).at(8, 59, 50, 0).to_zoned(TimeZone::UTC).unwrap();
+        let start = date(2026, 11, 20).at(8, 59, 50, 0).to_zoned_datetime(TimeZone::UTC).unwrap();
         Moment { instant: self.0 + elapsed, wall: start.checked_add(elapsed).unwrap() }
     }
 }

@@ -100,7 +100,7 @@ impl History {
 
     /// Records which live nodes select different realservers for a routed VIP than this node does.
     pub fn compare_selections(&mut self, view: &View, me: NodeId, now: Timestamp) {
-        let local_vips = view.node(me).map(|node| &node.status.routed_vips[..]).unwrap_or_default();
+        let local_vips = view.node(me).map_or_default(|node| &node.status.routed_vips[..]);
         let mut earlier = std::mem::take(&mut self.selection_mismatches);
         for (id, node) in view.nodes().filter(|(_, node)| node.state.is_heard()) {
             for remote in &node.status.routed_vips {

@@ -205,7 +205,7 @@ impl Handle {
     #[must_use]
     pub fn proposer(&self) -> Proposer {
         Proposer {
-            commands: self.commands.as_ref().map(Arc::downgrade).unwrap_or_default(),
+            commands: self.commands.as_ref().map_or_default(Arc::downgrade),
             waker: self.waker.clone(),
             report: self.report.clone(),
         }

@@ -122,7 +122,7 @@ impl Links {
 
     /// Sends a datagram. An error is ignored, like the loss of a datagram in the network.
     pub(super) fn send(&self, to: NodeId, link: LinkId, datagram: &[u8]) {
-        let peers = self.all.get(usize::from(link.0)).map(|link| &link.peers[..]).unwrap_or_default();
+        let peers = self.all.get(usize::from(link.0)).map_or_default(|link| &link.peers[..]);
         let socket = peers.iter().find(|peer| peer.node == to).and_then(|peer| peer.socket.as_ref());
         if let Some(CountingSocket { socket, .. }) = socket {
             // Retry once: a pending ICMP error about an earlier datagram makes `send` fail without sending.

@@ -76,7 +76,7 @@ pub fn rewrite_cib(
     let cib = change(latest.cib())?;
     let document = Document::write(&cib)?.with_term(term);
 
-    let lease = hard_state.map(|state| state.lease).unwrap_or_default();
+    let lease = hard_state.map_or_default(|state| state.lease);
     votes.write(HardState { term, vote: None, lease })?;
     for file in [ACCEPTED, COMMITTED] {
         write_document(&directory.join(file), &identity, &document)?;

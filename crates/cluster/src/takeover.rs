@@ -142,7 +142,7 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn phase(&self, vip: VipId) -> Phase {
-        self.vips.get(&vip).map(|record| record.phase).unwrap_or_default()
+        self.vips.get(&vip).map_or_default(|record| record.phase)
     }
 
     /// Passes the missing addresses to the record of each VIP that another host uses.

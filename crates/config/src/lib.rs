@@ -12,7 +12,7 @@
 //! | `reading` | parses TOML, and converts single values |
 //! | `files` | the secrets, certificates, keys and programs that a file names |
 //! | `report`, `diagnostic` | errors and warnings, with their places |
-//! | `text`, `names` | encodings, words in messages, and the system's name services |
+//! | `text`, `address`, `names` | encodings, words in messages, spellings of addresses, and the system's name services |
 //!
 //! Host names and files that list realservers are not resolved here. The daemon looks them up and calls `Config::with_discovered`, which
 //! parses the same text again and takes secrets, keys and programs from the `FileCache` of the original load.
@@ -27,6 +27,7 @@
 //! Logs, events and alerts are public. Passwords and the text of the file are therefore wrapped in `Secret`, which has no `Display`, and
 //! the `Display` of a `Report` quotes nothing from the file.
 
+pub mod address;
 mod changes;
 mod config;
 mod diagnostic;

@@ -38,7 +38,7 @@ impl DoctorRun {
     /// The command that lowers the MTU of the route to the affected host. Lowering the interface's MTU would drop clients' packets.
     pub(super) fn limit_packets(&self, BlackHole { address, mtu }: BlackHole) -> String {
         let route = mtu.zip(next_hop(address, None)).and_then(|(mtu, hop)| {
-            let via = hop.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
+            let via = hop.gateway.map_or_default(|gateway| format!(" via {gateway}"));
             let interface = shell_word(self.kernel.interface(hop.interface)?.as_str());
             Some(format!("ip route replace {address}{via} dev {interface} mtu {mtu}"))
         });

@@ -356,7 +356,7 @@ impl DoctorRun {
         realserver: &Realserver,
         option: Option<String>,
     ) -> String {
-        let option = option.map(|option| format!(" {option}")).unwrap_or_default();
+        let option = option.map_or_default(|option| format!(" {option}"));
         let names = operands(&[&service.name, &realserver.name]);
         let options = format!("-c {}{option}", file(&self.config));
         // No option can follow `--`.

@@ -54,7 +54,7 @@ impl DoctorRun {
             return Some(Code::NatAnswersUnrouted.finding(object, what, edit(&self.config)));
         }
         let family = if vip.is_ipv4() { "" } else { " -6" };
-        let gateway = hop_from_vip.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
+        let gateway = hop_from_vip.gateway.map_or_default(|gateway| format!(" via {gateway}"));
         let interface = shell_word(self.kernel.interface(hop_from_vip.interface)?.as_str());
         let command = format!("ip{family} route add default{gateway} dev {interface}");
         Some(Code::NatAnswersUnrouted.finding(object, what, command))

@@ -11,7 +11,6 @@ use std::ops::ControlFlow;
 use config::Interface;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 use rustc_hash::FxHashMap;
 
@@ -58,7 +57,7 @@ pub struct Addresses {
 impl Addresses {
     pub fn open() -> Result<Self, Error> {
         let requests =
-            NetlinkClient::open(NETLINK_ROUTE).map_err(|cause| Error::new(Operation::Open, cause))?;
+            NetlinkClient::open(libc::NETLINK_ROUTE).map_err(|cause| Error::new(Operation::Open, cause))?;
         Ok(Self { requests, lost_routes: LostRoutes::default(), replaced: BTreeSet::new() })
     }
 

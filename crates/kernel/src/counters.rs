@@ -54,7 +54,7 @@ impl ServiceLoad {
     #[must_use]
     pub fn of(&self, destination: Endpoint) -> DestinationLoad {
         let listing = self.0.iter().find(|listing| listing.endpoint == destination);
-        listing.map(DestinationLoad::new).unwrap_or_default()
+        listing.map_or_default(DestinationLoad::new)
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Instant;
 
 use netlink_packet_core::NLM_F_DUMP;
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 
 use super::netlink::NetlinkClient;
 use super::optional_module::OptionalModule;

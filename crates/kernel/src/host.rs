@@ -5,7 +5,6 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::Interface;
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::ftp_modules::FtpModules;
@@ -103,7 +102,7 @@ pub struct NextHop {
 pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
     let body = from.map_or_else(|| rtnetlink::route_body(to), |from| rtnetlink::route_from_body(to, from));
     let answer =
-        NetlinkClient::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
+        NetlinkClient::open(libc::NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
     let Route::Egress { interface, gateway, source } = rtnetlink::parse_route(&answer).ok()? else {
         return None;
     };
@@ -114,7 +113,7 @@ pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
 #[must_use]
 pub fn lacks_transit_route(to: IpAddr, from: IpAddr, interface: u32) -> bool {
     let body = rtnetlink::transit_route_body(to, from, interface);
-    let answer = NetlinkClient::open(NETLINK_ROUTE)
+    let answer = NetlinkClient::open(libc::NETLINK_ROUTE)
         .and_then(|mut netlink| netlink.request(libc::RTM_GETROUTE, 0, &body));
     answer.is_err_and(|error| error.raw_os_error() == Some(libc::ENETUNREACH))
 }

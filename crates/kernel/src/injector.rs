@@ -17,7 +17,7 @@ impl Injector {
         let globals = object.create_map(GLOBALS)?;
         object.link(&[(GLOBALS, &globals)])?;
         let mut globals: Array<_, u32> = bpf::typed(globals)?;
-        globals.set(0, interface, 0).map_err(bpf::io_error)?;
+        globals.set(0, &interface, 0).map_err(bpf::io_error)?;
         object.load("inject").map(Self)
     }
 

@@ -411,16 +411,16 @@ impl Kernel for Linux {
     }
 
     fn counters(&self) -> Arc<Counters> {
-        self.table.as_ref().map(|table| Arc::clone(&table.counters)).unwrap_or_default()
+        self.table.as_ref().map_or_default(|table| Arc::clone(&table.counters))
     }
 
     fn counters_age(&self) -> Duration {
-        self.table.as_ref().map(|table| table.counters_at.elapsed()).unwrap_or_default()
+        self.table.as_ref().map_or_default(|table| table.counters_at.elapsed())
     }
 
     fn load(&mut self, service: ServiceId) -> Result<ServiceLoad, KernelError> {
         let listing = self.ipvs()?.list_service(service).map_err(KernelError::new)?;
-        Ok(ServiceLoad(listing.map(|service| service.destinations).unwrap_or_default()))
+        Ok(ServiceLoad(listing.map_or_default(|service| service.destinations)))
     }
 
     fn timeouts(&mut self) -> Option<Timeouts> {

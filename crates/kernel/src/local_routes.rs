@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::netlink::{NetlinkClient, is};
@@ -23,7 +22,7 @@ pub(super) struct LocalRoutes {
 impl LocalRoutes {
     pub(super) fn open() -> Result<Self, Error> {
         // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
-        let requests = NetlinkClient::open_strict(NETLINK_ROUTE);
+        let requests = NetlinkClient::open_strict(libc::NETLINK_ROUTE);
         Ok(Self { requests: requests.map_err(|cause| Error::new(Operation::Open, cause))? })
     }
 

@@ -7,7 +7,6 @@ use std::io;
 
 use config::Interface;
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::netlink::{NetlinkClient, is};
@@ -27,7 +26,7 @@ impl LostRoutes {
 
     fn try_save(&mut self, interface: u32) -> io::Result<()> {
         // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
-        let mut requests = NetlinkClient::open_strict(NETLINK_ROUTE)?;
+        let mut requests = NetlinkClient::open_strict(libc::NETLINK_ROUTE)?;
         let routes =
             requests.request(libc::RTM_GETROUTE, NLM_F_DUMP, &rtnetlink::routes_through_body(interface))?;
         let routes = routes.into_iter().filter(|body| rtnetlink::is_configured_route(body, interface));

@@ -8,12 +8,20 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use netlink_packet_core::{
-    Emitable as _, NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_ALIGNTO, NLMSG_DONE,
-    NLMSG_ERROR, NLMSG_NOOP, NetlinkBuffer, NetlinkHeader,
+    Emitable as _, NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkBuffer, NetlinkHeader,
 };
 use netlink_sys::{Socket, SocketAddr};
 use nix::libc;
+use rustix::buffer::spare_capacity;
+use rustix::net::netlink::SocketAddrNetlink;
+use rustix::net::{RecvFlags, recvfrom};
 use socket2::SockRef;
+
+// The types of control messages and the alignment of all messages in bytes, from Linux's `include/uapi/linux/netlink.h`.
+const NLMSG_NOOP: u16 = 1;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+const NLMSG_ALIGNTO: usize = 4;
 
 /// How long the kernel may take for each datagram of an answer: other programs can hold the RTNL lock for seconds.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +39,7 @@ pub(crate) const DATAGRAM: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct NetlinkClient {
     /// The netlink protocol, a `NETLINK_*` constant.
-    protocol: isize,
+    protocol: i32,
     /// Whether the socket uses `NETLINK_GET_STRICT_CHK`, so that the kernel filters dumps.
     strict: bool,
     /// The socket is closed (`None`) after an incomplete answer, since the rest of that answer could still arrive.
@@ -41,16 +49,16 @@ pub(crate) struct NetlinkClient {
 }
 
 impl NetlinkClient {
-    pub(crate) fn open(protocol: isize) -> io::Result<Self> {
+    pub(crate) fn open(protocol: i32) -> io::Result<Self> {
         Self::open_with(protocol, false)
     }
 
     /// Opens a socket with `NETLINK_GET_STRICT_CHK`, so that the kernel filters dumps by the request. Kernels before 4.20 dump everything.
-    pub(crate) fn open_strict(protocol: isize) -> io::Result<Self> {
+    pub(crate) fn open_strict(protocol: i32) -> io::Result<Self> {
         Self::open_with(protocol, true)
     }
 
-    fn open_with(protocol: isize, strict: bool) -> io::Result<Self> {
+    fn open_with(protocol: i32, strict: bool) -> io::Result<Self> {
         let socket = Some(connect(protocol, strict)?);
         Ok(Self { protocol, strict, socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM) })
     }
@@ -75,7 +83,7 @@ impl NetlinkClient {
     pub(super) fn subscribe(mut self, kind: u16, body: &[u8]) -> io::Result<Subscription> {
         self.request(kind, 0, body)?;
         let socket = self.socket.ok_or(io::ErrorKind::NotConnected)?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         Ok(Subscription { socket, buffer: self.buffer })
     }
 
@@ -152,10 +160,10 @@ impl NetlinkClient {
     }
 }
 
-fn connect(protocol: isize, strict: bool) -> io::Result<Socket> {
+fn connect(protocol: i32, strict: bool) -> io::Result<Socket> {
     let socket = Socket::new(protocol)?;
     if strict {
-        match socket.set_netlink_get_strict_chk(true) {
+        match socket.set_netlink_strict_chk(true) {
             Err(error) if error.raw_os_error() != Some(libc::ENOPROTOOPT) => return Err(error),
             _ => {}
         }
@@ -167,18 +175,16 @@ fn connect(protocol: isize, strict: bool) -> io::Result<Socket> {
 /// Appends a netlink request to a datagram.
 fn write(datagram: &mut Vec<u8>, kind: u16, flags: u16, sequence: u32, body: &[u8]) -> io::Result<()> {
     let mut header = NetlinkHeader::default();
-    let length = header.buffer_len() + body.len();
+    let length = NetlinkHeader::LEN + body.len();
     header.length = length.try_into().map_err(io::Error::other)?;
     header.message_type = kind;
     header.flags = NLM_F_REQUEST | flags;
     header.sequence_number = sequence;
 
     let start = datagram.len();
-    datagram.resize(start + header.buffer_len(), 0);
-    let (_, header_bytes) = datagram.split_at_mut(start);
-    header.emit(header_bytes);
+    header.emit(datagram).map_err(io::Error::other)?;
     datagram.extend_from_slice(body);
-    datagram.resize(start + length.next_multiple_of(NLMSG_ALIGNTO.into()), 0);
+    datagram.resize(start + length.next_multiple_of(NLMSG_ALIGNTO), 0);
     Ok(())
 }
 
@@ -220,14 +226,17 @@ fn receive(
 /// Receives a netlink datagram. Returns `None` if it is not from the kernel.
 pub(crate) fn datagram<'a>(socket: &Socket, buffer: &'a mut Vec<u8>) -> io::Result<Option<&'a [u8]>> {
     buffer.clear();
-    let (length, sender) = socket.recv_from(buffer, libc::MSG_TRUNC)?;
+    // `Socket::recv_from` needs an initialised buffer, whose pages would all be resident although most datagrams are short.
+    let (_, length, sender) = recvfrom(socket, spare_capacity(buffer), RecvFlags::TRUNC)?;
     if length > buffer.len() {
         return Err(malformed(format!(
             "an answer of {length} bytes, which exceeds the buffer of {}",
             buffer.len()
         )));
     }
-    Ok((sender.port_number() == 0).then_some(buffer))
+    let sender = sender.and_then(|sender| SocketAddrNetlink::try_from(sender).ok());
+    let is_from_kernel = sender.is_some_and(|sender| sender.pid() == 0);
+    Ok(is_from_kernel.then_some(buffer))
 }
 
 /// The part of the kernel's answer to a netlink request that has arrived so far.
@@ -322,9 +331,9 @@ pub(crate) fn messages(mut datagram: &[u8]) -> impl Iterator<Item = io::Result<N
         if datagram.is_empty() {
             return None;
         }
-        let message = NetlinkBuffer::new_checked(datagram).map_err(malformed);
+        let message = NetlinkBuffer::new(datagram).map_err(malformed);
         let length = message.as_ref().map_or(datagram.len(), |message| message.length() as usize);
-        let next = length.next_multiple_of(NLMSG_ALIGNTO.into());
+        let next = length.next_multiple_of(NLMSG_ALIGNTO);
         datagram = datagram.get(next..).unwrap_or_default();
         Some(message)
     })
@@ -350,9 +359,9 @@ impl Subscription {
     /// The number of netlink notifications that are read at once, so that a flood of changes cannot keep the caller busy.
     const BATCH: usize = 1000;
 
-    pub(super) fn open(protocol: isize, groups: u32) -> io::Result<Self> {
-        let mut socket = Socket::new(protocol)?;
-        socket.set_non_blocking(true)?;
+    pub(super) fn open(protocol: i32, groups: u32) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
+        socket.set_nonblocking(true)?;
         socket.bind(&SocketAddr::new(0, groups))?;
         Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM) })
     }

@@ -5,7 +5,6 @@ use std::io;
 use std::net::IpAddr;
 
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::netlink::NetlinkClient;
@@ -13,7 +12,7 @@ use super::rtnetlink;
 
 /// The index of the VRF of each interface that is in one, by the interface's index.
 pub fn vrfs() -> io::Result<BTreeMap<u32, u32>> {
-    let links = NetlinkClient::open(NETLINK_ROUTE)?.request(
+    let links = NetlinkClient::open(libc::NETLINK_ROUTE)?.request(
         libc::RTM_GETLINK,
         NLM_F_DUMP,
         &[0; size_of::<libc::ifinfomsg>()],
@@ -27,7 +26,7 @@ pub struct HostRoute(IpAddr);
 impl HostRoute {
     pub fn add(to: IpAddr, interface: u32) -> io::Result<Self> {
         let body = rtnetlink::host_route_body(to, Some(interface));
-        NetlinkClient::open(NETLINK_ROUTE)?.request(
+        NetlinkClient::open(libc::NETLINK_ROUTE)?.request(
             libc::RTM_NEWROUTE,
             NLM_F_CREATE | NLM_F_REPLACE,
             &body,
@@ -38,7 +37,7 @@ impl HostRoute {
     /// Removes lvsd's route to this address, if there is one.
     pub fn remove(to: IpAddr) {
         let body = rtnetlink::host_route_body(to, None);
-        if let Ok(mut netlink) = NetlinkClient::open(NETLINK_ROUTE) {
+        if let Ok(mut netlink) = NetlinkClient::open(libc::NETLINK_ROUTE) {
             let _ = netlink.request(libc::RTM_DELROUTE, 0, &body);
         }
     }

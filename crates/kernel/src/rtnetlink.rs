@@ -16,7 +16,7 @@ use ipnet::IpNet;
 use netlink_packet_core::{DecodeError, Emitable, NlasIterator, parse_ip, parse_u32};
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::address::{
-    AddressAttribute, AddressHeader, AddressHeaderFlags, AddressMessage, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressHeader, AddressHeaderFlags, AddressMessage,
 };
 use netlink_packet_route::link::{
     InfoKind, LinkAttribute, LinkFlags, LinkHeader, LinkInfo, LinkLayerType, LinkMessage,
@@ -24,7 +24,6 @@ use netlink_packet_route::link::{
 use netlink_packet_route::route::{
     RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::netlink::{Subscription, malformed, messages};
@@ -172,20 +171,17 @@ pub(super) fn parse_address(body: &[u8]) -> io::Result<Option<AddressEntry>> {
 /// The body of an `RTM_NEWADDR` or `RTM_DELADDR` message. The kernel removes the address after `lifetime` seconds.
 pub(super) fn address_body(interface: u32, address: IpNet, lifetime: u32) -> Vec<u8> {
     let mut message = AddressMessage::default();
-    message.header = AddressHeader {
-        family: family(address.addr()),
-        prefix_len: address.prefix_len(),
-        // Duplicate address detection would take a second, and the cluster knows better who has the address.
-        flags: match address {
-            IpNet::V4(_) => AddressHeaderFlags::empty(),
-            IpNet::V6(_) => AddressHeaderFlags::Nodad,
-        },
-        index: interface,
-        ..AddressHeader::default()
+    message.header.family = family(address.addr());
+    message.header.prefix_len = address.prefix_len();
+    // Duplicate address detection would take a second, and the cluster knows better who has the address.
+    message.header.flags = match address {
+        IpNet::V4(_) => AddressHeaderFlags::empty(),
+        IpNet::V6(_) => AddressHeaderFlags::NoDad,
     };
+    message.header.index = interface;
     let ip = address.addr();
     message.attributes = vec![AddressAttribute::Local(ip), AddressAttribute::Address(ip)];
-    let mut lifetimes = CacheInfo::default();
+    let mut lifetimes = AddressCacheInfo::default();
     // The kernel uses the latest IPv6 address as source of its own connections, unless it is deprecated.
     lifetimes.ifa_preferred = if ip.is_ipv4() { lifetime } else { 0 };
     lifetimes.ifa_valid = lifetime;
@@ -245,7 +241,8 @@ pub(super) fn link_body(interface: &Interface) -> Vec<u8> {
 pub(super) fn dummy_body(interface: &Interface) -> Vec<u8> {
     let flags = LinkFlags::Up | LinkFlags::Multicast;
     let mut message = LinkMessage::default();
-    message.header = LinkHeader { flags, change_mask: flags, ..LinkHeader::default() };
+    message.header.flags = flags;
+    message.header.change_mask = flags;
     message.attributes = vec![
         LinkAttribute::IfName(interface.as_str().into()),
         LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Dummy)]),
@@ -343,7 +340,7 @@ pub(super) fn route_from_body(to: IpAddr, from: IpAddr) -> Vec<u8> {
 
 /// Like [`route_from_body`], for a packet that arrives on the interface with this index.
 pub(super) fn transit_route_body(to: IpAddr, from: IpAddr, interface: u32) -> Vec<u8> {
-    [route_from_body(to, from), bytes(&RouteAttribute::Iif(interface))].concat()
+    [route_from_body(to, from), bytes(&[RouteAttribute::Iif(interface)])].concat()
 }
 
 /// The MTU in an `RTM_NEWROUTE` message: that of the route, or one that the kernel has learned.
@@ -357,7 +354,7 @@ pub(super) fn parse_mtu(body: &[u8]) -> Option<u32> {
 
 /// The body of an `RTM_GETROUTE` or `RTM_GETRULE` message for all routes or rules of the family of `example`.
 pub(super) fn routes_body(example: IpAddr) -> Vec<u8> {
-    bytes(&RouteHeader { address_family: family(example), ..RouteHeader::default() })
+    bytes(&route_header(example))
 }
 
 /// The body of an `RTM_GETROUTE` message for the local routes of lvsd in the family of `example`.
@@ -368,13 +365,11 @@ pub(super) fn local_routes_body(example: IpAddr) -> Vec<u8> {
 /// Describes a route of lvsd in the main table, to one address on a link.
 pub(super) fn host_route_body(to: IpAddr, interface: Option<u32>) -> Vec<u8> {
     let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        destination_prefix_length: IpNet::from(to).prefix_len(),
-        scope: RouteScope::Link,
-        table: RouteHeader::RT_TABLE_MAIN,
-        kind: RouteType::Unicast,
-        ..local_route_header(to)
-    };
+    message.header = local_route_header(to);
+    message.header.destination_prefix_length = IpNet::from(to).prefix_len();
+    message.header.scope = RouteScope::Link;
+    message.header.table = RouteHeader::RT_TABLE_MAIN;
+    message.header.kind = RouteType::Unicast;
     message.attributes = vec![RouteAttribute::Destination(to.into())];
     message.attributes.extend(interface.map(RouteAttribute::Oif));
     bytes(&message)
@@ -392,11 +387,9 @@ pub(super) fn parse_vrf_port(body: &[u8]) -> Option<(u32, u32)> {
 /// The body of an `RTM_NEWROUTE` or `RTM_DELROUTE` message for a local route of lvsd.
 pub(super) fn local_route_body(to: IpAddr) -> Vec<u8> {
     let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        destination_prefix_length: IpNet::from(to).prefix_len(),
-        scope: RouteScope::Host,
-        ..local_route_header(to)
-    };
+    message.header = local_route_header(to);
+    message.header.destination_prefix_length = IpNet::from(to).prefix_len();
+    message.header.scope = RouteScope::Host;
     message.attributes = vec![
         RouteAttribute::Destination(to.into()),
         RouteAttribute::Oif(LOOPBACK),
@@ -410,11 +403,9 @@ pub(super) fn local_route_body(to: IpAddr) -> Vec<u8> {
 pub(super) fn expiring_local_route_body(to: Ipv6Addr, interface: u32, lifetime: u32) -> Vec<u8> {
     let to = IpAddr::V6(to);
     let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        destination_prefix_length: IpNet::from(to).prefix_len(),
-        protocol: RouteProtocol::Static,
-        ..local_route_header(to)
-    };
+    message.header = local_route_header(to);
+    message.header.destination_prefix_length = IpNet::from(to).prefix_len();
+    message.header.protocol = RouteProtocol::Static;
     message.attributes = vec![
         RouteAttribute::Destination(to.into()),
         RouteAttribute::Oif(interface),
@@ -425,14 +416,19 @@ pub(super) fn expiring_local_route_body(to: Ipv6Addr, interface: u32, lifetime: 
     bytes(&message)
 }
 
+/// A header that names only the family of `example`.
+pub(super) fn route_header(example: IpAddr) -> RouteHeader {
+    let mut header = RouteHeader::default();
+    header.address_family = family(example);
+    header
+}
+
 fn local_route_header(example: IpAddr) -> RouteHeader {
-    RouteHeader {
-        address_family: family(example),
-        table: libc::RT_TABLE_LOCAL,
-        protocol: RouteProtocol::Other(PROTOCOL),
-        kind: RouteType::Local,
-        ..RouteHeader::default()
-    }
+    let mut header = route_header(example);
+    header.table = libc::RT_TABLE_LOCAL;
+    header.protocol = RouteProtocol::Other(PROTOCOL);
+    header.kind = RouteType::Local;
+    header
 }
 
 /// Returns the destination if an `RTM_NEWROUTE` message describes a local route of lvsd.
@@ -471,8 +467,29 @@ pub(super) fn family(address: IpAddr) -> AddressFamily {
     }
 }
 
-pub(super) fn after<'a>(header: &impl Emitable, body: &'a [u8]) -> &'a [u8] {
-    body.get(header.buffer_len()..).unwrap_or_default()
+/// The part of a message's body that precedes its attributes.
+pub(super) trait Header {
+    /// In bytes.
+    const LENGTH: usize;
+}
+
+impl Header for AddressHeader {
+    /// `struct ifaddrmsg`
+    const LENGTH: usize = 8;
+}
+
+impl Header for LinkHeader {
+    /// `struct ifinfomsg`
+    const LENGTH: usize = 16;
+}
+
+impl Header for RouteHeader {
+    /// `struct rtmsg`
+    const LENGTH: usize = 12;
+}
+
+pub(super) fn after<'a, H: Header>(_header: &H, body: &'a [u8]) -> &'a [u8] {
+    body.get(H::LENGTH..).unwrap_or_default()
 }
 
 pub(super) fn attribute<T>(
@@ -480,9 +497,8 @@ pub(super) fn attribute<T>(
     kind: u16,
     parse: impl Fn(&[u8]) -> Result<T, DecodeError>,
 ) -> io::Result<Option<T>> {
-    for attribute in NlasIterator::new(attributes) {
-        let attribute = attribute.map_err(malformed)?;
-        if attribute.kind() == kind {
+    for attribute in NlasIterator::new(attributes).map_err(malformed)? {
+        if attribute.kind_bare() == kind {
             return parse(attribute.value()).map(Some).map_err(malformed);
         }
     }
@@ -490,8 +506,9 @@ pub(super) fn attribute<T>(
 }
 
 pub(super) fn bytes(message: &impl Emitable) -> Vec<u8> {
-    let mut bytes = vec![0; message.buffer_len()];
-    message.emit(&mut bytes);
+    let mut bytes = Vec::new();
+    // Encoding fails for an attribute of more than 64 KiB, and for an invalid IP protocol, DSCP or flow label. lvsd sends none of these.
+    message.emit(&mut bytes).expect("the attributes are numbers, addresses and short names");
     bytes
 }
 
@@ -573,5 +590,5 @@ fn listen() -> io::Result<Subscription> {
         | libc::RTMGRP_IPV6_ROUTE
         | libc::RTMGRP_IPV4_RULE
         | libc::RTMGRP_TC;
-    Subscription::open(NETLINK_ROUTE, groups as u32 | 1 << (RTNLGRP_NEXTHOP - 1))
+    Subscription::open(libc::NETLINK_ROUTE, groups as u32 | 1 << (RTNLGRP_NEXTHOP - 1))
 }

@@ -8,7 +8,7 @@ use std::ops::{ControlFlow, Range};
 use ipvs::Endpoint;
 use netlink_packet_core::NLM_F_ACK;
 use netlink_packet_route::AddressFamily;
-use netlink_sys::protocols::NETLINK_SOCK_DIAG;
+use nix::libc::NETLINK_SOCK_DIAG;
 
 use super::netlink::NetlinkClient;
 

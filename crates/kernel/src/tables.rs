@@ -14,7 +14,6 @@ use std::net::IpAddr;
 use std::time::Instant;
 
 use netlink_packet_core::{NLM_F_DUMP, parse_u32, parse_u32_be, parse_u64};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::ctnetlink;
@@ -147,7 +146,7 @@ impl Overflows {
 #[must_use]
 pub fn read() -> Vec<Usage> {
     // Only the first network namespace has the counters of the neighbour tables in `/proc`.
-    let neighbours = NetlinkClient::open(NETLINK_ROUTE)
+    let neighbours = NetlinkClient::open(libc::NETLINK_ROUTE)
         .and_then(|mut requests| requests.request(libc::RTM_GETNEIGHTBL, NLM_F_DUMP, &[0; 4]));
     let mut tables = conntrack_tables();
     tables.extend(neighbours.iter().flatten().filter_map(|body| neighbour_table(body)));

@@ -12,13 +12,12 @@ use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::KernelState;
 use super::local_routes::NO_FAMILY;
 use super::netlink::{NetlinkClient, is};
-use super::rtnetlink::{PROTOCOL, after, attribute, bytes, family};
+use super::rtnetlink::{PROTOCOL, after, attribute, bytes, family, route_header};
 
 // The attributes of a rule, from linux/fib_rules.h.
 const FRA_DST: u16 = 1;
@@ -80,15 +79,15 @@ pub(super) fn select(lookup: RouteLookup, state: &KernelState) -> Option<VipRout
     }
     message.attributes.extend(fwmark.map(RouteAttribute::Mark));
 
-    let mut requests = NetlinkClient::open(NETLINK_ROUTE).ok()?;
+    let mut requests = NetlinkClient::open(libc::NETLINK_ROUTE).ok()?;
     let answer = requests.request(libc::RTM_GETROUTE, 0, &bytes(&message)).ok()?.pop()?;
     parse_route(&answer, all_addresses(to.is_ipv4()), state)
 }
 
 /// Whether a rule of any program can select the table of this route.
 pub(super) fn has_rule_for(route: &VipRoute) -> io::Result<bool> {
-    let filter = RouteHeader { address_family: family(route.to.addr()), ..RouteHeader::default() };
-    let rules = dump(&mut NetlinkClient::open(NETLINK_ROUTE)?, libc::RTM_GETRULE, &bytes(&filter))?;
+    let filter = route_header(route.to.addr());
+    let rules = dump(&mut NetlinkClient::open(libc::NETLINK_ROUTE)?, libc::RTM_GETRULE, &bytes(&filter))?;
     let may_select = |body: &Vec<u8>| {
         let Ok(header) = RouteHeader::parse(body) else { return true };
         let attributes = after(&header, body);
@@ -104,14 +103,13 @@ pub(super) fn has_rule_for(route: &VipRoute) -> io::Result<bool> {
 /// The entries with lvsd's protocol number.
 pub(super) fn list(state: &KernelState) -> io::Result<BTreeSet<RoutingEntry>> {
     // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
-    let mut requests = NetlinkClient::open_strict(NETLINK_ROUTE)?;
+    let mut requests = NetlinkClient::open_strict(libc::NETLINK_ROUTE)?;
     let mut entries = BTreeSet::new();
     for is_ipv4 in [true, false] {
         let whole_family = all_addresses(is_ipv4);
-        let family_filter =
-            RouteHeader { address_family: family(whole_family.addr()), ..RouteHeader::default() };
-        let protocol_filter =
-            RouteHeader { protocol: RouteProtocol::Other(PROTOCOL), ..family_filter.clone() };
+        let family_filter = route_header(whole_family.addr());
+        let mut protocol_filter = family_filter.clone();
+        protocol_filter.protocol = RouteProtocol::Other(PROTOCOL);
         for body in dump(&mut requests, libc::RTM_GETROUTE, &bytes(&protocol_filter))? {
             if RouteHeader::parse(&body).is_ok_and(|header| header.protocol == protocol_filter.protocol) {
                 entries.extend(parse_route(&body, whole_family, state).map(RoutingEntry::Route));
@@ -134,7 +132,7 @@ fn dump(requests: &mut NetlinkClient, kind: u16, body: &[u8]) -> io::Result<Vec<
 
 /// Adds an entry that lvsd does not have yet, and never replaces another.
 pub(super) fn add(entry: &RoutingEntry, state: &KernelState) -> io::Result<Addition> {
-    let mut requests = NetlinkClient::open(NETLINK_ROUTE)?;
+    let mut requests = NetlinkClient::open(libc::NETLINK_ROUTE)?;
     let route = match entry {
         RoutingEntry::Route(route) => route,
         // With `NLM_F_EXCL`, a more specific rule would count as the same rule.
@@ -167,7 +165,7 @@ pub(super) fn remove(entry: &RoutingEntry, state: &KernelState) -> io::Result<()
         RoutingEntry::Route(route) => (libc::RTM_DELROUTE, route_body(route, state)?),
         RoutingEntry::Rule(rule) => (libc::RTM_DELRULE, rule_body(rule)),
     };
-    match NetlinkClient::open(NETLINK_ROUTE)?.request(kind, 0, &body) {
+    match NetlinkClient::open(libc::NETLINK_ROUTE)?.request(kind, 0, &body) {
         Err(error) if !is(&error, &[libc::ESRCH, libc::ENOENT]) => Err(error),
         _ => Ok(()),
     }
@@ -180,10 +178,14 @@ fn exists(route: &VipRoute, state: &KernelState) -> io::Result<bool> {
     filter.attributes = vec![RouteAttribute::Table(route.table), RouteAttribute::Oif(index(route, state)?)];
     let all = all_addresses(route.to.addr().is_ipv4());
     let mut is_found = false;
-    NetlinkClient::open_strict(NETLINK_ROUTE)?.dump(libc::RTM_GETROUTE, &bytes(&filter), &mut |body| {
-        is_found = parse_route(&body, all, state).as_ref() == Some(route);
-        if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
+    NetlinkClient::open_strict(libc::NETLINK_ROUTE)?.dump(
+        libc::RTM_GETROUTE,
+        &bytes(&filter),
+        &mut |body| {
+            is_found = parse_route(&body, all, state).as_ref() == Some(route);
+            if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        },
+    )?;
     Ok(is_found)
 }
 
@@ -194,15 +196,12 @@ fn index(route: &VipRoute, state: &KernelState) -> io::Result<u32> {
 
 fn route_body(route: &VipRoute, state: &KernelState) -> io::Result<Vec<u8>> {
     let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        address_family: family(route.to.addr()),
-        destination_prefix_length: route.to.prefix_len(),
-        protocol: RouteProtocol::Other(PROTOCOL),
-        scope: if route.via.is_some() { RouteScope::Universe } else { RouteScope::Link },
-        kind: RouteType::Unicast,
-        flags: if route.onlink { RouteFlags::Onlink } else { RouteFlags::empty() },
-        ..RouteHeader::default()
-    };
+    message.header.address_family = family(route.to.addr());
+    message.header.destination_prefix_length = route.to.prefix_len();
+    message.header.protocol = RouteProtocol::Other(PROTOCOL);
+    message.header.scope = if route.via.is_some() { RouteScope::Universe } else { RouteScope::Link };
+    message.header.kind = RouteType::Unicast;
+    message.header.flags = if route.onlink { RouteFlags::OnLink } else { RouteFlags::empty() };
     message.attributes = vec![
         RouteAttribute::Destination(route.to.addr().into()),
         RouteAttribute::Oif(index(route, state)?),
@@ -227,7 +226,7 @@ fn parse_route(body: &[u8], all: IpNet, state: &KernelState) -> Option<VipRoute>
         source: address(libc::RTA_PREFSRC),
         metric: number(libc::RTA_PRIORITY).unwrap_or_default(),
         table: number(libc::RTA_TABLE)?,
-        onlink: header.flags.contains(RouteFlags::Onlink),
+        onlink: header.flags.contains(RouteFlags::OnLink),
     })
 }
 

@@ -21,6 +21,7 @@ pub struct Cluster {
     /// Whether a majority has a DC.
     pub quorate: bool,
     /// When `quorate` last changed.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The designated coordinator. Null without one.
     pub dc: Option<String>,
@@ -148,6 +149,7 @@ pub struct Pair {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CutOff {
     /// When the last of the nodes and hosts fell silent.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The number of ping hosts, of which none answers.
     pub ping_hosts: usize,
@@ -177,6 +179,7 @@ pub struct Node {
     pub retiring: bool,
     pub state: NodeState,
     /// When the node entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The time since the node's last heartbeat. Null before its first heartbeat.
     pub last_heard_seconds: Option<f64>,
@@ -197,6 +200,7 @@ pub struct Node {
     pub not_ready: Option<String>,
     /// The end of flap damping after repeated failures. Until then, the node takes no VIP from a working director.
     #[serde(default)]
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub distrusted_until: Option<Timestamp>,
     /// The nodes whose heartbeats the node receives, and the node itself.
     pub peers_heard: Vec<String>,
@@ -263,6 +267,7 @@ pub struct SyncDirection {
     /// Why the synchronisation has failed.
     pub reason: Option<String>,
     /// When the synchronisation entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The connections that would continue if the VIPs moved now.
     pub connections: u64,
@@ -292,6 +297,7 @@ pub enum SyncState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlannedMove {
     /// When the connections were counted.
+    #[schemars(with = "support::schema::DateTime")]
     pub at: Timestamp,
     /// The director that got the VIP.
     pub to: String,
@@ -328,6 +334,7 @@ pub struct Link {
     pub address: IpAddr,
     pub state: LinkState,
     /// When the link entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// Heartbeats that arrived.
     pub received: u64,
@@ -376,5 +383,6 @@ pub struct Conflict {
     /// The MAC address of the other host.
     pub mac: String,
     /// When the other host last announced the address.
+    #[schemars(with = "support::schema::DateTime")]
     pub at: Timestamp,
 }

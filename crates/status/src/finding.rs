@@ -125,6 +125,7 @@ pub struct Problem {
     #[serde(default)]
     command: String,
     /// When the problem began, or was first detected.
+    #[schemars(with = "support::schema::DateTime")]
     since: Timestamp,
 }
 

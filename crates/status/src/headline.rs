@@ -271,7 +271,7 @@ fn deaths(cluster: &Cluster, failed_over: &[&Vip], now: Timestamp) -> Option<Str
     let is_dead = |node: &Node| node.state == NodeState::Dead;
     let last_death = cluster.nodes.iter().filter(|node| is_dead(node)).map(|node| node.since).max()?;
     let died = clause(&node_names(cluster, is_dead), ["died", "died, the last"])?;
-    let moved = moves(failed_over).map(|moves| format!(", and {moves}")).unwrap_or_default();
+    let moved = moves(failed_over).map_or_default(|moves| format!(", and {moves}"));
     Some(format!("{died} {} ago{moved}", short_age(now, last_death)))
 }
 

@@ -235,7 +235,7 @@ impl History {
         }
 
         let last_row = self.tables.first().and_then(VecDeque::back);
-        let mut last_values = last_row.map(|row| Arc::clone(&row.values)).unwrap_or_default();
+        let mut last_values = last_row.map_or_default(|row| Arc::clone(&row.values));
         let sample = Sample { values: share(values, &mut last_values), is_transient };
         self.repeat(&sample, status.generated_at);
         sample

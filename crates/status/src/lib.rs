@@ -85,12 +85,15 @@ pub struct Status {
     /// The sequence number of this status. 0 until the director has published its first status.
     pub snapshot: u64,
     /// When this director collected the values.
+    #[schemars(with = "support::schema::DateTime")]
     pub generated_at: Timestamp,
     /// When this director read the counters of connections and traffic from its kernel.
     #[serde(default)]
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub counters_at: Option<Timestamp>,
     /// The oldest such time of all directors, by this director's clock. It applies to the sums, such as `active_everywhere`.
     #[serde(default)]
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub counters_everywhere_at: Option<Timestamp>,
     /// The name of this director.
     pub node: String,
@@ -195,6 +198,7 @@ pub struct ActiveConfig {
     pub path: String,
     /// The SHA-256 digest of the active configuration, which may differ from the file on disk.
     pub sha256: String,
+    #[schemars(with = "support::schema::DateTime")]
     pub loaded_at: Timestamp,
     /// Why the last reload was refused. Null if it was successful.
     pub error: Option<String>,
@@ -256,9 +260,11 @@ pub struct Vip {
     /// Whether this director owns the VIP.
     pub mine: bool,
     /// When the VIP's owner last changed.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// Like `since`, but also when this director regained its lease, or lost sight of the owner with the quorum. Absent without a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub changed_at: Option<Timestamp>,
     /// The reason for the VIP's placement.
     pub reason: String,
@@ -410,6 +416,7 @@ pub struct Service {
     /// The reason for the service's state.
     pub reason: String,
     /// When the service entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// Whether many clients connect to an address of the service at this director, but none completes its handshake.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -520,6 +527,7 @@ pub struct Realserver {
     #[serde(skip)]
     pub reason_kind: ReasonKind,
     /// When the realserver entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The configured weight.
     pub weight: u32,
@@ -651,8 +659,10 @@ pub struct Override {
     pub by: Option<String>,
     /// The node on which the command ran.
     pub node: Option<String>,
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub at: Option<Timestamp>,
     /// When the override expires.
+    #[schemars(with = "Option<support::schema::DateTime>")]
     pub until: Option<Timestamp>,
     /// Whether the override applies only to this director.
     pub local: bool,
@@ -698,6 +708,7 @@ pub struct Check {
     /// The duration of the check.
     pub seconds: f64,
     /// When the check completed.
+    #[schemars(with = "support::schema::DateTime")]
     pub at: Timestamp,
     /// The type and the address of a failed check, for the page.
     #[serde(skip)]

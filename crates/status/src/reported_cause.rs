@@ -27,6 +27,7 @@ pub struct ReportedCause {
     /// What clients notice.
     pub effect: String,
     /// When the cause began.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// The failed check and its result.
     pub check: Option<String>,

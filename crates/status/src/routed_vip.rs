@@ -17,6 +17,7 @@ pub struct RoutedVip {
     /// Whether this director advertises the VIP.
     pub state: RouteState,
     /// When the route entered its state.
+    #[schemars(with = "support::schema::DateTime")]
     pub since: Timestamp,
     /// Why this director does or does not advertise the VIP.
     pub reason: String,

@@ -335,7 +335,7 @@ fn vip_row(vip: &Vip, now: Timestamp) -> Vec<Cell> {
         Cell::new(vip.address_texts().join(" ")),
         Cell::new(&vip.interface),
         Cell::coloured(level, location),
-        Cell::new(vip.state_since().map(|since| age(now, since)).unwrap_or_default()),
+        Cell::new(vip.state_since().map_or_default(|since| age(now, since))),
         Cell::new(vip.lease()),
         Cell::new(vip.remark()),
     ]
@@ -391,7 +391,7 @@ fn write_services(writer: &mut StyledWriter, services: &[ServiceRow<'_>], now: T
 fn service_row(row: &ServiceRow<'_>, now: Timestamp) -> Vec<Cell> {
     let service = row.service;
     let Shown { level, state, reason, since } = row.shown;
-    let since = since.map(|since| age(now, since)).unwrap_or_default();
+    let since = since.map_or_default(|since| age(now, since));
     let verb = if row.delivery.overrules(service) { "ready" } else { "serving" };
     let minimum = match service.min_serving {
         0 => String::new(),

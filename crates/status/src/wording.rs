@@ -171,7 +171,8 @@ impl Cluster {
     }
 
     /// The word for the state of a node. A minority cannot tell dead nodes from a broken network, and a partner that claims a VIP runs.
-    pub(crate) fn state_of(&self, node: &Node) -> &'static str {
+    #[must_use]
+    pub fn state_of(&self, node: &Node) -> &'static str {
         let may_run = !self.quorate || self.is_divided_from(node);
         if node.is_lost() && may_run { "not heard" } else { node.state.into_str() }
     }
@@ -284,7 +285,7 @@ impl SyncDirection {
     /// What would happen to the connections if the VIPs moved now. `None` without connections.
     fn effect(&self, direction: &str) -> Option<String> {
         let connections = connections(self.connections, self.connections_total);
-        let age = self.last_message_seconds.map(|age| format!(" (as of {age:.1}s ago)")).unwrap_or_default();
+        let age = self.last_message_seconds.map_or_default(|age| format!(" (as of {age:.1}s ago)"));
         (self.connections_total > 0).then(|| format!("{connections} would survive a move {direction}{age}"))
     }
 }
@@ -375,6 +376,6 @@ impl Vip {
     /// The remaining time of this director's lease on the VIP, or an empty string.
     #[must_use]
     pub(crate) fn lease(&self) -> String {
-        self.lease_remaining_seconds.map(|seconds| format!("lease {seconds:.2}s")).unwrap_or_default()
+        self.lease_remaining_seconds.map_or_default(|seconds| format!("lease {seconds:.2}s"))
     }
 }

@@ -192,7 +192,7 @@ impl<T: Send + 'static> AppendWriter<T> {
     /// Queues a log entry, whose `size` counts towards the capacity. Returns `false` if the queue is full.
     pub fn append(&self, entry: T, size: usize) -> bool {
         let reserve = |waiting| (waiting < self.capacity).then(|| waiting + size);
-        self.waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_ok()
+        self.waiting.try_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_ok()
             && self.entries.send((entry, size)).is_ok()
     }
 

@@ -50,6 +50,7 @@ pub enum Cause {
 pub struct Event {
     /// The sequence number of the event. Increases from 1 after each start of the daemon.
     pub id: u64,
+    #[schemars(with = "crate::schema::DateTime")]
     pub at: Timestamp,
     pub kind: Kind,
     /// Deprecated: the former name of the kind, if it had one.
@@ -68,6 +69,7 @@ pub struct Event {
     pub subkind: Option<Subkind>,
     /// Only for an event from before the last start: when the daemon that recorded it had started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<crate::schema::DateTime>")]
     pub earlier_start: Option<Timestamp>,
     /// Whether the event begins a fault that the director lists while it lasts, so that the alerts notice its end.
     #[serde(skip)]
@@ -191,7 +193,7 @@ impl Events {
 
     /// Records an operator's command, with the name of its token if it came through the status page.
     pub fn record_command(&self, object: impl Into<Object>, what: &str, token: Option<&str>) {
-        let by = token.map(|name| format!("; by token {name}")).unwrap_or_default();
+        let by = token.map_or_default(|name| format!("; by token {name}"));
         self.record(Kind::OperatorCommand, object, format!("{what}{by}"), Cause::Operator);
     }
 

@@ -18,6 +18,7 @@
 //! - `files` replaces files atomically, and `paths` names temporary files and backups.
 //! - `heap` has the allocator, and returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
+//! - `schema` describes times in JSON schemas.
 
 pub mod background;
 pub mod events;
@@ -29,6 +30,7 @@ pub mod log;
 pub mod object;
 pub mod pacer;
 pub mod paths;
+pub mod schema;
 pub mod threads;
 pub mod time_limit;
 pub mod watchdog;

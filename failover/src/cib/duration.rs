@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::{Deserialize, Deserializer, Error};
 
-const MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60);
+const MAX: Duration = Duration::from_hours(366 * 24);
 /// The units of a duration and their milliseconds, the longest first.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 

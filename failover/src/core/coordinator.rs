@@ -86,7 +86,7 @@ impl Nodes<'_> {
     ) -> NodeFacts<'a> {
         let status = report.connected();
         let sample = reach.get(env, report.node, owner);
-        let connectivity = sample.map(|sample| sample.connectivity).unwrap_or_default();
+        let connectivity = sample.map_or_default(|sample| sample.connectivity);
         let has_pings = status.is_some() && env.settings.pings;
         NodeFacts {
             state: match status {
@@ -312,10 +312,10 @@ impl Coordinator {
 
     pub(super) fn timeouts(&self, env: &Env, constraints: &Constraints) -> impl Iterator<Item = BootTime> {
         let failures = self.failures.iter().map(|((vip, _), (_, last))| {
-            *last + constraints.vip(*vip).map(|vip| vip.declared.failure_timeout).unwrap_or_default()
+            *last + constraints.vip(*vip).map_or_default(|vip| vip.declared.failure_timeout)
         });
         let preemptions = self.preemptions.iter().map(|(vip, Preemption { since, .. })| {
-            *since + constraints.vip(*vip).map(|vip| vip.declared.preempt_delay).unwrap_or_default()
+            *since + constraints.vip(*vip).map_or_default(|vip| vip.declared.preempt_delay)
         });
         let reset = self.reset_since.map(|since| since + env.settings.deadtime);
         failures

@@ -362,7 +362,7 @@ impl Election {
             return None;
         }
         // The candidate's disk is probably as slow as this one.
-        let last_write = self.last_write.map(|(_, duration)| duration).unwrap_or_default();
+        let last_write = self.last_write.map_or_default(|(_, duration)| duration);
         self.wait_for(env, self.patience(env) + last_write.min(env.settings.deadtime * 4));
         Some((vote, ElectionMessage::Vote(self.term(), vote)))
     }

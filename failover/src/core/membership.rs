@@ -161,7 +161,7 @@ impl Membership {
         out: &mut Outbox,
     ) -> Arrival {
         let Some(peer) = self.peers.get_mut(from.index()) else { return Arrival::Copy };
-        let silence = peer.heard.map(|heard| env.now.since(heard)).unwrap_or_default();
+        let silence = peer.heard.map_or_default(|heard| env.now.since(heard));
         if silence > env.settings.warntime && peer.is_alive {
             peer.late += 1;
             out.notify(Notice::HeartbeatLate(from, silence));

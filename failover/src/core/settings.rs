@@ -51,7 +51,7 @@ impl Settings {
 
     #[must_use]
     pub fn role(&self, node: NodeId) -> Role {
-        self.declared(node).map(|(_, role)| *role).unwrap_or_default()
+        self.declared(node).map_or_default(|(_, role)| *role)
     }
 
     #[must_use]

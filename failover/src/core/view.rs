@@ -225,7 +225,7 @@ impl Core {
         };
         let heard = if is_me { Some(now) } else { peer.and_then(|peer| peer.heard) };
         let silence = heard.map(|heard| now.since(heard));
-        let links = peer.map(|peer| &peer.links[..]).unwrap_or_default().iter();
+        let links = peer.map_or_default(|peer| &peer.links[..]).iter();
         let links = links.map(|link| LinkView {
             up: link.is_up(now, settings.deadtime),
             received: link.received,

@@ -178,7 +178,7 @@ impl Constraints {
                 // The VIP needs a new owner in any case, so the candidates are compared with each other.
                 None => eligible.iter().map(|other| coverage.deficit(other)).max().unwrap_or_default(),
             };
-            let owner_deficit = heard_owner.map(|owner| coverage.deficit(owner)).unwrap_or_default();
+            let owner_deficit = heard_owner.map_or_default(|owner| coverage.deficit(owner));
             let services = match eligible_owner {
                 _ if deficit >= Deficit::Service => Ordering::Less,
                 Some((_, owner_coverage)) if owner_coverage.deficit(node) == Deficit::ConfirmedService => {

@@ -10,7 +10,6 @@ use rcgen::{
     KeyPair,
 };
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tempfile::NamedTempFile;
 use tokio_rustls::TlsAcceptor;
@@ -19,7 +18,7 @@ use crate::server::Step::{Bytes, Drip, Flood, Hang, Read, Reset, Write};
 use crate::server::{Script, accept, run_script, serve};
 use crate::{LONG, closed_port, monitor};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A certificate authority, and a file with its certificate.
 pub(crate) struct Authority {
@@ -67,7 +66,7 @@ impl Authority {
 
 async fn serve_with(certificate: CertificateDer<'static>, key: &KeyPair, script: Script) -> SocketAddr {
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(healthcheck::tls::provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

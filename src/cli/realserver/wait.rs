@@ -76,7 +76,7 @@ impl Wait {
         } else {
             format!("timed out after {seconds:.1} s: {}", listed(&obstacles, MAX_LISTED))
         };
-        let service = target.service.as_ref().map(|name| format!("{name}/")).unwrap_or_default();
+        let service = target.service.as_ref().map_or_default(|name| format!("{name}/"));
         Ok(Waited {
             done: obstacles.is_empty(),
             message: format!("{service}{}: {result}", target.realserver),

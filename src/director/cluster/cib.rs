@@ -37,7 +37,7 @@ impl ClusterMember {
         CibSession {
             state: self.cluster_state(),
             names: self.handle.names.clone(),
-            timing: config.cluster.as_ref().map(Cluster::timing).unwrap_or_default(),
+            timing: config.cluster.as_ref().map_or_default(Cluster::timing),
             proposer: self.handle.proposer(),
             report: self.handle.report.clone(),
             events: self.events.clone(),

@@ -50,7 +50,7 @@ impl Tally {
             .filter(|(count, _)| *count > 0)
             .map(|(count, what)| format!("{count} {what}"))
             .collect();
-        let cause = self.first_failure.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+        let cause = self.first_failure.as_ref().map_or_default(|why| format!(" ({why})"));
         format!("{}{cause}", parts.join(", "))
     }
 }

@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn the_returns_to_a_broken_director_become_rarer() {
         let moves = moves([false, true]);
-        let stays: Vec<_> = moves.chunks_exact(2).map(|pair| pair[1] - pair[0]).collect();
+        let stays: Vec<_> = moves.as_chunks::<2>().0.iter().map(|pair| pair[1] - pair[0]).collect();
         assert_eq!(stays[..4], [28, 48, 88, 168]);
     }
 

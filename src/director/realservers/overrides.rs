@@ -88,10 +88,8 @@ impl Realservers {
 
         let persistence = if expires_quiescent_templates() { None } else { Persistence::total(persistent) };
         let effect = override_effect(action, connections, persistence);
-        let until = new
-            .until
-            .map(|until| format!("; the override lasts until {}", instant(until)))
-            .unwrap_or_default();
+        let until =
+            new.until.map_or_default(|until| format!("; the override lasts until {}", instant(until)));
         Ok((new, effect + &until))
     }
 

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::routing::post;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde_json::Value;
 use strum::VariantArray as _;
 
@@ -168,7 +168,7 @@ impl Setup {
     async fn next_request(&mut self, instant: Instant) -> Value {
         let problems = self.director.lasting_problems();
         self.director.alerts.set_lasting_problems(&problems);
-        self.director.alerts.observe(&Moment { instant, wall: Zoned::now() }, &[], None);
+        self.director.alerts.observe(&Moment { instant, wall: ZonedDateTime::now() }, &[], None);
         let request = tokio::time::timeout(Duration::from_secs(60), self.requests.recv()).await;
         request.expect("PagerDuty gets a request").unwrap()
     }

@@ -55,7 +55,7 @@ pub async fn change_links(
         silences.is_empty(),
         "the addresses are in the file, but {}. Check the network, open UDP and TCP port {port} there, and repeat this command{}",
         describe(&silences),
-        change.reversal(&nodes).map(|advice| format!(", or {advice}")).unwrap_or_default()
+        change.reversal(&nodes).map_or_default(|advice| format!(", or {advice}"))
     );
     for link in named {
         let result = if nodes.len() > 1 {

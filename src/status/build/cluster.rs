@@ -187,7 +187,7 @@ impl ClusterSnapshot<'_> {
             pending: owner_view.is_some_and(lacks_assignment),
             assignment_failed: self
                 .directors_with(id, |reachability| reachability.assignment == Assignment::Failed),
-            missing_addresses: owner.map(|owner| self.missing_addresses(vip, owner)).unwrap_or_default(),
+            missing_addresses: owner.map_or_default(|owner| self.missing_addresses(vip, owner)),
             incomplete_on: self.heard_nodes(|node| Lack::find(&node.status.lacks, id) == Some(Lack::Partial)),
             failed_on: self.heard_nodes(|node| node.status.faults.contains(&(id, VipFault::FailedTooOften))),
             ..Vip::default()
@@ -469,9 +469,9 @@ impl ClusterSnapshot<'_> {
             traffic: if id == self.me {
                 local_traffic
             } else {
-                summary.map(|summary| summary.traffic()).unwrap_or_default()
+                summary.map_or_default(|summary| summary.traffic())
             },
-            problems: summary.map(|summary| summary.problems.clone()).unwrap_or_default(),
+            problems: summary.map_or_default(|summary| summary.problems.clone()),
             impaired_services: summary.and_then(|summary| summary.impaired_services.clone()),
             version: summary.map(|summary| summary.version.clone()),
             clock_offset_seconds: summary.and_then(|summary| {

@@ -76,7 +76,7 @@ pub(super) fn routed_vip(
         addresses: vip.addresses.clone(),
         state: route.state,
         since: route.since,
-        reason: local_director.map(|director| director.reason.clone()).unwrap_or_default(),
+        reason: local_director.map_or_default(|director| director.reason.clone()),
         services,
         directors,
     }

@@ -102,7 +102,7 @@ impl Snapshot<'_> {
         let check_durations = self.checks.durations.get(service.name.as_str()).cloned().unwrap_or_default();
         let first_method = service.realservers.first().map(|realserver| forward(&realserver.destination));
         let mut status = status::Service {
-            forward: first_method.map(|method| method.to_string()).unwrap_or_default(),
+            forward: first_method.map_or_default(|method| method.to_string()),
             state,
             reason,
             since,

@@ -122,7 +122,7 @@ impl fmt::Debug for Replies {
         let mut last = None;
         for Request { at, by, .. } in &self.0 {
             if last != Some(by) {
-                let after = start.map(|start| *at - start).unwrap_or_default();
+                let after = start.map_or_default(|start| *at - start);
                 let names: Vec<String> =
                     by.iter().map(|mac| format!("{:02x}{:02x}", mac[4], mac[5])).collect();
                 write!(f, "{:.3}s [{}] ", after.as_secs_f64(), names.join(" "))?;

@@ -1,12 +1,10 @@
 //! What packet tests and benchmarks are made of: networks of namespaces, directors, servers, clients and faults.
 
 #![expect(
-    clippy::indexing_slicing,
     clippy::missing_panics_doc,
     clippy::must_use_candidate,
     clippy::new_without_default,
     clippy::return_self_not_must_use,
-    clippy::unwrap_used,
     reason = "only tests and benchmarks use this crate, and a panic fails them"
 )]
 

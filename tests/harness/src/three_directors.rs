@@ -213,7 +213,7 @@ impl ThreeDirectors {
                 let status = self.status(index);
                 // A node can know the owner before it has the first document, without which it refuses commands for the VIP.
                 documents.extend(status.cluster.as_ref().map(|cluster| cluster.cib.digest.clone()));
-                let nodes = status.cluster.map(|cluster| cluster.nodes).unwrap_or_default();
+                let nodes = status.cluster.map_or_default(|cluster| cluster.nodes);
                 for node in nodes.iter().filter(|node| node.distrusted_until.is_some()) {
                     let command = format!("/v1/vip/cleanup?vip={}&node={}", status.vips[0].name, node.name);
                     // Without a majority, it is refused.

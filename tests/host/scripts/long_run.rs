@@ -1,7 +1,5 @@
 //! `scripts/test --long` resumes: it skips the parts that have passed with the same files.
 
-#![expect(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::fs;
 use std::process::Command;
 

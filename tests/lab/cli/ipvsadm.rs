@@ -1,7 +1,5 @@
 //! Compares `lvsd ipvs` with ipvsadm: output, exit status and effect must be the same.
 
-#![expect(clippy::unwrap_used, reason = "all of it is tests, which may panic")]
-
 mod commands;
 mod differences;
 

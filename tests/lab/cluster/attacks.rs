@@ -66,7 +66,7 @@ struct FloodResult {
 
 impl FloodResult {
     fn count(&self, kind: &str) -> u64 {
-        self.rejected.iter().find(|(name, _)| name == kind).map(|(_, count)| *count).unwrap_or_default()
+        self.rejected.iter().find(|(name, _)| name == kind).map_or_default(|(_, count)| *count)
     }
 }
 

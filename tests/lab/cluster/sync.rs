@@ -608,7 +608,7 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
     });
     let _connections = Load::connections(&synced.cluster.client, &format!("{VIP}:1080"), 10);
     until("the first director has counted the connections", || {
-        let nodes = synced.cluster.status(0).cluster.map(|cluster| cluster.nodes).unwrap_or_default();
+        let nodes = synced.cluster.status(0).cluster.map_or_default(|cluster| cluster.nodes);
         nodes.iter().filter_map(|node| node.sync.as_ref()).any(|sync| sync.sent.connections_total == 10)
     });
     let output = synced.cluster.directors[0].lvsd(["vip", "move", "web", NAMES[1]]);

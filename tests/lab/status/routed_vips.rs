@@ -53,7 +53,7 @@ fn all_directors_know_who_advertises_a_routed_vip() {
     let seen = vip(&cluster, 0);
     assert_eq!(seen.directors[2].reason, "litsha21 can serve 1 of 1 services, and litsha23 only 0");
     let status = cluster.status(2);
-    assert!(status.routed_vips[0].state != RouteState::Advertised);
+    assert_ne!(status.routed_vips[0].state, RouteState::Advertised);
     let is_reported = |what: &str| {
         status.problems.iter().any(|it| it.object.to_string() == "vip anycast" && it.what.contains(what))
     };

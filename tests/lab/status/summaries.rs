@@ -14,7 +14,7 @@ fn directors_show_the_traffic_and_the_problems_of_others_without_sync() {
     until("the second director shows the traffic of the first", || {
         let status = cluster.status(1);
         let service = &status.services[0];
-        let owner = status.cluster.as_ref().map(|cluster| cluster.nodes[0].traffic).unwrap_or_default();
+        let owner = status.cluster.as_ref().map_or_default(|cluster| cluster.nodes[0].traffic);
         let has_connections = |active: u32, own: u32| active > 0 && own == 0;
         owner.connections_per_second > 0.0
             && service.elsewhere == owner

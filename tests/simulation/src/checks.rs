@@ -560,7 +560,7 @@ impl Checks {
         ensure!(before.is_none_or(|it| fits(it, new)), "I5", "{id} commits {document:?} after {before:?}");
         ensure!(after.is_none_or(|it| fits(new, it)), "I5", "{id} commits {document:?} before {after:?}");
         let replaced = self.committed.keys().rev().find(|it| **it < stamp && it.version < stamp.version);
-        let replaced = replaced.map(|it| it.version).unwrap_or_default();
+        let replaced = replaced.map_or_default(|it| it.version);
         let bases = self.proposed.get(&digest);
         ensure!(
             bases.is_none_or(|bases| bases.contains(&replaced)),

@@ -52,7 +52,7 @@ pub(crate) fn begin(world: &mut World, vip: String) {
 /// Ends maintenance that was finished before a node lost its disk, and with it the end.
 pub(crate) fn repeat_end(world: &mut World) {
     let document = world.ids().filter_map(|id| world.document(id)).max_by_key(Document::id);
-    let reservations = document.map(|document| document.cib().reservations.clone()).unwrap_or_default();
+    let reservations = document.map_or_default(|document| document.cib().reservations.clone());
     for (vip, reservation) in reservations {
         let node = world.ids().find(|id| setup::name(id.index()) == reservation.node);
         if let Some(node) = node.filter(|_| !world.maintained.contains(&vip)) {

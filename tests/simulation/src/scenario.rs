@@ -323,7 +323,7 @@ fn next_trusted(world: &World) -> Option<Duration> {
     let trusted = world.nodes.iter().flat_map(|node| {
         let now = node.now(world.now);
         let view = node.process.as_ref().map(|process| process.core.view(now));
-        let nodes = view.map(|view| view.nodes).unwrap_or_default().into_iter();
+        let nodes = view.map_or_default(|view| view.nodes).into_iter();
         nodes.filter_map(move |other| Some(world.now + other.distrusted_until?.since(now)))
     });
     trusted.min()

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use config::address::mailbox;
 use config::{Mail, Secret};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::{RootCertStore, ServerConfig};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufStream};
@@ -77,7 +77,7 @@ async fn mail_needs_a_trusted_certificate() {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
     let certificate: CertificateDer<'static> = params.self_signed(&key).unwrap().der().clone();
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(healthcheck::tls::provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
@@ -136,6 +136,28 @@ async fn mail_needs_a_trusted_certificate() {
     }
 }
 
+#[tokio::test]
+async fn mail_goes_from_and_to_domains_with_underscores() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = format!("smtp://{}", listener.local_addr().unwrap());
+    let to = ["ops@mail_gw.corp", "On call <oncall@example.com>"].map(|text| mailbox(text).unwrap());
+    let mail =
+        Mail { to: to.into(), from: None, server: Secret::new(server.parse().unwrap()), password: None };
+    let samples = [sample("http", &[("web1", "x")], 1)];
+    let messages = observe(&mut with_alerts(&[alert()]), &Clock::start().after(seconds(0)), &samples);
+
+    let commands = Commands::default();
+    let serve = async {
+        let mut connection = BufStream::new(listener.accept().await?.0);
+        reply(&mut connection, "220 localhost").await?;
+        answer(&mut connection, &commands).await
+    };
+    let (sent, _) = tokio::join!(send(&mail, 0, "lb_1", &messages[0].message, RootCertStore::empty()), serve);
+    sent.unwrap();
+    let commands = commands.lock().unwrap();
+    assert_eq!(commands[1..4], ["MAIL FROM:<lvsd@lb_1>", "RCPT TO:<ops@mail_gw.corp>", "DATA"]);
+}
+
 #[test]
 fn the_default_sender_has_a_full_domain() {
     // (node, name of the host, server, sender)
@@ -147,6 +169,8 @@ fn the_default_sender_has_a_full_domain() {
         ("lb1", None, "smtps://me:x@mx.example.com", "lvsd@example.com"),
         ("lb1", None, "smtp://localhost", "lvsd@lb1"),
         ("lb1", None, "smtp://[::1]", "lvsd@lb1"),
+        ("lb_1", None, "smtp://localhost", "lvsd@lb_1"),
+        ("lb1", Some("lb1.my_corp.net"), "smtp://mx.example.com", "lvsd@lb1.my_corp.net"),
     ];
     for (node, host, server, expected) in table {
         let sender =

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use balancer::reconcile::state::Store;
 use healthcheck::tls;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use rustls::RootCertStore;
 use serde_json::{Value, json};
 use support::events::Events;
@@ -66,7 +66,7 @@ async fn alertmanager_opens_extends_and_resolves_an_alert() {
         let (_process, url) = alertmanager(directory.path(), &receiver).await;
         let mut notified = async || notifications.recv().await.unwrap().1["alerts"][0].clone();
         let mut alerts = started(&format!("[[alert]]\nwebhook = '{url}'\nformat = 'alertmanager'"));
-        let after = |count| Moment { instant: Instant::now() + seconds(count), wall: Zoned::now() };
+        let after = |count| Moment { instant: Instant::now() + seconds(count), wall: ZonedDateTime::now() };
         let down = [sample("http", &[("web1", "no route")], 1)];
 
         alerts.observe(&after(0), &down, None);
@@ -121,7 +121,11 @@ async fn alertmanager_notifies_again_for_the_last_realserver_also_across_restart
                 if restarts {
                     alerts = start();
                 }
-                alerts.observe(&Moment { instant: Instant::now(), wall: Zoned::now() }, &[sample], None);
+                alerts.observe(
+                    &Moment { instant: Instant::now(), wall: ZonedDateTime::now() },
+                    &[sample],
+                    None,
+                );
                 let (_, notification) = notifications.recv().await.unwrap();
                 let labels =
                     json!({ "alertname": name, "node": node, "service": "http", "severity": "critical" });
@@ -143,7 +147,7 @@ async fn alertmanager_resolves_the_alert_of_a_director_whose_clock_is_ahead() {
         let (_process, url) = alertmanager(directory.path(), &receiver).await;
         for lead in [Duration::from_millis(500), seconds(100), seconds(3600)] {
             let mut alerts = started(&format!("[[alert]]\nwebhook = '{url}'\nformat = 'alertmanager'"));
-            let now = || Moment { instant: Instant::now(), wall: &Zoned::now() + lead };
+            let now = || Moment { instant: Instant::now(), wall: &ZonedDateTime::now() + lead };
             alerts.observe(&now(), &[down("http")], None);
             until_open(&url, |open| open.len() == 1).await;
             alerts.observe(&now(), &[sample("http", &[], 0)], None);

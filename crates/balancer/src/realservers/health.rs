@@ -148,7 +148,7 @@ fn requested_state(
     overrides: &Overrides,
 ) -> (Option<Override>, u32) {
     let in_force = overrides.get(service, realserver);
-    let agent_report = record.map(|record| record.agent_report).unwrap_or_default();
+    let agent_report = record.map_or_default(|record| record.agent_report);
     let weight =
         in_force.weight().unwrap_or_else(|| agent_report.weight(realserver.destination.weight.get()));
     let is_down = record.is_some_and(|record| record.health == Health::Down);

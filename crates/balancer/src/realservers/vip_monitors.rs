@@ -51,7 +51,7 @@ impl Passes {
             results.push(MonitorResult {
                 object: key.object(),
                 required: vip_monitor.required,
-                health: health.get(&key).map(|record| record.health).unwrap_or_default(),
+                health: health.get(&key).map_or_default(|record| record.health),
                 pass: Arc::clone(pass),
             });
         }

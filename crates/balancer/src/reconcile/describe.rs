@@ -41,8 +41,7 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
                 }
             }
             KernelChange::Sysctl(sysctl, value) => {
-                let found =
-                    observed.sysctls.get(sysctl).map(|current| format!("{current}, ")).unwrap_or_default();
+                let found = observed.sysctls.get(sysctl).map_or_default(|current| format!("{current}, "));
                 differences.push(of_host(sysctl, &format!("was {found}not {value}")));
             }
             KernelChange::Withdraw(to) => differences.push(of_host(to, "was advertised")),

@@ -28,7 +28,7 @@ use crate::realservers::health::{Key, PathMonitors, monitors, path_destination};
 
 /// How long the firewall mark and source ports of a removed check are not reassigned. IPVS keeps a connection for 15 minutes by default,
 /// and until then drops other packets from the same port.
-const QUARANTINE: Duration = Duration::from_secs(15 * 60);
+const QUARANTINE: Duration = Duration::from_mins(15);
 
 /// The timing of advisory checks through the VIP, which only report. Their regular intervals are never shorter than those of the
 /// realserver's first monitor.

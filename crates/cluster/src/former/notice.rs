@@ -28,7 +28,7 @@ impl Notice {
         let entry = serde_json::to_string(entry).unwrap_or_default();
         let text = [LABEL, nonce, entry.as_bytes()].concat();
         let code = Pseudonyms::new(&settings.keys, &settings.cluster, settings.me).of(&text);
-        Self { entry, signature: trust.map(|trust| trust.sign(&text)).unwrap_or_default(), code }
+        Self { entry, signature: trust.map_or_default(|trust| trust.sign(&text)), code }
     }
 
     /// Returns the entry if it is about `me`, and if `director` has signed it. Only a node without pins accepts the key of the heartbeats,

@@ -565,7 +565,7 @@ mod tests {
                 );
                 assert_eq!(
                     Message::decode([&body[..], &[0]].concat()),
-                    Some(message.clone()).filter(|_| !is_list),
+                    (!is_list).then(|| message.clone()),
                     "{message:?} with another byte"
                 );
             }

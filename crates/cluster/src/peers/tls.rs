@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime, alg_id};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -25,7 +24,7 @@ pub(super) type Stream = TlsStream<TcpStream>;
 
 pub(super) async fn connect(key: &NodeKey, verifier: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
     let resolver = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&key.tls));
-    let mut config = ClientConfig::builder_with_provider(default_provider().into())
+    let mut config = ClientConfig::builder_with_provider(healthcheck::tls::provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
         .dangerous()
@@ -39,7 +38,7 @@ pub(super) async fn connect(key: &NodeKey, verifier: Verifier, stream: TcpStream
 
 pub(super) async fn accept(key: &NodeKey, verifier: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
     let resolver = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&key.tls));
-    let mut config = ServerConfig::builder_with_provider(default_provider().into())
+    let mut config = ServerConfig::builder_with_provider(healthcheck::tls::provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -105,7 +104,7 @@ macro_rules! signature_methods {
             key: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = default_provider().signature_verification_algorithms;
+            let algorithms = healthcheck::tls::provider().signature_verification_algorithms;
             verify_tls13_signature_with_raw_key(message, &key.as_ref().into(), signature, &algorithms)
         }
 

@@ -72,7 +72,7 @@ impl Ended {
     }
 
     pub(super) fn addresses(&self, vips: &BTreeSet<VipId>) -> BTreeSet<IpAddr> {
-        self.calls.settings().map(|settings| settings.addresses(vips)).unwrap_or_default()
+        self.calls.settings().map_or_default(|settings| settings.addresses(vips))
     }
 
     /// Prompts the remembered clients of each VIP that this director acquires, and answers the calls of former owners.

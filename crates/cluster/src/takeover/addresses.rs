@@ -630,7 +630,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// The addresses of a VIP that this node has neither added nor yielded.
     pub(crate) fn missing(&self, id: VipId) -> impl Iterator<Item = &InterfaceAddress> {
-        let addresses = self.vips.get(&id).map(|vip| &vip.addresses[..]).unwrap_or_default();
+        let addresses = self.vips.get(&id).map_or_default(|vip| &vip.addresses[..]);
         addresses
             .iter()
             .filter(move |address| self.held.get(address) != Some(&id) && !self.is_yielded(address))

@@ -149,7 +149,7 @@ impl Linux {
 
     /// Returns whether the programs or their pins have changed.
     fn poll_tcx(&mut self) -> bool {
-        let programs = self.lease_filter.as_ref().map(LeaseFilter::tcx_programs).unwrap_or_default();
+        let programs = self.lease_filter.as_ref().map_or_default(LeaseFilter::tcx_programs);
         let is_changed = programs != self.tcx_programs;
         self.tcx_programs = programs;
         self.tcx_polled = BootTime::now();

@@ -207,7 +207,7 @@ impl Neighbours {
 
     /// Which neighbours have confirmed a VIP's new location by an ARP reply. [`Announced::times`] is not set.
     pub(crate) fn confirmed(&self, vip: VipId) -> Announced {
-        self.confirmations.get(&vip).map(Confirmation::announced).unwrap_or_default()
+        self.confirmations.get(&vip).map_or_default(Confirmation::announced)
     }
 
     /// Handles all frames that have arrived, and then the ARP probes that have ended.

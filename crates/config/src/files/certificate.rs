@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use healthcheck::pem::Pem;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem;
 
 use super::{MAX_BYTES, read_limited};
@@ -67,7 +66,7 @@ impl CertificateFiles {
             _ => DamagedKey(key.clone()),
         })?;
 
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(Arc::new(healthcheck::tls::provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
         builder.with_single_cert(chain, private_key).map_err(|cause| Mismatch { key, certificate, cause })
     }

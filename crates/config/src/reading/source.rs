@@ -85,6 +85,10 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
 /// Reports all syntax errors of an invalid text. Still returns its values if the only errors are single duplicate keys.
 fn recover<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Reported> {
     let (file, mut errors) = DeTable::parse_recoverable(text);
+    // A key that is nested too deeply gets two errors, one of them without a place.
+    if errors.iter().any(|error| error.span().is_some()) {
+        errors.retain(|error| error.span().is_some());
+    }
     errors.sort_by_key(start);
     // Each list that is still open at the end of the file has the same error.
     errors.dedup_by(|a, b| (a.span(), a.message()) == (b.span(), b.message()));
@@ -209,7 +213,7 @@ fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
 /// The error message of [`toml`]'s parser for a duplicate key.
 const DUPLICATE: &str = "duplicate key";
 
-/// Returns the byte offset of a syntax error. Errors without a span sort first.
+/// Returns the byte offset of a syntax error.
 fn start(error: &Error) -> usize {
     error.span().map_or(0, |span| span.start)
 }

@@ -284,7 +284,7 @@ fn alert(
         services: services?,
         after: after?,
         every,
-        compare: compare.map(|at| at.value).unwrap_or_default(),
+        compare: compare.map_or_default(|at| at.value),
         limit: limit?.and_then(NonZeroU32::new),
         period: period?.unwrap_or_default(),
         up_after: up_after?.unwrap_or_default(),

@@ -261,8 +261,8 @@ fn outgoing_interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
 pub(crate) fn network(value: &DeValue<'_>) -> Result<IpNet, Fault> {
     const HELP: &str = "write an address or a network: \"192.0.2.0/24\", \"192.0.2.10\" or \"2001:db8::/64\"";
     let text = value::text(value, HELP)?;
-    let net = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    let net = net.map_err(|_| Fault::new(format!("{} is not a network", quoted(text)), HELP))?;
+    let net = crate::address::network(text).or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
+    let net = net.ok_or_else(|| Fault::new(format!("{} is not a network", quoted(text)), HELP))?;
     if net != net.trunc() {
         let what = format!("{net} is an address in a network");
         let help =

@@ -43,7 +43,7 @@ pub(crate) fn findings(status: &Status) -> Vec<Finding> {
             let side = if offset > 0.0 { "ahead of" } else { "behind" };
             let what = format!("its clock is {:.0} s {side} this director's", offset.abs());
             let command = format!("timedatectl set-ntp true && {} timedatectl set-ntp true", ssh(node));
-            findings.push(Code::PeerClock.finding(object.clone(), what, command));
+            findings.push(Code::PeerClock.finding(object, what, command));
         }
     }
     findings

@@ -208,8 +208,7 @@ impl Explainer<'_> {
             .run
             .kernel
             .interface(self.target.ingress.interface)
-            .map(|name| shell_word(name.as_str()))
-            .unwrap_or_default();
+            .map_or_default(|name| shell_word(name.as_str()));
         let (place, command) = match trace.reached() {
             Some(Checkpoint::Routing) => {
                 let disabled_sysctl = if step == Step::Answer { self.closed_interface(trace) } else { None };

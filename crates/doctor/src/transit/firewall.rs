@@ -50,8 +50,7 @@ impl Packets {
             return "nft --handle list ruleset".to_owned();
         }
         self.commands(|port, addresses| {
-            let port =
-                port.map(|(protocol, port)| format!(" {protocol} {side}port {port}")).unwrap_or_default();
+            let port = port.map_or_default(|(protocol, port)| format!(" {protocol} {side}port {port}"));
             format!(
                 "nft 'insert rule {family} {table} {name} {ip} {side}addr {{ {} }}{port} accept'",
                 addresses.join(", ")
@@ -65,9 +64,7 @@ impl Packets {
         let side = self.side();
         let table = if table == "filter" { String::new() } else { format!(" -t {table}") };
         self.commands(|port, addresses| {
-            let port = port
-                .map(|(protocol, port)| format!(" -p {protocol} --{side}port {port}"))
-                .unwrap_or_default();
+            let port = port.map_or_default(|(protocol, port)| format!(" -p {protocol} --{side}port {port}"));
             format!("{ip}tables{variant}{table} -I {chain} -{side} {}{port} -j ACCEPT", addresses.join(","))
         })
     }
@@ -80,8 +77,7 @@ impl Packets {
         };
         let side = if self.are_answers { "from" } else { "to" };
         self.commands(|port, addresses| {
-            let port =
-                port.map(|(protocol, port)| format!(" port {port} proto {protocol}")).unwrap_or_default();
+            let port = port.map_or_default(|(protocol, port)| format!(" port {port} proto {protocol}"));
             let commands: Vec<_> =
                 addresses.iter().map(|address| format!("ufw {rule} {side} {address}{port}")).collect();
             commands.join(" && ")

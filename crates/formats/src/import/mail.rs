@@ -3,8 +3,6 @@
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use lettre::message::Mailbox;
-
 use super::directive::Directive;
 use crate::document::{Keys, Value};
 
@@ -47,7 +45,7 @@ pub(super) fn alert<'a>(
 /// Validates a mail address. A user name without a domain gets `@localhost`.
 fn mailbox((directive, text): (&Directive, &str)) -> Option<String> {
     let address = if text.contains('@') { config::text::readable(text) } else { format!("{text}@localhost") };
-    if address.parse::<Mailbox>().is_err() {
+    if config::address::mailbox(&address).is_none() {
         directive.note(format!("{text:?} is left out: it is not a mail address"));
         return None;
     }

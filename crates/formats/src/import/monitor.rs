@@ -14,8 +14,7 @@ pub(super) type Monitor = Keys;
 
 /// The ranges that `lvsd.toml` accepts for a monitor's timeout, intervals, and `rise` and `fall`.
 pub(super) const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
-pub(super) const INTERVALS: RangeInclusive<Duration> =
-    Duration::from_millis(10)..=Duration::from_secs(24 * 3600);
+pub(super) const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_hours(24);
 pub(super) const COUNTS: RangeInclusive<u32> = 1..=100;
 
 /// The end of a note about a required monitor that may not work.

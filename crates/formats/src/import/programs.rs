@@ -207,7 +207,7 @@ impl Programs {
         let is_noted =
             |remark: &Remark| matches!(remark, Remark::Substituted(cause, _) if *cause == obstacle);
         if !directive.remarks().iter().any(is_noted) {
-            let kind = substitute.get("type").map(Value::to_string).unwrap_or_default();
+            let kind = substitute.get("type").map_or_default(Value::to_string);
             let advice = format!("the monitor is {kind} until you write {}", Value::from(wanted));
             directive.remark(Remark::Substituted(obstacle, advice));
         }

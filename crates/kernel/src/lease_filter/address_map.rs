@@ -44,7 +44,7 @@ impl AddressMap {
     }
 
     pub(super) fn insert(&mut self, address: IpAddr, slot: u32) -> io::Result<()> {
-        self.map.insert(key(address), slot, 0).map_err(io_error)?;
+        self.map.insert(&key(address), &slot, 0).map_err(io_error)?;
         self.summarise(key(address), Some(slot));
         Ok(())
     }

@@ -31,7 +31,7 @@ impl LeaseFilter {
                 let mut padded = [0; 8];
                 padded[..6].copy_from_slice(&mac);
                 // The map has room for more parents than a cluster has VIPs.
-                let _ = self.parents.insert(further.interface, padded, 0);
+                let _ = self.parents.insert(&further.interface, &padded, 0);
             }
         }
     }

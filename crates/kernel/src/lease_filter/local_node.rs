@@ -90,7 +90,7 @@ impl LeaseFilter {
     pub(super) fn set_forwarder(&mut self, address: IpAddr, forwarder: i64) -> Result<(), Error> {
         let Some(&interface) = self.served.addresses.get(&address) else { return Ok(()) };
         self.forwarders
-            .insert(key(address), [forwarder, interface.into()], 0)
+            .insert(&key(address), &[forwarder, interface.into()], 0)
             .map_err(io_error)
             .map_err(Error::new("add an address of a realserver to the filter"))
     }

@@ -39,16 +39,16 @@ impl SynLog {
         let mut syns = Vec::new();
         for ring in self.0.iter() {
             let ring = ring.map_err(bpf::io_error)?;
-            let entries = ring[POSITION_SIZE..].chunks_exact(SYN_SIZE);
+            let (entries, _) = ring[POSITION_SIZE..].as_chunks();
             // A ring fills from its start.
-            syns.extend(entries.map_while(parse).filter(|syn| is_recent(syn.at)));
+            syns.extend(entries.iter().map_while(parse).filter(|syn| is_recent(syn.at)));
         }
         Ok(syns)
     }
 }
 
 /// Returns `None` for an entry that was never used.
-fn parse(entry: &[u8]) -> Option<Syn> {
+fn parse(entry: &[u8; SYN_SIZE]) -> Option<Syn> {
     let (time, rest) = entry.split_first_chunk()?;
     let (is_ipv4, flow) = rest.split_first_chunk()?;
     let [client, service] =

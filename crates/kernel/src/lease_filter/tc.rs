@@ -2,14 +2,14 @@
 
 use std::io;
 
-use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, Parseable};
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, Parseable};
 use netlink_packet_route::tc::{
     TcAttribute, TcBpfFlags, TcFilterBpf, TcFilterBpfOption, TcHandle, TcHeader, TcMessage, TcOption,
 };
-use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::super::netlink::{NetlinkClient, malformed};
+use super::super::rtnetlink::bytes;
 use crate::bpf::Program;
 
 /// The `tc` filters of an interface run in the order of their priorities, from 1 on.
@@ -42,14 +42,14 @@ pub(super) struct Tc(NetlinkClient);
 impl Tc {
     /// Opens an rtnetlink socket in the network namespace of the calling thread.
     pub(super) fn open() -> io::Result<Self> {
-        NetlinkClient::open(NETLINK_ROUTE).map(Self)
+        NetlinkClient::open(libc::NETLINK_ROUTE).map(Self)
     }
 
     /// Adds a `clsact` qdisc to an interface unless it has one. The qdisc is never removed, since other programs may come to use it.
     ///
     /// Returns the available hooks: only ingress if another program has created the older `ingress` qdisc.
     pub(super) fn hooks(&mut self, interface: u32) -> io::Result<&'static [Hook]> {
-        let clsact = TcHandle { major: TcHandle::CLSACT.major, minor: 0 };
+        let clsact = clsact_handle(0);
         let mut qdisc = message(interface, TcHandle::CLSACT, clsact, 0, "clsact");
         match self.0.request(libc::RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, &bytes(&qdisc)) {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {}
@@ -138,19 +138,23 @@ fn filter(interface: u32, hook: Hook) -> TcMessage {
         Hook::Ingress => TcHandle::MIN_INGRESS,
         Hook::Egress => TcHandle::MIN_EGRESS,
     };
-    let parent = TcHandle { major: TcHandle::CLSACT.major, minor };
+    let parent = clsact_handle(minor);
     let all_protocols = u16::try_from(libc::ETH_P_ALL).unwrap_or_default().to_be();
     message(interface, parent, HANDLE.into(), PRIORITY << 16 | u32::from(all_protocols), TcFilterBpf::KIND)
 }
 
-fn message(interface: u32, parent: TcHandle, handle: TcHandle, info: u32, kind: &str) -> TcMessage {
-    let index = interface.cast_signed();
-    let header = TcHeader { index, handle, parent, info, ..TcHeader::default() };
-    TcMessage::from_parts(header, vec![TcAttribute::Kind(kind.to_owned())])
+/// The handle of the `clsact` qdisc (`minor` 0), or of one of its hooks.
+fn clsact_handle(minor: u16) -> TcHandle {
+    let mut handle = TcHandle::CLSACT;
+    handle.minor = minor;
+    handle
 }
 
-fn bytes(message: &TcMessage) -> Vec<u8> {
-    let mut bytes = vec![0; message.buffer_len()];
-    message.emit(&mut bytes);
-    bytes
+fn message(interface: u32, parent: TcHandle, handle: TcHandle, info: u32, kind: &str) -> TcMessage {
+    let mut header = TcHeader::default();
+    header.index = interface.cast_signed();
+    header.handle = handle;
+    header.parent = parent;
+    header.info = info;
+    TcMessage::from_parts(header, vec![TcAttribute::Kind(kind.to_owned())])
 }

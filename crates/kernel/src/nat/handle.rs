@@ -237,7 +237,7 @@ impl Rules {
 
     /// Like [`installed`](Self::installed), but returns `None` as soon as the request [is slow](Self::is_slow).
     pub async fn installed_soon(&self, revision: Revision) -> Option<Result<(), KernelError>> {
-        let open_for = self.0.lock().open_since.map(|since| since.elapsed()).unwrap_or_default();
+        let open_for = self.0.lock().open_since.map_or_default(|since| since.elapsed());
         timeout(SLOW_REQUEST.saturating_sub(open_for), self.result(revision)).await.ok()
     }
 

@@ -21,7 +21,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use netlink_packet_core::{NetlinkBuffer, NlasIterator};
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -581,10 +581,9 @@ pub(super) fn last_change(datagram: &[u8]) -> Option<TableChange> {
 }
 
 fn concerns_table(body: &[u8]) -> bool {
-    let attributes = NlasIterator::new(body.get(HEADER..).unwrap_or_default());
-    attributes.into_iter().any(|attribute| {
-        let Ok(attribute) = attribute else { return true };
-        attribute.kind() == TABLE_NAME && attribute.value().strip_suffix(b"\0") == Some(TABLE.as_bytes())
+    let Ok(mut attributes) = NlasIterator::new(body.get(HEADER..).unwrap_or_default()) else { return true };
+    attributes.any(|attribute| {
+        attribute.kind_bare() == TABLE_NAME && attribute.value().strip_suffix(b"\0") == Some(TABLE.as_bytes())
     })
 }
 

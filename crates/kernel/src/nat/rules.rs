@@ -503,7 +503,7 @@ impl RuleSet {
 
     /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
-        let rules = services.map(|ids| local_node::rules(ids, &self.marks)).unwrap_or_default();
+        let rules = services.map_or_default(|ids| local_node::rules(ids, &self.marks));
         let is_changed = rules != self.local_node;
         self.local_node = rules;
         is_changed
@@ -556,7 +556,7 @@ impl RuleSet {
     /// The NAT rules that this node has only while it has the VIP.
     #[must_use]
     pub(crate) fn vip_rules(&self, vip: VipId) -> &[Rule] {
-        self.vips.iter().find(|(id, _)| *id == vip).map(|(_, rules)| &rules[..]).unwrap_or_default()
+        self.vips.iter().find(|(id, _)| *id == vip).map_or_default(|(_, rules)| &rules[..])
     }
 
     /// The VIPs whose NAT rules are installed.

@@ -5,7 +5,6 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use netlink_packet_core::{parse_u32_be, parse_u64_be};
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -62,7 +61,7 @@ pub struct Trace(Subscription);
 
 impl Trace {
     pub fn open() -> io::Result<Self> {
-        let subscription = Subscription::open(NETLINK_NETFILTER, 1 << (GROUP - 1))?;
+        let subscription = Subscription::open(libc::NETLINK_NETFILTER, 1 << (GROUP - 1))?;
         // A container may not exceed `rmem_max`. `receive` reports an overrun.
         let _ = setsockopt(&subscription.socket, sockopt::RcvBufForce, &BUFFER);
         Ok(Self(subscription))

@@ -1,11 +1,10 @@
 use std::io;
 use std::time::Duration;
 
-use netlink_packet_core::{NLM_F_ACK, NLMSG_NOOP};
-use netlink_sys::protocols::NETLINK_ROUTE;
+use netlink_packet_core::NLM_F_ACK;
 use nix::libc;
 
-use super::{Answer, Answers, DATAGRAM, connect, receive, send};
+use super::{Answer, Answers, DATAGRAM, NLMSG_NOOP, connect, receive, send};
 
 pub(crate) const SEQUENCE: u32 = 7;
 const DUMP_INTERRUPTED: u16 = 16;
@@ -136,7 +135,7 @@ fn answers_are_matched_by_sequence_number() {
 #[test]
 fn the_time_limit_begins_again_with_each_datagram() {
     let silence = Duration::from_millis(500);
-    let socket = connect(NETLINK_ROUTE, false).unwrap();
+    let socket = connect(libc::NETLINK_ROUTE, false).unwrap();
     for sequence in 0..2 {
         send(&socket, &message(NLMSG_NOOP, NLM_F_ACK, sequence, &[])).unwrap();
     }

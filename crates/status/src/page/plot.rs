@@ -118,7 +118,7 @@ impl Chart {
 
     /// The values that the script shows under the pointer, separated by commas. A gap is empty.
     fn texts(&self, values: &[Option<f64>]) -> String {
-        let texts = values.iter().map(|step| step.map(|value| self.metric.text(value)).unwrap_or_default());
+        let texts = values.iter().map(|step| step.map_or_default(|value| self.metric.text(value)));
         texts.collect::<Vec<_>>().join(",")
     }
 }

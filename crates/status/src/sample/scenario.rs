@@ -340,7 +340,7 @@ fn drain(service: &mut Service, position: usize) {
 /// Attributes traffic and connections to the owners of the VIPs. The peers get the same results of checks as this director.
 fn route_traffic(status: &mut Status) {
     let problems = problems_of(status);
-    let nodes = status.cluster.as_mut().map(|it| &mut it.nodes[..]).unwrap_or_default();
+    let nodes = status.cluster.as_mut().map_or_default(|it| &mut it.nodes[..]);
     for node in nodes.iter_mut().filter(|node| node.version.is_some()) {
         node.problems.clone_from(&problems);
     }

@@ -89,8 +89,7 @@ fn nodes() -> Vec<String> {
 
 /// The title, the first service and its VIP, and the causes.
 fn situation(name: &str, status: &Status) -> Vec<String> {
-    let dated =
-        |since: Option<Timestamp>| since.map(|at| format!(" for {}", age(now(), at))).unwrap_or_default();
+    let dated = |since: Option<Timestamp>| since.map_or_default(|at| format!(" for {}", age(now(), at)));
     let service = Deliveries::new(status).shown(&status.services[0]);
     let vip = &status.vips[0];
     let mut lines = vec![

@@ -117,7 +117,7 @@ fn past_without_file(machine: &Machine, welcome: &Welcome) -> anyhow::Result<Pas
 pub(super) fn same_links(machine: &Machine, given: &[IpAddr]) -> anyhow::Result<Vec<IpAddr>> {
     let nodes = edit::nodes(&read_limited(&machine.file, MAX_BYTES)?).unwrap_or_default();
     let own = nodes.into_iter().find(|node| node.name.as_str() == machine.name);
-    let links = own.map(|node| node.links).unwrap_or_default();
+    let links = own.map_or_default(|node| node.links);
     ensure!(
         given.is_empty() || links == given,
         "{0} is a member with other links; to change them, run `lvsd cluster replace {1}` on another director first. With several \

@@ -236,6 +236,6 @@ impl Progress {
     }
 
     fn present_wait(&self) -> Duration {
-        self.waiting_since.map(|since| since.elapsed()).unwrap_or_default()
+        self.waiting_since.map_or_default(|since| since.elapsed())
     }
 }

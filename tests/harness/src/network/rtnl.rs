@@ -5,8 +5,8 @@ use std::{io, net::IpAddr, os::fd::AsRawFd, sync::Mutex};
 
 use ipnet::IpNet;
 use netlink_packet_core::{
-    Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_MULTIPART, NLM_F_REQUEST, NLMSG_DONE,
-    NLMSG_ERROR, NetlinkHeader, NetlinkMessage, NetlinkPayload,
+    Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_MULTIPART, NLM_F_REQUEST, NetlinkHeader,
+    NetlinkMessage, NetlinkPayload, Nla,
 };
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage as Message,
@@ -17,7 +17,8 @@ use netlink_packet_route::{
         RouteType,
     },
 };
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use netlink_sys::{Socket, SocketAddr};
+use nix::libc::{NETLINK_ROUTE, NLMSG_DONE, NLMSG_ERROR};
 
 use super::namespace::Namespace;
 
@@ -28,7 +29,7 @@ pub struct Rtnl(Mutex<Socket>);
 
 impl Rtnl {
     pub fn new() -> Self {
-        let mut socket = Socket::new(NETLINK_ROUTE).expect("a netlink socket");
+        let socket = Socket::new(NETLINK_ROUTE).expect("a netlink socket");
         socket.bind_auto().expect("a netlink address");
         socket.connect(&SocketAddr::new(0, 0)).expect("the kernel's netlink address");
         Self(Mutex::new(socket))
@@ -50,7 +51,7 @@ impl Rtnl {
         near.attributes.push(LinkAttribute::Controller(self.index(bridge)));
         near.attributes.push(LinkAttribute::LinkInfo(vec![
             LinkInfo::Kind(InfoKind::Veth),
-            LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(far))),
+            LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(far)])),
         ]));
         self.must(&format!("add {name}"), CREATE, Message::NewLink(near));
         self.set_up(name);
@@ -84,7 +85,7 @@ impl Rtnl {
         message.header.family = family(address.addr());
         message.header.prefix_len = address.prefix_len();
         message.header.index = self.index(link);
-        message.header.flags = AddressHeaderFlags::Nodad;
+        message.header.flags = AddressHeaderFlags::NoDad;
         message.attributes.push(AddressAttribute::Local(address.addr()));
         message.attributes.push(AddressAttribute::Address(address.addr()));
         self.must(&format!("add {address} on {link}"), CREATE, Message::NewAddress(message));
@@ -135,8 +136,8 @@ impl Rtnl {
         // Tests call this a hundred times a second, and parsing all attributes would take most of their time. A message has a header of 16
         // bytes, then `ifaddrmsg` with the index in its last 4 of 8 bytes, and then attributes at multiples of 4.
         let wanted = AddressAttribute::Address(address);
-        let mut attribute = vec![0; wanted.buffer_len()];
-        wanted.emit(&mut attribute);
+        let mut attribute = Vec::new();
+        wanted.emit(&mut attribute).expect("an attribute");
         let entries =
             self.exchange(NLM_F_DUMP, Message::GetAddress(query)).expect("the kernel lists addresses");
         entries.iter().any(|entry| {
@@ -171,10 +172,9 @@ impl Rtnl {
     fn exchange(&self, flags: u16, message: Message) -> io::Result<Vec<Vec<u8>>> {
         let mut header = NetlinkHeader::default();
         header.flags = NLM_F_REQUEST | flags;
-        let mut request = NetlinkMessage::new(header, NetlinkPayload::from(message));
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
+        let request = NetlinkMessage::new(header, NetlinkPayload::from(message));
+        let mut bytes = Vec::new();
+        request.emit(&mut bytes).map_err(io::Error::other)?;
 
         let socket = self.0.lock().expect("the lock is not poisoned");
         socket.send(&bytes, 0)?;
@@ -187,7 +187,7 @@ impl Rtnl {
                 let [kind, flags] = [4, 6].map(|at| u16::from_ne_bytes([rest[at], rest[at + 1]]));
                 let answer;
                 (answer, rest) = rest.split_at(length as usize);
-                if [NLMSG_DONE, NLMSG_ERROR].contains(&kind) {
+                if [NLMSG_DONE, NLMSG_ERROR].contains(&kind.into()) {
                     // An acknowledgement and the end of a dump have the code 0.
                     let code = i32::from_ne_bytes(answer[16..20].try_into().expect("four bytes"));
                     return if code < 0 { Err(io::Error::from_raw_os_error(-code)) } else { Ok(messages) };

@@ -98,7 +98,7 @@ fn a_token_expires() {
     let network = ThreeDirectors::with_realservers(2);
     let [first, second, _] = machines(&network);
     let token = first.lvsd.token("");
-    sleep(Duration::from_secs(15 * 60));
+    sleep(Duration::from_mins(15));
     assert_refused(&second, &token, "without an open token");
     let next = first.lvsd.token("");
     assert_refused(&second, &token, "expired");

@@ -26,7 +26,7 @@ fn network() -> (ThreeDirectors, Responder) {
 #[track_caller]
 fn until_ready(voters: usize, status: impl Fn() -> Status) {
     until(&format!("all nodes are ready, and {voters} vote"), || {
-        let nodes = status().cluster.map(|it| it.nodes).unwrap_or_default();
+        let nodes = status().cluster.map_or_default(|it| it.nodes);
         nodes.iter().all(|it| it.state.is_heard() && it.not_ready.is_none())
             && nodes.iter().filter(|it| it.voter).count() == voters
     });

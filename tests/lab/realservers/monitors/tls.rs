@@ -10,12 +10,11 @@ use std::{
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{
     RootCertStore, ServerConfig,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivatePkcs8KeyDer},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The host name that the monitors expect.
 pub(crate) const NAME: &str = "www.example";
@@ -77,7 +76,7 @@ pub(crate) fn self_signed_server(name: &str) -> (TlsAcceptor, String) {
 
 fn server_with(certificate: &Certificate, key: &KeyPair) -> TlsAcceptor {
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(healthcheck::tls::provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

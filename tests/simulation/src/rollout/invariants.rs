@@ -119,7 +119,7 @@ impl Cluster {
         ensure!(last.is_some_and(|it| !it.is_provisional() && is_expected(it)), "R7", "the end is {last:?}");
         // An operator's file may differ from the committed one only on a minority.
         let directors = || self.shape.ids().take(self.shape.directors).map(|id| self.node(id));
-        let file = last.map(|revision| revision.checksum).unwrap_or_default();
+        let file = last.map_or_default(|revision| revision.checksum);
         let differing =
             directors().filter(|node| node.daemon.active != file && !node.reports_leftover()).count();
         // Only an operator can supersede a version whose single copy is lost.

@@ -54,8 +54,8 @@ fn effects(overrides: &Overrides) -> String {
     let config = config();
     let effects = config.realservers().map(|(service, realserver)| {
         let it = overrides.get(service, realserver);
-        let state = it.state().map(|state| format!("{state:?}")).unwrap_or_default();
-        state + &it.weight().map(|weight| weight.to_string()).unwrap_or_default()
+        let state = it.state().map_or_default(|state| format!("{state:?}"));
+        state + &it.weight().map_or_default(|weight| weight.to_string())
     });
     effects.collect::<Vec<_>>().join(",")
 }

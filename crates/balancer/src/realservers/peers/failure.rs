@@ -25,8 +25,7 @@ impl Delays {
     pub(super) fn of(config: &Config, service: &VirtualService) -> Self {
         let answer = service.all_monitors().map(|monitor| monitor.timeout).max().unwrap_or_default();
         let interval = service.all_monitors().map(|monitor| monitor.pace.interval).max().unwrap_or_default();
-        let placement =
-            config.cluster.as_ref().map(|cluster| cluster.dampen() + cluster.deadtime).unwrap_or_default();
+        let placement = config.cluster.as_ref().map_or_default(|cluster| cluster.dampen() + cluster.deadtime);
         Self { answer, vip_move: interval + answer + TRANSIT + placement }
     }
 }

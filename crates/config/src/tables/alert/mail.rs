@@ -30,7 +30,7 @@ pub struct Mail {
 pub(super) fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
     const TO: &str = "write mail = \"oncall@example.com\", or a list of addresses";
     const LOCAL_SERVER: &str = "smtp://127.0.0.1";
-    let recipients = section.get("mail").map(one_or_many).unwrap_or_default();
+    let recipients = section.get("mail").map_or_default(one_or_many);
     let to = read_all(section.problems, recipients, mailbox(TO));
     let from = section.optional("from", mailbox("write from = \"lvsd@example.com\""));
     let server = section.optional("smtp", secret(section.directory, SERVER_HELP, server));
@@ -44,24 +44,46 @@ pub(super) fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
     let server = server?.unwrap_or_else(|| Secret::new(Url::parse(LOCAL_SERVER).expect("a valid URL")));
     let mail = Mail { to, from: from?, server, password: password? };
     check_login(section, &mail)?;
+    check_parameters(section, mail.server.expose());
     Ok(mail)
 }
 
 fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault> {
     move |value| {
         let text = value::text(value, help)?;
-        text.parse().map_err(|_| Fault::new(format!("{} is not a mail address", quoted(text)), help))
+        crate::address::mailbox(text)
+            .ok_or_else(|| Fault::new(format!("{} is not a mail address", quoted(text)), help))
     }
 }
 
 fn server(text: &str) -> Result<Url, Fault> {
     if let Ok(url) = Url::parse(text)
-        && AsyncSmtpTransport::<Tokio1Executor>::from_url(text).is_ok()
+        && AsyncSmtpTransport::<Tokio1Executor>::from_url(used_part(&url).as_str()).is_ok()
     {
         return Ok(url);
     }
     // The errors of the URL parsers are replaced, because they do not say how to correct the URL.
     Err(Fault::new("this is not the URL of a mail server", SERVER_HELP))
+}
+
+/// Returns a mail server's URL without what lvsd ignores: the fragment, and all parameters but the first `tls`.
+fn used_part(url: &Url) -> Url {
+    let mut used = url.clone();
+    used.set_fragment(None);
+    used.set_query(None);
+    if let Some((key, value)) = url.query_pairs().find(|(key, _)| key == "tls") {
+        used.query_pairs_mut().append_pair(&key, &value);
+    }
+    used
+}
+
+/// With a misspelt `tls`, mail is sent without TLS. The warning quotes nothing, since the URL can be secret.
+fn check_parameters(section: &Section<'_>, url: &Url) {
+    let used = used_part(url).query_pairs().count();
+    if url.query_pairs().count() > used || url.fragment().is_some() {
+        let what = "lvsd ignores the end of this URL, since its only parameter is `tls`";
+        section.problems.warn(section.key_or_table_span("smtp"), what, SERVER_HELP);
+    }
 }
 
 fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {

@@ -57,5 +57,6 @@ pub(crate) fn hexadecimal(text: &str) -> Result<Vec<u8>, Fault> {
         .collect();
     let digits = digits.filter(|digits| digits.len() % 2 == 0);
     let digits = digits.ok_or_else(|| Fault::new("this is not hexadecimal", HEX_HELP))?;
-    Ok(digits.chunks_exact(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect())
+    let (pairs, _) = digits.as_chunks();
+    Ok(pairs.iter().map(|[high, low]| high << 4 | low).collect())
 }

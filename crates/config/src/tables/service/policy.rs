@@ -234,7 +234,7 @@ impl<'a> Dependencies<'a> {
     }
 
     fn visit<'s>(&'s self, service: &'s str) -> Visit<'s> {
-        let dependencies = self.edges.get(service).map(Vec::as_slice).unwrap_or_default();
+        let dependencies = self.edges.get(service).map_or_default(Vec::as_slice);
         Visit { service, unvisited_dependencies: dependencies.iter() }
     }
 }

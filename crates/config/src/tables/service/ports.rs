@@ -66,7 +66,7 @@ const fn needs_mark(ports: usize, protocols: usize, is_persistent: bool) -> bool
 
 /// The number of IPVS services that each address of a `[[service]]` gets, before the table is validated.
 pub(crate) fn services_per_address(service: &DeValue<'_>) -> usize {
-    let list = |key| service.get(key).map(one_or_many).unwrap_or_default();
+    let list = |key| service.get(key).map_or_default(one_or_many);
     let count_ports = |value: &DeValue<'_>| range(value).map_or(1, |ports| ports.len());
     let ports = list("port").iter().map(|value| count_ports(value.get_ref())).sum();
     let protocols = list("protocol").len().max(1);

@@ -32,6 +32,6 @@ pub(super) fn read(
         let help = "add it to `addresses` of the service's [[vip]], or of a [[vip]] that is `with` that one";
         Err(Fault::new(format!("{address} is not an address of this service"), help))
     };
-    let values = section.get("source_addresses").map(one_or_many).unwrap_or_default();
+    let values = section.get("source_addresses").map_or_default(one_or_many);
     read_all(section.problems, values, source)
 }

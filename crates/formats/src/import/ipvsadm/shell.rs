@@ -243,7 +243,7 @@ impl<'a> Shell<'a> {
         let flow = self.run(&function.block);
 
         // Restore in reverse order: a variable that was saved twice gets the value from before the call.
-        let saved_variables = self.calls.pop().map(|call| call.outer).unwrap_or_default();
+        let saved_variables = self.calls.pop().map_or_default(|call| call.outer);
         for (variable, outer_value) in saved_variables.into_iter().rev() {
             match outer_value {
                 Some(value) => self.variables.insert(variable, value),

@@ -2,8 +2,6 @@
 
 use std::net::IpAddr;
 
-use ipnet::IpNet;
-
 use super::syntax::address;
 use crate::import::machine::Machine;
 use crate::import::range::between;
@@ -14,7 +12,7 @@ pub(super) fn range(
     machine: &Machine,
 ) -> Result<impl ExactSizeIterator<Item = IpAddr> + use<>, String> {
     let is_host_name = text.contains(char::is_alphabetic) && !text.contains(':');
-    let (first, last) = if let Ok(network) = text.parse::<IpNet>() {
+    let (first, last) = if let Some(network) = config::address::network(text) {
         (network.addr(), network.broadcast())
     } else if !is_host_name && let Some((first, last)) = text.split_once('-') {
         let first = address(first, machine)?;

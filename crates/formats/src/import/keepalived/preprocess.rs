@@ -64,7 +64,7 @@ struct Preprocessor<'a> {
 
 impl Preprocessor<'_> {
     fn file(&mut self, source: &Source) -> Result<(), Error> {
-        let directory = source.path().parent().map(Path::to_owned).unwrap_or_default();
+        let directory = source.path().parent().map_or_default(Path::to_owned);
         let outer_directory = std::mem::replace(&mut self.directory, directory);
         self.includes += 1;
 

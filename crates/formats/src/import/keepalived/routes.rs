@@ -134,8 +134,8 @@ fn rule(words: &[&str], earlier: usize) -> Option<Keys> {
 }
 
 fn network(word: &str) -> Option<IpNet> {
-    let net = word.parse::<IpNet>().or_else(|_| word.parse::<IpAddr>().map(IpNet::from));
-    net.ok().map(|net| net.trunc())
+    let net = config::address::network(word).or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from));
+    net.map(|net| net.trunc())
 }
 
 fn table(word: &str) -> Option<Value> {

@@ -176,7 +176,7 @@ fn script(script: &Directive, is_required: bool, director: &Director, machine: &
 
 fn process(definition: &Directive, is_required: bool) -> Option<Monitor> {
     let block = &definition.block;
-    let words = block.find("process").map(|line| line.words_from(1)).unwrap_or_default();
+    let words = block.find("process").map_or_default(|line| line.words_from(1));
     let needs_more =
         ["full_command", "param_match", "quorum_max"].iter().any(|name| block.peek(name).is_some())
             || block.value("quorum").is_some_and(|count| count != "1");

@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
             |address: IpAddr| if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
         let server = match target.service.id {
             Some(ServiceId::Mark { mark, .. }) => mark.to_string(),
-            _ => target.service.address().map(host).unwrap_or_default(),
+            _ => target.service.address().map_or_default(host),
         };
         let mut words = if Path::new(program).is_file() {
             vec![program.to_owned()]

@@ -152,7 +152,7 @@ fn http(line: &Directive, host: Option<&str>, path: &str, pattern: Option<&str>)
     match pattern {
         None => plain.with("status", Value::List(vec![200_u16.into(), "301-302".into(), 401_u16.into()])),
         Some(pattern) if pattern.starts_with('^') => {
-            let header = host.map(|host| format!("Host: {host}\r\n")).unwrap_or_default();
+            let header = host.map_or_default(|host| format!("Host: {host}\r\n"));
             expecting(
                 monitor("tcp").with_payload(&to_bytes(&format!("GET {path} HTTP/1.0\r\n{header}\r\n"))),
                 line,

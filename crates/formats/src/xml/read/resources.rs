@@ -137,7 +137,7 @@ impl Reader {
 fn time(text: &str) -> Option<Duration> {
     let text = text.replace("min", "m").replace("sec", "s");
     let time = text.parse().map(Duration::from_secs).ok().or_else(|| config::parse_duration(&text))?;
-    (Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600)).contains(&time).then_some(time)
+    (Duration::from_secs(1)..=Duration::from_hours(31 * 24)).contains(&time).then_some(time)
 }
 
 /// Reads a netmask of the agent `IPaddr`: `24` or `255.255.255.0`.
@@ -152,7 +152,7 @@ fn address(settings: &mut Settings<'_>) -> Result<Address, Fault> {
     }
     let mask = settings.take("cidr_netmask", prefix_length)?.or(settings.take("netmask", prefix_length)?);
     let parse = |text: &str| {
-        if let Ok(net) = text.parse::<IpNet>() {
+        if let Some(net) = config::address::network(text) {
             return Some((net.addr(), Some(net.prefix_len())));
         }
         let address = text.parse().ok()?;

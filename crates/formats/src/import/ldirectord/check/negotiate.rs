@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
 
     fn substitute(&self, target: &Target<'_>, reason: &str) -> Monitor {
         let monitor = target.connect();
-        let kind = monitor.get("type").map(ToString::to_string).unwrap_or_default();
+        let kind = monitor.get("type").map_or_default(ToString::to_string);
         let advice = format!("{reason}, so the monitor is {kind}: for more, write one with type = \"exec\"");
         self.directive("service").unwrap_or(self.server).note(advice);
         monitor

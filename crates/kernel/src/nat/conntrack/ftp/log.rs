@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Instant;
 
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::nat::conntrack::{
