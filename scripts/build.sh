@@ -5,10 +5,6 @@ NEXTEST=0.9.143
 # SHA-256 of the program that its authors publish for x86-64.
 NEXTEST_SUM=9f388c60ce3660f80968b73bc26bd5c24658958a3aaff5ed0d0d59bba3a79d6f
 
-AXE=4.14.1
-# SHA-256 of axe.min.js in the npm package axe-core.
-AXE_SUM=29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c
-
 # The releases from which tests/lab/cluster/upgrade.rs upgrades directors, the latest first.
 # shellcheck disable=SC2034 # for parts.sh
 RELEASES=(928e853793791bc7c9e4f8ccb01a357de25e9cae 777ffa79f28a8a5457917714f0d65e64540655f3
@@ -32,13 +28,6 @@ need_nextest() {
 
 download_nextest() {
     download https://get.nexte.st/$NEXTEST/linux cargo-nextest $NEXTEST_SUM "${CARGO_HOME:-$HOME/.cargo}/bin/cargo-nextest"
-}
-
-# need_axe: downloads axe-core, with which the tests in Chromium check accessibility. Debian has no package of it.
-need_axe() {
-    local file=target/axe.min.js registry=${NPM_CONFIG_REGISTRY:-https://registry.npmjs.org}
-    sha256sum --status --check <<<"$AXE_SUM $file" 2>/dev/null ||
-        download "${registry%/}/axe-core/-/axe-core-$AXE.tgz" package/axe.min.js $AXE_SUM $file
 }
 
 # download URL MEMBER SUM FILE: installs a member of a tar archive as FILE, if it has this SHA-256.
@@ -92,7 +81,7 @@ check_oldest_rust() (
     env "$toolchain" cargo check --quiet --locked --keep-going --workspace --lib --bins --tests --test kernel --bench '*' --target-dir target/oldest-rust
 )
 
-# The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,
+# The options of cargo for another commit. Its crates are not optimised, and most libraries are those of `build`: they have the same profile,
 # and with `--examples` the features that tests add, although there are no examples.
 OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples "${UNOPTIMISED[@]}"
     --config=profile.dev.package.lvsd-{failover,formats,healthcheck,ipvs}.opt-level=0 --config profile.dev.debug-assertions=false)
@@ -123,8 +112,8 @@ compile_release() (
     # Other profiles or other dependencies of tests would make cargo compile most libraries again.
     { sed '/^\[dev-dependencies\]/,/^$/d; /^\[profile/,$d' Cargo.toml &&
         sed -n '/^\[dev-dependencies\]/,/^$/{/^lvsd-/!p}; /^\[profile/,${/^lvsd-harness/!p}' "$top/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
-    # So would the features that aya and neli need in common libraries. Earlier releases lack both.
-    sed -i '/^\[dev-dependencies\]/a aya = "0.14"\nneli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
+    # So would the features that neli and log add to common libraries. Earlier releases lack both.
+    sed -i '/^\[dev-dependencies\]/a neli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
     # Without assertions, the crates of the release do not replace today's in the shared directory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$top/target CARGO_TARGET_DIR=target \
         cargo build "${OTHER_COMMIT[@]}" &&
@@ -135,9 +124,9 @@ compile_release() (
 # the program of another commit for this one.
 install_commit() (
     directory=$PWD/target/installed
-    rm -rf "$directory" && mkdir -p "$directory/debug" || exit 1
+    rm -rf "$directory" && mkdir -p "$directory/debug/build" || exit 1
     trap 'rm -rf "$directory"' EXIT
-    cp -a target/debug/.fingerprint "$directory/debug" && cp -al target/debug/{build,deps} "$directory/debug" &&
+    find target/debug/build -mindepth 1 -maxdepth 1 ! -name 'lvsd*' -exec cp -al -t "$directory/debug/build" {} + &&
         CARGO_TARGET_DIR=$directory cargo install "${OTHER_COMMIT[@]}" --locked --root "$directory" --git "file://$PWD" lvsd &&
         "$directory/bin/lvsd" --version && "$directory/bin/lvsd" check configs/nat.toml
 )

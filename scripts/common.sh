@@ -154,6 +154,12 @@ need_cargo() {
     need_packages gcc libc6-dev
 }
 
+# need_npm_packages: installs the tools that package.json names. lvsd itself needs neither them nor Node.js.
+need_npm_packages() {
+    command -v npm >/dev/null || die "Node.js is missing; install version 26 or newer (https://nodejs.org)"
+    [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --engine-strict --ignore-scripts --no-audit --no-fund --loglevel error
+}
+
 # need_tool NAME@VERSION MINUTES [OPTION...]: compiles a missing cargo subcommand, with these options of `cargo install`.
 need_tool() {
     command -v "${1%@*}" >/dev/null || long_step "compiling $1" "$2" cargo install --quiet --locked "$1" "${@:3}"
@@ -161,5 +167,5 @@ need_tool() {
 
 # project_files: lists the files of the project, also in a copy without git.
 project_files() {
-    find . \( -name .git -o -name target -o -path ./tests/fuzz/corpus -o -path ./tests/fuzz/artifacts \) -prune -o ! -type d -printf '%P\n'
+    find . \( -name .git -o -name target -o -name node_modules -o -path ./tests/fuzz/corpus -o -path ./tests/fuzz/artifacts \) -prune -o ! -type d -printf '%P\n'
 }

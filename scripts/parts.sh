@@ -119,7 +119,7 @@ packages() { stage "packages" 15 1600 'note_failed_checks tests/packages'; }
 test_with_other_programs() {
     need_packages chromium chromium-driver haproxy pacemaker-cli-utils prometheus-alertmanager \
         etcd-server freeradius freeradius-utils kamailio mariadb-client-core mariadb-server-core redis-server slapd &&
-        need_axe && run_host_tests --run-ignored only -E "(binary(host) - $FURTHER_SERVERS) + test(/::(browser|prometheus)::/)"
+        need_npm_packages && run_host_tests --run-ignored only -E "(binary(host) - $FURTHER_SERVERS) + test(/::(browser|prometheus)::/)"
 }
 
 FURTHER_SERVERS='test(/^servers::long::/)'

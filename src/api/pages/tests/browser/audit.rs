@@ -16,8 +16,9 @@ impl Browser {
 
     /// Returns the faults of accessibility and layout. If `LVSD_SCREENSHOTS` names a directory, writes the first screens there.
     pub(super) async fn audit(&self, name: &str) -> Vec<String> {
-        let axe = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/target/axe.min.js"));
-        self.load_script(&axe.expect("axe-core, which ./scripts/screenshots downloads")).await;
+        let axe =
+            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/node_modules/axe-core/axe.min.js"));
+        self.load_script(&axe.expect("axe-core, which ./scripts/screenshots installs")).await;
         let mut faults = Vec::new();
         for (screen, is_dark) in [(PHONE, false), (PHONE, true), (DESKTOP, true), (DESKTOP, false)] {
             let name = format!("{name}-{}-{}", screen.0, if is_dark { "dark" } else { "light" });
