@@ -304,7 +304,7 @@ impl Screen {
         let loads = self.charts.get(object);
         let load = loads.and_then(|loads| loads.back()).map(|load| rate(*load));
         let chart = loads.map(|loads| sparkline(loads, chart_width));
-        let age = explanation.since.map(|since| short_age(now, since)).unwrap_or_default();
+        let age = explanation.since.map_or_default(|since| short_age(now, since));
         Some([
             Line::from(self.title(object)),
             Line::styled(plain(&explanation.state), style(explanation.level)),
@@ -341,9 +341,11 @@ fn entries(status: &Status) -> Vec<Entry> {
         entries.push(Entry { object, state: state.to_owned(), load });
     };
 
-    for node in status.cluster.iter().flat_map(|cluster| &cluster.nodes) {
-        let load = node.traffic.connections_per_second;
-        add(SubjectKind::Node, &node.name, node.state.into_str(), Some(load));
+    if let Some(cluster) = &status.cluster {
+        for node in &cluster.nodes {
+            let load = node.traffic.connections_per_second;
+            add(SubjectKind::Node, &node.name, cluster.state_of(node), Some(load));
+        }
     }
     for vip in &status.vips {
         let (_, location) = vip.location();
@@ -381,7 +383,7 @@ fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
     }
 
     let line = |(node, problem): &(Option<&str>, &Finding)| {
-        let node = node.map(|node| format!(" on {}", plain(node))).unwrap_or_default();
+        let node = node.map_or_default(|node| format!(" on {}", plain(node)));
         Line::from(vec![
             Span::styled(plain(&problem.object.to_string()) + &node, style(problem.severity.level())),
             Span::from(format!("  {}  {}", short_age(now, problem.since), plain(&problem.what))),
