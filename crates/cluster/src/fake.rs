@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use super::cib::sample::{TEXT, cluster_state, id};
 use super::os::Waker;
 use super::peers::{Calls, Peer, Settings, node_key, pin_keys_of};
-use super::sync::SyncThread;
+use super::sync::{EndedFile, SyncThread};
 use super::{ClusterEvent, ClusterReport, Command, Handle, Names, Proposer};
 
 /// A cluster in which other nodes own all VIPs. Dropping the returned sender ends the cluster.
@@ -31,8 +31,13 @@ pub fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
         report: watch::channel(Arc::new(report)).1,
         names: Names::default(),
         witness: false,
-        sync: SyncThread::start(Events::default(), Calls::default(), support::watchdog::Watchdog::default())
-            .unwrap(),
+        sync: SyncThread::start(
+            Events::default(),
+            Calls::default(),
+            EndedFile::default(),
+            support::watchdog::Watchdog::default(),
+        )
+        .unwrap(),
         sync_settings: None,
         received_keys: None,
         old_rejections: Arc::default(),

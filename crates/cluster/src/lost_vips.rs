@@ -17,6 +17,8 @@ pub(crate) struct LostVips {
     pub(crate) owned: BTreeSet<VipId>,
     /// The VIPs that an earlier process may have owned.
     pub(crate) before_start: BTreeSet<VipId>,
+    /// Whether the VIPs are only placed on other directors, which may have died a moment ago.
+    pub(crate) is_unproven: bool,
 }
 
 #[derive(Default)]
@@ -46,7 +48,7 @@ impl LossDetector {
     /// Returns the VIPs that are newly known to be lost. An owner reports a late takeover within a quarter of `deadtime`.
     pub(super) fn update(&mut self, view: &View, me: NodeId, now: BootTime, deadtime: Duration) -> LostVips {
         self.0.retain(|vip, _| view.vip(*vip).is_some());
-        // A daemon that ends cannot wait for the proof, so the placement suffices there.
+        // A daemon that ends cannot wait for the proof. It reports the placement, and `local_sockets` waits for an answer of a peer.
         let is_leaving = view.node(me).is_some_and(|node| node.status.leaving);
         let wait = if is_leaving { Duration::ZERO } else { deadtime };
 
@@ -59,6 +61,7 @@ impl LossDetector {
                 Some(Past::Unknown) => lost.before_start.insert(vip.id),
                 Some(Past::Reported) | None => continue,
             };
+            lost.is_unproven = is_leaving;
         }
         lost
     }

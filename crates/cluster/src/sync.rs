@@ -98,6 +98,7 @@ use connections::OwnConnections;
 use counters::CounterReader;
 use daemons::{BackupSocket, Daemons};
 use ended::Ended;
+pub(crate) use ended::EndedFile;
 use feed::Feed;
 use local_sockets::LocalSockets;
 use mirror::{GroupId, Tally, Target};
@@ -250,7 +251,12 @@ pub struct SyncThread {
 }
 
 impl SyncThread {
-    pub(crate) fn start(events: Events, calls: Calls, watchdog: Watchdog) -> io::Result<Self> {
+    pub(crate) fn start(
+        events: Events,
+        calls: Calls,
+        ended_file: EndedFile,
+        watchdog: Watchdog,
+    ) -> io::Result<Self> {
         let (settings, current_settings) = watch::channel(Mode::default());
         let (requests, inbox) = mpsc::unbounded_channel();
         let (mirror, mirror_requests) = MirrorHandle::channel();
@@ -260,7 +266,7 @@ impl SyncThread {
         let inputs = watch::Sender::default();
 
         let owned = watch::Sender::default();
-        let ended = Arc::new(Ended::new(owned.subscribe(), calls.clone()));
+        let ended = Arc::new(Ended::new(owned.subscribe(), calls.clone(), ended_file));
         let connections = watch::Sender::default();
         let local_sockets =
             LocalSockets::new(&ended, calls.clone(), inputs.subscribe(), connections.subscribe());

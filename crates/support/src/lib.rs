@@ -15,7 +15,7 @@
 //! - `threads` starts named threads and their runtimes.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
 //! - `time_limit` has a timeout that grows with slow work, and `pacer` a pause that does.
-//! - `files` replaces files atomically, and `paths` names temporary files and backups.
+//! - `files` replaces files atomically, and `paths` names temporary files, backups and copies in memory.
 //! - `heap` has the allocator, and returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
 //! - `schema` describes times in JSON schemas.

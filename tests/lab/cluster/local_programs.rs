@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use harness::client::Load;
+use harness::disk::Disk;
 use harness::three_directors::{
     NAMES, ThreeDirectors, VIP, VIPS, config_with_realservers, with_witness, without_third,
 };
@@ -89,6 +90,42 @@ fn an_owner_that_returns_after_a_split_or_a_crash_ends_its_connections_also_with
         cluster.run(1, ["vip", "release", "web"]);
         cluster.until_settled();
     }
+}
+
+#[test]
+fn clients_get_their_reset_although_the_next_owner_crashes_before_it_has_prompted_them() {
+    let mut cluster = ThreeDirectors::with_realservers(1);
+    let runtime = Disk::runtime(&cluster.nodes[1]);
+    // With a service, the next owner sends no resets in the first seconds after a planned move.
+    cluster.prepare(3, &config_with_realservers(&with_witness(), VIPS, 1));
+    cluster.directors[1].set_env("RUNTIME_DIRECTORY", &runtime.path);
+    cluster.launch();
+    cluster.until_settled();
+    let connection = connect(&cluster);
+
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.stop(1, Signal::SIGKILL);
+    cluster.start_again(1);
+    cluster.until_owner(1);
+    connection.assert_ends();
+}
+
+#[test]
+fn a_stopping_owner_keeps_the_connections_if_its_successor_has_just_died() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.start_with(&(with_witness().replace("\"1s\"", "\"3s\"") + VIPS));
+    cluster.until_settled();
+    let mut connection = connect(&cluster);
+
+    cluster.stop(1, Signal::SIGKILL);
+    cluster.stop(0, Signal::SIGTERM);
+    assert!(
+        cluster.directors[0].log().contains(&format!("to {}", NAMES[1])),
+        "the VIP was placed on the dead director"
+    );
+    cluster.start_again(0);
+    cluster.until_owner(0);
+    connection.assert_works();
 }
 
 #[test]

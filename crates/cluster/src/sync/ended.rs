@@ -2,7 +2,9 @@
 //!
 //! Only the owner of a VIP can prompt clients. If the VIP moves while the connections of a dead realserver end, the former owner has lost
 //! the address, and the next owner has already deleted its copies. Each director therefore remembers these clients for a while.
-//! The same applies to the clients of `local_sockets`.
+//! The same applies to the clients of `local_sockets`, which `file` also passes to the next daemon.
+
+mod file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,6 +21,7 @@ use support::threads;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+pub(crate) use self::file::EndedFile;
 use super::Ownership;
 use crate::peers::message::Message;
 use crate::peers::{Calls, Topic};
@@ -38,26 +41,48 @@ pub(super) struct Ended {
     batches: Mutex<Vec<Batch>>,
     owned: watch::Receiver<BTreeMap<VipId, Ownership>>,
     calls: Calls,
+    file: EndedFile,
 }
 
+#[derive(Debug, PartialEq, Eq)]
 struct Batch {
     time: BootTime,
     connections: Box<[Established]>,
+    /// Whether these are connections of local programs, which the file has too.
+    is_local: bool,
+}
+
+impl Batch {
+    fn new(time: BootTime, connections: Vec<Established>) -> Self {
+        let is_local = connections.iter().all(|connection| connection.realserver == connection.virtual_);
+        Self { time, connections: connections.into(), is_local }
+    }
 }
 
 impl Ended {
-    pub(super) fn new(owned: watch::Receiver<BTreeMap<VipId, Ownership>>, calls: Calls) -> Self {
-        Self { batches: Mutex::default(), owned, calls }
+    pub(super) fn new(
+        owned: watch::Receiver<BTreeMap<VipId, Ownership>>,
+        calls: Calls,
+        file: EndedFile,
+    ) -> Self {
+        Self { batches: Mutex::new(file.load()), owned, calls, file }
     }
 
     pub(super) fn remember(&self, time: BootTime, connections: Vec<Established>) {
-        if !connections.is_empty() {
-            threads::lock(&self.batches).push(Batch { time, connections: connections.into() });
+        if connections.is_empty() {
+            return;
         }
+        let batch = Batch::new(time, connections);
+        self.file.append(&batch);
+        threads::lock(&self.batches).push(batch);
     }
 
     fn expire(&self, now: BootTime) {
-        threads::lock(&self.batches).retain(|batch| now < batch.time + MEMORY);
+        let mut batches = threads::lock(&self.batches);
+        let expired: Vec<_> = batches.extract_if(.., |batch| batch.time + MEMORY <= now).collect();
+        if expired.iter().any(|batch| batch.is_local) {
+            self.file.replace(&batches);
+        }
     }
 
     /// The connections stay remembered, since their VIP can leave and return before all clients are prompted.

@@ -6,16 +6,13 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use nix::sys::statfs::{TMPFS_MAGIC, statfs};
-use sha2::{Digest, Sha256};
 use support::background::LatestWriter;
 use support::files::write_unsynchronised;
-use support::format::hex;
+use support::paths::in_memory;
 use support::threads;
 
 use super::StoreError;
@@ -142,13 +139,4 @@ impl Shared {
 /// Reads a file's latest content: its copy on tmpfs if there is one, otherwise the file on disk.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     in_memory(path).and_then(|copy| fs::read(copy).ok()).map_or_else(|| fs::read(path), Ok)
-}
-
-/// The path of a file's copy in the runtime directory. `None` if that directory is missing or not on tmpfs.
-pub(super) fn in_memory(path: &Path) -> Option<PathBuf> {
-    let directory = std::env::var_os("RUNTIME_DIRECTORY").map_or_else(|| "/run/lvsd".into(), PathBuf::from);
-    statfs(&directory).ok().filter(|mount| mount.filesystem_type() == TMPFS_MAGIC)?;
-    // Daemons with different state directories can have the same runtime directory.
-    let digest = hex(&Sha256::digest(std::path::absolute(path).ok()?.as_os_str().as_bytes()));
-    Some(directory.join(format!("{digest:.16}-{}", path.file_name()?.display())))
 }

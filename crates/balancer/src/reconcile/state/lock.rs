@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use support::files::is_disk_failure;
+use support::paths::in_memory;
 
 use super::StoreError;
-use super::file::in_memory;
 
 /// How long a starting daemon waits for the lock on the state directory: if a daemon is killed while it starts a program, the child process
 /// holds the lock until it executes that program.
