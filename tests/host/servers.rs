@@ -10,6 +10,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use healthcheck::{CheckContext, CheckId, Prober};
@@ -153,7 +154,18 @@ fn owner() -> Option<u32> {
     geteuid().is_root().then_some(NOBODY)
 }
 
+/// Returns unused ports below 32768. Any socket could get a port of the ephemeral range before the server has bound it.
 fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 20_000;
+    /// Tests in other processes begin at least this many ports away.
+    const PER_PROCESS: u32 = 50;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+
+    let next = || {
+        let offset = std::process::id() * PER_PROCESS + TRIED.fetch_add(1, Ordering::Relaxed);
+        u16::try_from(FIRST + offset % COUNT).unwrap()
+    };
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    [(); N].map(|()| std::iter::repeat_with(next).find(is_free).unwrap())
 }
