@@ -7,8 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use formats::import::{self, Converted, Format};
-use lvsd::config::Diagnostic;
+use formats::import::{self, Converted, Format, Note};
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -60,7 +59,7 @@ fn parse_host(text: &str) -> Result<(String, IpAddr), String> {
 }
 
 /// Prints the converted `lvsd.toml`, and lists on standard error what could not be converted.
-/// The exit status is 2 if that list is not empty.
+/// The exit status is 2 if one of these notes needs work.
 pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
     let Options { format, files, compare, json, node, witness, ping, host } = options;
     if let Some(file) = compare {
@@ -80,10 +79,10 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
         import::convert(format, &files, import_options).inspect_err(|error| print(&error.notes))?;
     io::stdout().lock().write_all(text.as_bytes())?;
     print(&notes);
-    Ok(if notes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+    Ok(if notes.iter().any(Note::needs_work) { ExitCode::from(2) } else { ExitCode::SUCCESS })
 }
 
-fn print(notes: &[Diagnostic]) {
+fn print(notes: &[Note]) {
     let mut stderr = BufWriter::new(io::stderr().lock());
     // Ignore write errors: standard error may be closed.
     let _ = notes.iter().try_for_each(|note| writeln!(stderr, "{note}"));

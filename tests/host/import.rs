@@ -11,6 +11,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
+/// The start of a note that needs no work.
+const INFO: &str = "info: ";
+
 fn lvsd(directory: &Path, arguments: &[&str]) -> Output {
     crate::lvsd_command().args(arguments).current_dir(directory).output().expect("lvsd runs")
 }
@@ -64,7 +67,8 @@ fn every_format_has_the_expected_result() {
             (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert_eq!(stdout, expected(&format!("{case}.toml"), &stdout), "{case}");
         assert_eq!(stderr, expected(&format!("{case}.notes"), &stderr), "{case}");
-        assert_eq!(output.status.code(), Some(if stderr.is_empty() { 0 } else { 2 }), "{case}: {stderr}");
+        let is_complete = stderr.lines().all(|line| line.starts_with(INFO));
+        assert_eq!(output.status.code(), Some(if is_complete { 0 } else { 2 }), "{case}: {stderr}");
 
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("lvsd.toml"), &output.stdout).unwrap();

@@ -1,6 +1,7 @@
 //! Converts the configurations of keepalived, ldirectord, Heartbeat, Pacemaker, mon and ipvsadm to `lvsd.toml`.
 //!
-//! `convert` runs on the calling thread and returns `Converted`: the new file, and a `Diagnostic` for each setting that was changed or left out.
+//! `convert` runs on the calling thread and returns `Converted`: the new file, and a `Note` for each setting that was changed or left out.
+//! A note needs work (`Directive::note`, `Notes::add`), or only informs (`Directive::inform`, `Notes::inform`).
 //!
 //! 1. `source` reads and decodes each file, and the reader of its `Format` parses the text into a tree of `Directive`s.
 //! 2. The reader adds services and addresses to a `Draft`, which merges the files of several directors. Each directive records which of its
@@ -37,14 +38,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use config::Diagnostic;
 
 use draft::{Draft, Node};
 use machine::Machine;
 use source::Source;
 use unread::MAX_UNKNOWN;
 
-pub use source::Error;
+pub use source::{Error, Note};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -81,8 +81,9 @@ pub struct Options {
 pub struct Converted {
     /// The content of `lvsd.toml`.
     pub text: String,
-    /// Notes on settings that were changed or left out, sorted by file and line. A note on a missing witness comes first.
-    pub notes: Vec<Diagnostic>,
+    /// Notes on settings that were changed or left out, sorted by file and line. A note on a missing witness comes first, and notes that
+    /// need no work come last.
+    pub notes: Vec<Note>,
 }
 
 /// Converts another program's configuration files to `lvsd.toml`.
@@ -153,7 +154,9 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
     let names: Vec<String> = sources.iter().map(|source| source.at(0).to_string()).collect();
     let title = format!("Imported from {} by lvsd {}.", names.join(", "), env!("CARGO_PKG_VERSION"));
     let (text, notes) = draft.render(&title, &first);
-    Ok(Converted { text, notes: [urgent.sorted(), notes.sorted()].concat() })
+    let mut notes = [urgent.sorted(), notes.sorted()].concat();
+    notes.sort_by_key(|note| !note.needs_work());
+    Ok(Converted { text, notes })
 }
 
 #[cfg(test)]

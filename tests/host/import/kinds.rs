@@ -11,7 +11,7 @@ mod vrrp;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use super::lvsd;
+use super::{INFO, lvsd};
 
 const NODES: [&str; 6] =
     ["--node", "lb1=203.0.113.1", "--node", "lb2=203.0.113.2", "--witness", "w=203.0.113.3"];
@@ -57,11 +57,15 @@ impl Import {
         self
     }
 
-    /// There are exactly these notes. In each, `...` stands for any text.
+    /// There are exactly these notes. In each, `...` stands for any text. Those that need no work begin with `info: `.
     #[track_caller]
     fn notes(&self, expected: &[&str]) {
         self.lines(expected);
-        assert_eq!(self.status, Some(if expected.is_empty() { 0 } else { 2 }), "{}", self.notes);
+        for (line, pattern) in self.notes.lines().zip(expected) {
+            assert_eq!(line.starts_with(INFO), pattern.starts_with(INFO), "{line}");
+        }
+        let needs_work = expected.iter().any(|pattern| !pattern.starts_with(INFO));
+        assert_eq!(self.status, Some(if needs_work { 2 } else { 0 }), "{}", self.notes);
     }
 
     /// As [`Self::notes`], with the lines of the error at the end.

@@ -34,6 +34,8 @@ pub(super) struct Directive {
 pub(super) enum Remark {
     /// The directive is converted, but lvsd behaves differently.
     Changed(String),
+    /// Like `Changed`, but the difference needs no work.
+    Informed(String),
     /// A simple monitor replaces the directive's program. The fields are why the program cannot run, and the advice.
     Substituted(String, String),
     /// Neither the directive nor its block is converted.
@@ -102,6 +104,11 @@ impl Directive {
     /// Records how the converted setting differs from the directive.
     pub(super) fn note(&self, advice: impl Into<String>) {
         self.remark(Remark::Changed(advice.into()));
+    }
+
+    /// Like [`Self::note`], for a difference that needs no work.
+    pub(super) fn inform(&self, text: impl Into<String>) {
+        self.remark(Remark::Informed(text.into()));
     }
 
     pub(super) fn leave_out(&self, advice: impl Into<String>) {

@@ -24,7 +24,7 @@ use super::monitor::Monitor;
 use super::source::{Location, Notes};
 use crate::document::Keys;
 
-pub(super) use group::{Address, Group, STICKINESS};
+pub(super) use group::{Address, Group, NO_LABEL, STICKINESS};
 pub(super) use service::{Alert, Realserver, Service};
 pub(super) use together::Affinity;
 

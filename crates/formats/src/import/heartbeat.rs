@@ -38,9 +38,9 @@ const VOCABULARY: Vocabulary = Vocabulary {
         ),
         ("respawn, failfast", "lvsd starts no such program: use a unit of systemd"),
         ("crm, pacemaker", "the resources of Pacemaker are not in these files: use `lvsd import cib`"),
-        ("logfile, debugfile", "lvsd writes to the journal; see also `lvsd events`"),
         ("include", "import this file as well"),
     ],
+    harmless: &[("logfile, debugfile", "lvsd writes to the journal; see also `lvsd events`")],
     needless: &[
         (
             "realtime, rtprio, autojoin none, crm no, crm off, crm false, pacemaker no, pacemaker off",

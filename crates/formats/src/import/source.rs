@@ -1,10 +1,13 @@
 //! Imported files, locations in them, and the errors and notes that refer to these locations.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
 use config::{Diagnostic, Place, read_limited, text};
+use itertools::Itertools;
 
 pub(super) use config::Location;
 
@@ -65,7 +68,7 @@ impl Source {
 pub struct Error {
     pub(super) cause: Box<Diagnostic>,
     /// Notes on the settings that were left out, which may explain why the import failed.
-    pub notes: Vec<Diagnostic>,
+    pub notes: Vec<Note>,
 }
 
 impl Error {
@@ -75,27 +78,84 @@ impl Error {
     }
 }
 
-/// The warnings of an import about settings that lvsd does not have, or that need a decision.
+/// A note of an import about a setting that is changed or left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// Each place to which the note applies, by file and line.
+    places: BTreeSet<Location>,
+    content: Content,
+}
+
+/// What equal notes have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Content {
+    setting: String,
+    advice: String,
+    needs_work: bool,
+}
+
+impl Note {
+    /// Whether the operator has to decide or do something. Other notes only inform.
+    #[must_use]
+    pub const fn needs_work(&self) -> bool {
+        self.content.needs_work
+    }
+}
+
+/// Formats a note as `[info: ]PLACE: SETTING: ADVICE[ (also at PLACE, ...)]`.
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.needs_work() {
+            f.write_str("info: ")?;
+        }
+        if let Some(first) = self.places.first() {
+            write!(f, "{first}: ")?;
+        }
+        write!(f, "{}: {}", self.content.setting, self.content.advice)?;
+        if self.places.len() > 1 {
+            write!(f, " (also at {})", self.places.iter().skip(1).format(", "))?;
+        }
+        Ok(())
+    }
+}
+
+/// The notes of an import so far, each with its places.
 #[derive(Debug, Default)]
-pub(super) struct Notes(Vec<Diagnostic>);
+pub(super) struct Notes(BTreeMap<Content, BTreeSet<Location>>);
 
 impl Notes {
-    /// Adds a note. `setting` is quoted from the imported file; `advice` says what changes, and what to do instead.
+    /// Adds a note that needs work. `setting` is quoted from the imported file; `advice` says what changes, and what to do instead.
     pub(super) fn add(&mut self, at: &Location, setting: impl AsRef<str>, advice: impl AsRef<str>) {
-        let place = Place::Setting(at.clone(), printable(setting.as_ref()));
-        self.0.push(Diagnostic::warning(place, printable(advice.as_ref()), ""));
+        self.insert(at, setting.as_ref(), advice.as_ref(), true);
     }
 
+    /// Adds a note that needs no work: the result can be used as it is.
+    pub(super) fn inform(&mut self, at: &Location, setting: impl AsRef<str>, text: impl AsRef<str>) {
+        self.insert(at, setting.as_ref(), text.as_ref(), false);
+    }
+
+    fn insert(&mut self, at: &Location, setting: &str, advice: &str, needs_work: bool) {
+        let content = Content { setting: printable(setting), advice: printable(advice), needs_work };
+        self.0.entry(content).or_default().insert(at.clone());
+    }
+
+    /// The number of different notes.
     pub(super) fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// Returns the notes by file and line, without duplicates.
-    pub(super) fn sorted(mut self) -> Vec<Diagnostic> {
-        self.0.sort();
-        self.0.dedup();
-        self.0
+    /// Returns the notes by file and line, those that need work first.
+    pub(super) fn sorted(self) -> Vec<Note> {
+        let mut notes: Vec<Note> =
+            self.0.into_iter().map(|(content, places)| Note { places, content }).collect();
+        notes.sort_by_cached_key(|note| (!note.needs_work(), note.places.first().cloned()));
+        notes
     }
+}
+
+/// How a note at `here` names `other`. Within one file, that is only the line, so that equal files get equal notes.
+pub(super) fn relative(other: &Location, here: &Location) -> String {
+    if other.file == here.file { format!("line {}", other.line) } else { other.to_string() }
 }
 
 /// Truncates text from an imported file and replaces its control characters, which must not reach a terminal.

@@ -6,6 +6,7 @@ use config::text::nearest;
 
 use super::directive::{Block, Directive, Remark};
 use super::draft::Draft;
+use super::source::relative;
 
 /// The limit on unknown directives. A file above the limit has the wrong format, and nobody would read its notes.
 pub(super) const MAX_UNKNOWN: usize = 100_000;
@@ -21,21 +22,27 @@ pub(super) struct Vocabulary {
     pub(super) idle: &'static [(&'static str, &'static str)],
     /// Directives without an equivalent in lvsd, with the consequence and an alternative.
     pub(super) unsupported: &'static [(&'static str, &'static str)],
+    /// Directives without an equivalent in lvsd whose loss needs no work, with what lvsd does instead.
+    pub(super) harmless: &'static [(&'static str, &'static str)],
     /// Directives that lvsd does not need in order to behave equivalently, with the reason.
     pub(super) needless: &'static [(&'static str, &'static str)],
 }
 
 impl Vocabulary {
     /// The empty vocabulary, for formats without fixed directive names.
-    pub(super) const NONE: Self = Self { converted: "", idle: &[], unsupported: &[], needless: &[] };
+    pub(super) const NONE: Self =
+        Self { converted: "", idle: &[], unsupported: &[], harmless: &[], needless: &[] };
 
     /// Adds a note for each directive that was changed or left out. Needless directives become comments in the generated file.
     pub(super) fn report(&self, block: &Block, draft: &mut Draft) {
         let misplaced = Remark::LeftOut("it has no effect at this place".to_owned());
         let unsupported =
             self.unsupported.iter().map(|(list, advice)| (*list, Remark::LeftOut((*advice).to_owned())));
+        let harmless =
+            self.harmless.iter().map(|(list, text)| (*list, Remark::Informed(format!("left out: {text}"))));
         let needless = self.needless.iter().map(|(list, reason)| (*list, Remark::Needless(reason)));
-        let lists = std::iter::once((self.converted, misplaced)).chain(unsupported).chain(needless);
+        let lists =
+            std::iter::once((self.converted, misplaced)).chain(unsupported).chain(harmless).chain(needless);
         let entries = lists
             .flat_map(|(list, remark)| list.split(',').map(move |entry| (entry.trim(), remark.clone())))
             .filter(|(entry, _)| !entry.is_empty())
@@ -68,7 +75,7 @@ impl Reporter<'_> {
                 continue;
             };
             let remarks = directive.remarks();
-            if remarks.iter().all(|remark| matches!(remark, Remark::Changed(_) | Remark::Substituted(..))) {
+            if !remarks.iter().any(|remark| matches!(remark, Remark::LeftOut(_) | Remark::Needless(_))) {
                 if !rest.is_empty() {
                     let advice = format!(
                         "{:?} is left out: it is superfluous, or lvsd has no equivalent",
@@ -91,7 +98,7 @@ impl Reporter<'_> {
             if later.is_same(directive) {
                 return None;
             }
-            return Some(Remark::LeftOut(format!("{} replaces it", later.at)));
+            return Some(Remark::LeftOut(format!("{} replaces it", relative(&later.at, &directive.at))));
         }
         if let Some(remark) = self.entries.get(directive.text().as_str()).or_else(|| self.entries.get(name)) {
             let has = |list: &str, wanted: &str| list.split(", ").any(|entry| entry == wanted);
@@ -117,6 +124,7 @@ impl Reporter<'_> {
         let mut note = |advice| self.draft.notes.add(&directive.at, directive.text(), advice);
         match remark {
             Remark::Changed(advice) => note(advice),
+            Remark::Informed(text) => self.draft.notes.inform(&directive.at, directive.text(), text),
             Remark::Substituted(obstacle, advice) => note(format!("{obstacle}; {advice}")),
             Remark::LeftOut(advice) => note(format!("left out: {advice}")),
             Remark::Needless(reason) => self.draft.excuse(directive.name(), reason),

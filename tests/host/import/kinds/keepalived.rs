@@ -106,7 +106,7 @@ fn what_is_not_read_is_noted() {
         ("lb_algoo wrr", "f:2: lb_algoo wrr: left out: it is unknown; did you mean `lb_algo`?"),
         ("lb_algo roundrobin", "f:2: lb_algo roundrobin: left out: this is not a scheduler"),
         ("lb_algo wlc fast", "f:2: lb_algo wlc fast: \"fast\" is left out"),
-        ("lb_algo rr\nlb_algo wlc", "f:2: lb_algo rr: left out: f:3 replaces it"),
+        ("lb_algo rr\nlb_algo wlc", "f:2: lb_algo rr: left out: line 3 replaces it"),
         ("connect_port 81", "f:2: connect_port 81: left out: it has no effect at this place"),
         ("real_server 10.0.0.020 80 { }", "f:2: ...\"10.0.0.020\" is not an address"),
         ("quorum_up \"ip addr add 192.0.2.1/32 dev lo\"", "f:2: ...write a [[vip]], with `routed = true`"),

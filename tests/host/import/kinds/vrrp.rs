@@ -60,7 +60,7 @@ fn a_script_that_keepalived_ignored_stays_off() {
         );
         pair("track_script { s weight 20 }", &rest)
     };
-    grouped("").lacks("/bin/true").notes(&["keepalived ignores"; 2]);
+    grouped("").lacks("/bin/true").notes(&["keepalived ignores"]);
     grouped("sync_group_tracking_weight").has(&["/bin/true"]).notes(&[]);
 }
 
@@ -76,20 +76,18 @@ fn a_script_that_cannot_work_as_before_is_noted_once() {
     tracked("pidof nginx || systemctl stop keepalived", "root")
         .has(&["required = true"])
         .notes(&["a:9: ...line 2 of ...stops keepalived...status 1...the VIP has no owner"]);
-    tracked("systemctl start keepalived", "root").lacks("required").notes(&["starts keepalived"; 2]);
-    pair("track_script { s }", "vrrp_script s { script \"/bin/true keepalived\" }")
-        .notes(&["fail for ever"; 2]);
+    tracked("systemctl start keepalived", "root").lacks("required").notes(&["starts keepalived"]);
+    pair("track_script { s }", "vrrp_script s { script \"/bin/true keepalived\" }").notes(&["fail for ever"]);
     tracked("pidof nginx", "nobody").notes(&["user = \"root\"...the VIP has no owner"]);
     tracked("pidof nginx", "root").has(&["ReadWritePaths="]).notes(&[]);
     let notify = |text| with_script(text, "notify_master \"SCRIPT up\"\nnotify_backup \"SCRIPT down\"", "");
     notify("echo $1 >>/var/log/role\necho $1 >/tmp/role").has(&["on_release"]).notes(&[
         "a:5: ...`systemctl edit lvsd`...`ReadWritePaths=`",
-        "a:6: ...after a fault",
-        "b:6: ",
+        "a:6: ...after a fault...(also at b:6)",
     ]);
     notify("service keepalived restart")
         .lacks("on_acquire")
-        .notes(&["left out: this program starts keepalived"; 4]);
+        .notes(&["left out: this program starts keepalived"; 2]);
 }
 
 #[test]
@@ -97,7 +95,7 @@ fn directives_that_lose_nothing_are_no_notes() {
     let lines = "advert_int 1\nunicast_peer { 203.0.113.2/24 }\nnotify_master /bin/true\ntrack_interface { eth0 }\n\
                  authentication {\nauth_type PASS\nauth_pass hidden\n}";
     pair(lines, "vrrp_script unused { script /bin/false }").lacks("hidden").lacks("/bin/false").notes(&[]);
-    pair("advert_int 5", "").notes(&["`deadtime`"; 2]);
+    pair("advert_int 5", "").notes(&["`deadtime`"]);
 }
 
 #[test]
@@ -138,22 +136,35 @@ fn more_instances_than_a_cluster_can_have_are_merged() {
 fn a_pair_is_told_first_that_it_needs_a_witness() {
     let text = instance("web", "eth0", "192.0.2.1", "use_vmac");
     import_files("keepalived", &[("master", text.as_bytes()), ("backup", text.as_bytes())], &NODES[..4])
-        .notes(&["two nodes: they need a witness or a ping host", "use_vmac", "use_vmac"]);
+        .notes(&["two nodes: they need a witness or a ping host", "use_vmac"]);
 }
 
 #[test]
 fn other_calls_of_a_script_are_noted() {
-    pair("notify /bin/true", "").notes(&["BACKUP instead of FAULT"; 2]);
-    pair("notify_backup /bin/true", "").notes(&["after a fault"; 2]);
+    pair("notify /bin/true", "").notes(&["BACKUP instead of FAULT"]);
+    pair("notify_backup /bin/true", "").notes(&["after a fault"]);
     pair("notify_backup /bin/true\nnotify_fault /bin/true", "").notes(&[]);
 }
 
 #[test]
 fn no_check_comes_from_a_vip() {
     let service = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nha_suspend\nreal_server 10.0.0.1 80 { TCP_CHECK { bindto 192.0.2.1 } }\n}";
-    pair("", service).lacks("source").notes(&[
-        "a:9: ha_suspend",
-        "a:10: bindto 192.0.2.1: left out",
-        "b:9: ",
-    ]);
+    pair("", service)
+        .lacks("source")
+        .notes(&["a:9: ha_suspend...(also at b:9)", "a:10: bindto 192.0.2.1: left out"]);
+}
+
+#[test]
+fn notes_that_need_no_work_come_last_and_are_no_failure() {
+    let lines = "virtual_ipaddress { 192.0.2.2/24 label eth0:1 }\ngarp_master_refresh 60";
+    let informing = ["info: a:5: ...without a label", "info: a:6: garp_master_refresh 60: left out: "];
+    pair(lines, "").has(&["192.0.2.2/24"]).notes(&informing);
+    pair(lines, "enable_dbus").notes(&["a:8: enable_dbus", informing[0], informing[1]]);
+}
+
+#[test]
+fn equal_notes_appear_once_with_their_places() {
+    let other = instance("mail", "eth0", "192.0.2.2", "use_vmac");
+    pair("use_vmac", &other).notes(&["a:5: use_vmac: left out: ... (also at a:10, b:5, b:10)"]);
+    pair("interface eth1", "").notes(&["a:2: interface eth0: left out: line 5 replaces it (also at b:2)"]);
 }

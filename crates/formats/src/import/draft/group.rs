@@ -19,6 +19,10 @@ use crate::import::source::{Location, Notes};
 /// A stickiness above any difference between two priorities, so that a VIP never fails back.
 pub(in crate::import) const STICKINESS: u32 = 1000;
 
+/// The note on the label of an address, such as `eth0:1`.
+pub(in crate::import) const NO_LABEL: &str =
+    "lvsd adds the address without a label, so `ip address` shows it, but `ifconfig` does not";
+
 #[derive(Clone, Debug, Default)]
 pub(in crate::import) struct Group {
     pub(in crate::import) at: Location,

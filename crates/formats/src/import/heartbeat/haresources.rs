@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use crate::document::Value;
 use crate::import::directive::{Block, Directive};
-use crate::import::draft::{Address, Draft, Group, STICKINESS};
+use crate::import::draft::{Address, Draft, Group, NO_LABEL, STICKINESS};
 use crate::import::machine::Machine;
 use crate::import::mail::{self, MailSettings};
 use crate::import::programs::Command;
@@ -182,8 +182,11 @@ fn address(resource: &Directive, machine: &Machine) -> Result<Address, String> {
     let (net, name, advice) = machine.locate(address, prefix, interface.map(|(name, _)| name));
     let has_label = interface.is_some_and(|(_, label)| !label.is_empty());
     let has_other_broadcast = parts.any(|part| part.parse() != Ok(net.broadcast()));
-    if has_label || has_other_broadcast {
-        resource.note("lvsd adds the address without a label, and with the broadcast address of its network; `ip address` shows it");
+    if has_label {
+        resource.inform(NO_LABEL);
+    }
+    if has_other_broadcast {
+        resource.note("lvsd adds the address with the broadcast address of its network");
     }
     if let Some(advice) = advice {
         resource.note(advice);

@@ -44,18 +44,10 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "a director that starts waits 5 s for the others; `initdead` in [cluster] changes that",
         ),
         (
-            "garp_master_repeat, garp_master_refresh, garp_master_refresh_repeat, garp_group, vrrp_garp_master_repeat, \
-             vrrp_garp_master_refresh, vrrp_garp_master_refresh_repeat, vrrp_garp_interval, vrrp_gna_interval, vrrp_min_garp",
-            "lvsd announces a VIP five times in the first 10 s, and then every 30 s",
-        ),
-        (
             "use_vmac, use_vmac_addr, vmac_xmit_base, use_ipvlan",
             "the VIP is on the interface itself, so its MAC address changes; lvsd announces that",
         ),
-        (
-            "no_accept, vrrp_strict, strict_mode",
-            "the owner of a VIP accepts all packets for it; a firewall can drop them",
-        ),
+        ("no_accept", "the owner of a VIP accepts all packets for it; a firewall can drop them"),
         (
             "track_interface, dont_track_primary, interface_up_down_delays",
             "a VIP leaves at once if its own interface fails; for others, a cluster needs a `monitor` with type = \"link\"",
@@ -80,12 +72,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "quorum_up, quorum_down",
             "use an [[alert]], which runs a program when realservers fail and when they work again",
         ),
-        ("alpha", "after a start, only realservers that were down wait for a check that passes"),
-        ("omega", "a stop of lvsd does not affect realservers, and runs no programs for them"),
-        (
-            "sorry_server_inhibit",
-            "the fallback is removed when a realserver is up, which ends its connections",
-        ),
         ("FILE_CHECK, BFD_CHECK", "nothing checks this: use `lvsd realserver disable`, or another monitor"),
         (
             "bind_port, fwmark",
@@ -101,15 +87,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "checks accept any certificate, and have none of their own; `ca` in a monitor verifies the server",
         ),
         (
-            "no_email_faults",
-            "mail is sent for all services and VIPs; `on` and `services` of the [[alert]] limit it",
-        ),
-        ("smtp_helo_name", "lvsd has its own greeting for mail"),
-        (
-            "lvs_flush, lvs_flush_on_stop, lvs_flush_onstop",
-            "lvsd keeps the table when it starts and stops; `lvsd release` removes its services",
-        ),
-        (
             "static_ipaddress, static_routes, static_rules",
             "nothing adds them now: write them into the network configuration of the system",
         ),
@@ -122,6 +99,32 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "enable_snmp_keepalived, enable_snmp_checker, enable_snmp_vrrp, enable_snmp_rfc, enable_snmp_rfcv2, enable_snmp_rfcv3, \
              enable_traps, snmp_socket, snmp_name, enable_dbus",
             "lvsd has neither SNMP nor D-Bus; [status] has metrics and JSON",
+        ),
+    ],
+    harmless: &[
+        (
+            "garp_master_repeat, garp_master_refresh, garp_master_refresh_repeat, garp_group, vrrp_garp_master_repeat, \
+             vrrp_garp_master_refresh, vrrp_garp_master_refresh_repeat, vrrp_garp_interval, vrrp_gna_interval, vrrp_min_garp",
+            "lvsd announces a VIP five times in the first 10 s, and then every 30 s",
+        ),
+        ("alpha", "after a start, only realservers that were down wait for a check that passes"),
+        ("omega", "a stop of lvsd does not affect realservers, and runs no programs for them"),
+        (
+            "sorry_server_inhibit",
+            "the fallback is removed when a realserver is up, which ends its connections",
+        ),
+        (
+            "no_email_faults",
+            "mail is sent for all services and VIPs; `on` and `services` of the [[alert]] limit it",
+        ),
+        ("smtp_helo_name", "lvsd has its own greeting for mail"),
+        (
+            "lvs_flush, lvs_flush_on_stop, lvs_flush_onstop",
+            "lvsd keeps the table when it starts and stops; `lvsd release` removes its services",
+        ),
+        (
+            "vrrp_strict, strict_mode",
+            "the owner of a VIP accepts all packets for it; a firewall can drop them",
         ),
     ],
     needless: &[

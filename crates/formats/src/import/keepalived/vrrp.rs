@@ -10,9 +10,9 @@ use super::syntax::{self, seconds};
 use super::{Director, routes, tracking};
 use crate::document::Keys;
 use crate::import::directive::Directive;
-use crate::import::draft::{Address, Draft, Group, STICKINESS};
+use crate::import::draft::{Address, Draft, Group, NO_LABEL, STICKINESS};
 use crate::import::machine::Machine;
-use crate::import::source::Error;
+use crate::import::source::{Error, relative};
 
 /// The VRRP priority of an instance without `priority`.
 const DEFAULT_PRIORITY: u8 = 100;
@@ -154,7 +154,8 @@ fn common<'a, T: PartialEq>(
 ) -> Option<(&'a Directive, T)> {
     let (first, value) = values.next()?;
     for (line, _) in values.filter(|(_, other)| *other != value) {
-        line.leave_out(format!("the instances of a group move together, by the value at {}", first.at));
+        let place = relative(&first.at, &line.at);
+        line.leave_out(format!("the instances of a group move together, by the value at {place}"));
     }
     Some((first, value))
 }
@@ -208,6 +209,7 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
         let broadcast = net.broadcast().to_string();
         match word {
             "dev" => interface = words.next(),
+            "label" if words.next().is_some() => line.inform(NO_LABEL),
             "scope" if words.peek() == Some(&"global") => {
                 words.next();
             }
@@ -219,7 +221,7 @@ fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result
     }
     if !unsupported_words.is_empty() {
         line.note(format!(
-            "{:?} is left out: lvsd adds the first address of a line, without labels or options; `ip address` shows it",
+            "{:?} is left out: lvsd adds the first address of a line, without options",
             unsupported_words.join(" ")
         ));
     }

@@ -30,10 +30,11 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         ("fallbackcommand", "use an [[alert]], which runs a program when realservers fail"),
         ("emailalertstatus", "mail is sent after each change; `on` of the [[alert]] selects the occasions"),
         ("maintenancedir", "files do not take realservers out of service; use `lvsd realserver drain`"),
-        ("logfile, monitorfile", "lvsd writes to the journal; see also `lvsd events`"),
+        ("monitorfile", "lvsd writes to the journal; see also `lvsd events`"),
         ("execute", "lvsd has one file for all services: import this one as well"),
         ("timeout, connecttimeout", "ldirectord refuses it, too: use checktimeout or negotiatetimeout"),
     ],
+    harmless: &[("logfile", "lvsd writes to the journal; see also `lvsd events`")],
     needless: &[
         ("fork, supervised, readdquiescent, autoreload=no, cleanstop=no", "lvsd does this by itself"),
         ("load", "ldirectord does not use it either"),

@@ -34,14 +34,14 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "serverport, serverbind, clientallow, cltimeout, authfile, authtype, userfile, pamservice",
             "lvsd does not serve the clients of mon; use `lvsd status`, or the page of [status]",
         ),
-        (
-            "histlength, historicfile, historictime, monerrfile, syslog_facility",
-            "lvsd writes to the journal; see also `lvsd events`",
-        ),
         ("statedir", "monitors get /var/lib/lvsd/mon as MON_STATEDIR: copy their files there"),
         ("maxprocs", "lvsd runs 32 programs at a time"),
         ("startupalerts_on_reset", "alerts about the start are sent only for new services"),
     ],
+    harmless: &[(
+        "histlength, historicfile, historictime, monerrfile, syslog_facility",
+        "lvsd writes to the journal; see also `lvsd events`",
+    )],
     needless: &[
         (
             "randstart, randskew, allow_empty_group, dep_recur_limit, dep_behavior a, dep_behavior = a, pidfile",
