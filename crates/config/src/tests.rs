@@ -4,6 +4,7 @@ mod cluster;
 mod mistakes;
 mod monitor;
 mod status_page;
+mod vip;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

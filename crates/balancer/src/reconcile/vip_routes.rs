@@ -243,7 +243,7 @@ impl Reconciler {
                 }
                 Ok(Addition::Foreign) => {}
                 Ok(Addition::Conflict) => {
-                    let remedy = "remove that one, or use another `metric` or `table`";
+                    let remedy = "remove that one, or use a longer prefix, or another `metric` or `table`";
                     failures
                         .push((object, format!("lacks the {entry}, since another has its place; {remedy}")));
                 }

@@ -130,6 +130,13 @@ pub(crate) fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
         let what = format!("{} is not the name of an interface", quoted(text));
         match text.split_once(':').and_then(|(device, _)| Interface::new(device)) {
             Some(device) => Fault::new(what, format!("labels are not needed: write {:?}", device.as_str())),
+            None if text.len() > Interface::MAX_LENGTH => {
+                let help = format!(
+                    "a name has at most {} bytes; use the first one that `ip link` shows",
+                    Interface::MAX_LENGTH
+                );
+                Fault::new(what, help)
+            }
             None => Fault::new(what, HELP),
         }
     })
@@ -149,6 +156,16 @@ pub(crate) fn duration(value: &DeValue<'_>) -> Result<Duration, Fault> {
         }
         Some(duration) => Ok(duration),
     }
+}
+
+/// Reads a [`duration`], or `"never"` as `None`.
+pub(crate) fn duration_or_never(value: &DeValue<'_>) -> Result<Option<Duration>, Fault> {
+    if value.as_str() == Some("never") {
+        return Ok(None);
+    }
+    duration(value)
+        .map(Some)
+        .map_err(|fault| Fault::new(fault.what, format!("{}, or write \"never\"", fault.help)))
 }
 
 /// Reads a time from `min` to `max`, which are written as in the file.

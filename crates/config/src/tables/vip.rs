@@ -294,12 +294,12 @@ fn vip(
         let what = "only a routed vip has a route to withdraw";
         return Err(section.problems.add(span, what, "take it out, or add routed = true"));
     }
-    let interface = section.required("interface", "add interface = \"eth0\"", value::interface);
+    let interface = section.required("interface", "add interface = \"eth0\"", interface);
     let snat = nat::snat(section, &addresses);
-    let routes = routes::routes(section, &interface);
+    let routes = routes::routes(section, &interface, addresses.as_deref().unwrap_or_default());
     let rules = routes::rules(section, &addresses);
     let arp_probe = section.optional("arp_probe", value::boolean);
-    let redundancy_timeout = section.optional("redundancy_timeout", value::duration);
+    let redundancy_timeout = section.optional("redundancy_timeout", value::duration_or_never);
     let programs = programs::programs(section, cluster);
     check_placement_keys(section, cluster)?;
     let with = with(section, all_vips);
@@ -332,9 +332,18 @@ fn vip(
         routes: routes?,
         rules: rules?,
         arp_probe: arp_probe?.unwrap_or(true),
-        redundancy_timeout: redundancy_timeout?,
+        redundancy_timeout: redundancy_timeout?.flatten(),
         new_keys: new_keys(section),
     })
+}
+
+/// Reads `interface`. A list is the usual attempt for directors whose interfaces have different names.
+fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
+    if value.is_array() {
+        let help = "if the names differ between directors, write \"auto\", or give the interfaces a common alternative name";
+        return Err(Fault::new("a vip has one interface", help));
+    }
+    value::interface(value)
 }
 
 fn new_keys(section: &Section<'_>) -> Vec<&'static str> {

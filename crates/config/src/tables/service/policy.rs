@@ -82,14 +82,7 @@ fn on_failure(
 
 fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result<Expiry, Reported> {
     // The outer `None` means that the key is absent, and the inner `None` means "never".
-    let time = |key| {
-        section.optional(key, |value| match value.as_str() {
-            Some("never") => Ok(None),
-            _ => value::duration(value)
-                .map(Some)
-                .map_err(|fault| Fault::new(fault.what, format!("{}, or write \"never\"", fault.help))),
-        })
-    };
+    let time = |key| section.optional(key, value::duration_or_never);
     let removed = time("expire_after");
     let quiesced = time("expire_quiesced_after");
     // UDP flows expire at once by default, because another realserver can take them over.

@@ -42,7 +42,7 @@ pub(crate) fn routed_vip(
             outcome = Err(section.problems.add(span, what, "take it out, or take `routed` out"));
         }
     }
-    let redundancy_timeout = section.optional("redundancy_timeout", value::duration);
+    let redundancy_timeout = section.optional("redundancy_timeout", value::duration_or_never);
     let withdraw_delay = section.optional("withdraw_delay", value::duration_between("0s", "60s"));
     let withdraw_delay = withdraw_delay?.unwrap_or(DEFAULT_WITHDRAW_DELAY);
     outcome?;
@@ -50,7 +50,7 @@ pub(crate) fn routed_vip(
         name: name?,
         addresses: addresses?,
         withdraw_delay,
-        redundancy_timeout: redundancy_timeout?,
+        redundancy_timeout: redundancy_timeout?.flatten(),
     })
 }
 

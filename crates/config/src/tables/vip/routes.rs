@@ -1,5 +1,6 @@
 //! `routes` and `rules` of a `[[vip]]`: the routes and policy rules that exist while the VIP is on this director.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -117,11 +118,16 @@ impl fmt::Display for VipRule {
 pub(super) fn routes(
     section: &Section<'_>,
     interface: &Result<Interface, Reported>,
+    addresses: &[IpNet],
 ) -> Result<Vec<VipRoute>, Reported> {
     let routes = section
         .each_table("routes", &ROUTE, |table| Ok(At { value: route(table, interface)?, span: table.span }))?;
+    let networks: HashSet<IpNet> = addresses.iter().map(IpNet::trunc).collect();
     let mut places = Unique::new();
     for At { value: route, span } in &routes {
+        if let Some((what, help)) = mistake(route, &networks) {
+            section.problems.warn(*span, &what, help);
+        }
         if let Err(earlier) = places.claim((route.to, route.table, route.metric), *span) {
             let what = format!("the vip already has a route to {} with this table and metric", route.to);
             let help = "take one of the two out, or give one a higher `metric`";
@@ -129,6 +135,22 @@ pub(super) fn routes(
         }
     }
     Ok(routes.into_iter().map(|route| route.value).collect())
+}
+
+/// Why a valid route will not do what it seems to, and the remedy. `networks` are those of the VIP's addresses.
+fn mistake(route: &VipRoute, networks: &HashSet<IpNet>) -> Option<(String, String)> {
+    let to = route.to;
+    if to.addr().is_unspecified() && to.prefix_len() == to.max_prefix_len() {
+        let what = format!("this route leads only to the address {}", to.addr());
+        return Some((what, format!("for the default route, write \"{}/0\"", to.addr())));
+    }
+    // The kernel's IPv4 route to the network of an address has the metric 0, which no route of IPv6 has.
+    if route.is_in_main_table() && route.metric == 0 && networks.contains(&to) {
+        let mut halves = to.subnets(to.prefix_len() + 1).ok()?;
+        let what = format!("the kernel usually has its own route to {to}, which lvsd does not displace");
+        return Some((what, format!("write two routes, to {} and {}", halves.next()?, halves.next()?)));
+    }
+    None
 }
 
 fn route(section: &Section<'_>, vip_interface: &Result<Interface, Reported>) -> Result<VipRoute, Reported> {
@@ -238,6 +260,10 @@ fn table(value: &DeValue<'_>) -> Result<u32, Fault> {
         "write \"main\" or the table's number; /etc/iproute2/rt_tables has the numbers of names";
     match value.as_str() {
         Some("main") => Ok(MAIN_TABLE),
+        Some(text) if let Ok(number) = text.parse::<u32>() => Err(Fault::new(
+            "quotes make this number a name",
+            format!("write table = {number}, without quotes"),
+        )),
         Some(_) => Err(Fault::new("the names of tables can differ between directors", HELP)),
         None => match value::integer(1..=u32::MAX)(value)? {
             LOCAL_TABLE => Err(Fault::new("the table `local` belongs to the kernel", HELP)),
