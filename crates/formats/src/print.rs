@@ -5,8 +5,8 @@ mod monitor;
 use std::time::Duration;
 
 use config::{
-    Action, After, Alert, Cluster, Config, Dependency, Fallback, Host, Name, Program, Realserver, Role,
-    RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VipRoute, VipRule, VirtualService, Webhook,
+    Action, After, Alert, Cluster, Config, Dependency, Fallback, Host, Interface, Name, Program, Realserver,
+    Role, RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VipRoute, VipRule, VirtualService, Webhook,
     WebhookFormat, port_text,
 };
 use healthcheck::{MinServing, OnFailure};
@@ -132,7 +132,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         name,
         addresses,
         declared_interface,
-        interface: _,
+        interface,
         prefer,
         stickiness,
         migration_threshold,
@@ -152,16 +152,18 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         new_keys: _,
     } = vip;
 
+    // The kernel's name is that of this machine, whereas the result is for all nodes.
+    let declared = |name: &Interface| if name == interface { declared_interface } else { name }.to_string();
     // `to` takes a single address. A rule with an address of each family comes from omitting `to`, so omit it here too.
     let snat = snat.iter().map(|Snat { traffic, to }| {
         let address = if let [only] = &to[..] { Some(only.to_string()) } else { None };
-        self::traffic(traffic).with_some("to", address)
+        self::traffic(traffic).with_some("out", traffic.out.as_ref().map(declared)).with_some("to", address)
     });
     let keys = named(name)
         .with("addresses", Value::texts(addresses))
         .with("interface", declared_interface.as_str())
         .with_some("snat", list(snat))
-        .with_some("routes", list(routes.iter().map(route)))
+        .with_some("routes", list(routes.iter().map(|entry| route(entry, declared(&entry.interface)))))
         .with_some("rules", list(rules.iter().map(rule)))
         .with_some("redundancy_timeout", *redundancy_timeout)
         // Earlier releases can read the result unless the file uses this key.
@@ -197,11 +199,14 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("on_release", on_release.as_ref().map(hook))
 }
 
-fn route(VipRoute { via, to, interface, source, metric, table, onlink }: &VipRoute) -> Keys {
+fn route(
+    VipRoute { via, to, interface: _, source, metric, table, onlink }: &VipRoute,
+    interface: String,
+) -> Keys {
     Keys::default()
         .with("to", to.to_string())
         .with_some("via", via.map(|via| via.to_string()))
-        .with("interface", interface.as_str())
+        .with("interface", interface)
         .with_some("source", source.map(|source| source.to_string()))
         .with("metric", *metric)
         .with("table", *table)
@@ -238,7 +243,7 @@ fn one_or_many<T>(items: &[T], value: impl Fn(&T) -> Value) -> Value {
 
 fn traffic(Traffic { out, source, destination, protocol, ports }: &Traffic) -> Keys {
     Keys::default()
-        .with_some("out", out.as_ref().map(config::Interface::as_str))
+        .with_some("out", out.as_ref().map(Interface::as_str))
         .with_some("source", source.map(|network| network.to_string()))
         .with_some("destination", destination.map(|network| network.to_string()))
         .with_some("protocol", protocol.map(config::IpProtocol::name))
@@ -454,4 +459,24 @@ fn status(StatusPage { listen, names, certificate, credentials: access, token_fi
         .with_some("certificate", certificate.as_ref().map(|files| files.certificate.as_path()))
         .with_some("key", certificate.as_ref().map(|files| files.key.as_path()));
     credentials(keys, access.as_ref()).with_some("token_file", token_file.as_deref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interface_of_this_machine_does_not_replace_auto() {
+        let file = "[[vip]]\nname = 'web'\naddresses = ['192.0.2.80/24']\ninterface = 'auto'\n\
+                    routes = [{ to = '10.0.0.0/8' }]\nsnat = [{ out = 'auto' }]";
+        let mut config = Config::parse("lvsd.toml".as_ref(), file.as_bytes()).unwrap();
+        let declared = print(&config);
+
+        let resolved = Interface::new("ens192").unwrap();
+        let vip = &mut config.vips[0];
+        vip.interface = resolved.clone();
+        vip.routes[0].interface = resolved.clone();
+        vip.snat[0].traffic.out = Some(resolved);
+        assert_eq!(print(&config), declared);
+    }
 }
