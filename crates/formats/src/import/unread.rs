@@ -60,7 +60,7 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    /// After this many notes, unknown directives get no spelling suggestion, because the search is slow.
+    /// After this many unknown directives, further ones get no spelling suggestion, because the search is slow.
     const MAX_SUGGESTIONS: usize = 100;
 
     fn block(&mut self, parent: &str, block: &Block) {
@@ -109,7 +109,7 @@ impl Reporter<'_> {
         }
 
         self.draft.unknown += 1;
-        let may_suggest = name.len() < 64 && self.draft.notes.count() < Self::MAX_SUGGESTIONS;
+        let may_suggest = name.len() < 64 && self.draft.unknown <= Self::MAX_SUGGESTIONS;
         let max_distance = name.len().div_ceil(4).min(3);
         let suggestion =
             if may_suggest { nearest(name, self.entries.keys().copied(), max_distance) } else { None };
