@@ -5,7 +5,9 @@ mod keepalived;
 mod ldirectord;
 mod mon;
 mod scripts;
+mod timers;
 mod together;
+mod values;
 mod vrrp;
 
 use std::fs;

@@ -330,6 +330,33 @@ fn keepalived_and_lvsd_create_the_same_table() {
 }
 
 #[test]
+fn keepalived_and_lvsd_read_wrong_values_alike() {
+    // (the lines of a service, those of its second realserver)
+    let lines = [
+        ("lb_kind dr", "weight 5;"),
+        ("lb_kind DR\nlb_kind nat", "weight high"),
+        ("lb_kind TUN gue port 6080", "weight 3\nweight -1"),
+        ("sh-port\nlb_algo sh\nsh-fallback", "lvs_method tun"),
+        ("weight 0\npersistence_timeout 2678401", "lthreshold 5"),
+        ("real_server localhost 80 {\n}\nreal_server 10.0.0.3 http {\n}", "uthreshold 7.5"),
+        ("real_server 10.0.0.3 81,82{weight 2}", ""),
+    ];
+    let service = |(number, (service, realserver)): (usize, (&str, &str))| {
+        format!(
+            "virtual_server 192.0.2.{number} 80 {{\nprotocol tcp\n{service}\nreal_server 10.0.0.1 8080 {{\n}}\n\
+             real_server 10.0.0.2 8080 {{\n{realserver}\n}}\n}}\n"
+        )
+    };
+    let lab = Lab::new();
+    let node = lab.node("director").link(&lab.switch(), "10.0.0.21/24");
+    let text: String = (1..).zip(lines).map(service).collect();
+    fs::write(node.directory().join("wrong.conf"), text).unwrap();
+    let expected = table_of_lvsd(&node, &import(node.directory(), &["keepalived", "wrong.conf"]));
+    let _keepalived = start_keepalived(&node, "wrong.conf", &["--check"]);
+    until(&format!("the table is {expected:#?}"), || table(&node) == expected);
+}
+
+#[test]
 fn ldirectord_and_lvsd_create_the_same_table() {
     let lab = Lab::new();
     let switch = lab.switch();

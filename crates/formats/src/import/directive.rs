@@ -58,6 +58,16 @@ impl Directive {
         self.words.get(index).map_or("", String::as_str)
     }
 
+    /// Returns all words of the directive without marking them as consumed by the importer.
+    pub(super) fn peek_all(&self) -> &[String] {
+        &self.words
+    }
+
+    /// Replaces the words by those that the other program made of them.
+    pub(super) fn set_words(&mut self, words: Vec<String>) {
+        self.words = words;
+    }
+
     /// Returns a word of the directive, and marks all words up to `index` as consumed by the importer. A missing word is empty.
     pub(super) fn word(&self, index: usize) -> &str {
         self.mark_read(index);
@@ -159,6 +169,15 @@ impl FromIterator<Directive> for Block {
         let mut by_name: Vec<usize> = (0..directives.len()).collect();
         by_name.sort_by_key(|index| directives.get(*index).map(|directive| order(directive.name())));
         Self { directives, by_name }
+    }
+}
+
+impl IntoIterator for Block {
+    type Item = Directive;
+    type IntoIter = std::vec::IntoIter<Directive>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.directives.into_iter()
     }
 }
 

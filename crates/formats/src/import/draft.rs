@@ -19,6 +19,7 @@ mod vip_services;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::monitor::Monitor;
 use super::source::{Location, Notes};
@@ -38,6 +39,8 @@ pub(super) struct Draft {
     /// The nodes of the cluster. With fewer than two nodes, no `[cluster]` is written.
     pub(super) nodes: Vec<Node>,
     pub(super) ping_hosts: Vec<IpAddr>,
+    /// The `dampen` of the ping hosts, unless the default applies.
+    pub(super) dampen: Option<Duration>,
     /// The keys of the generated `[cluster]` table besides `nodes` and `ping`.
     pub(super) cluster: Keys,
     pub(super) groups: Vec<Group>,

@@ -3,8 +3,10 @@
 //! `preprocess` expands includes, `@` conditions, definitions and sequences, and `syntax` parses the result into the directive tree of a
 //! `Director`. Several files are matched to the directors in order. A single file with `@` conditions is read once per director.
 //!
+//! - `keywords` reduces that tree to what keepalived makes of it, by the kinds of `values`.
 //! - `virtual_server` converts services and realservers, and `checker` their health checks.
-//! - `vrrp` converts VRRP instances and sync groups to VIPs, with priorities as `prefer` scores.
+//! - `vrrp` converts VRRP instances and sync groups to VIPs, with priorities as `prefer` scores. `instance` derives their settings.
+//! - `timers` converts the intervals of VRRP to those of the cluster.
 //! - `scripts` converts notify scripts to VIP hooks, and `routes` converts routes and rules.
 //! - `tracking` converts tracked scripts and processes to monitors of VIPs, and `alert` the mail settings.
 //! - `vocabulary` has the advice for all directives that are not converted.
@@ -12,11 +14,16 @@
 mod alert;
 mod checker;
 mod group;
+mod instance;
+mod keywords;
 mod preprocess;
 mod routes;
 mod scripts;
 mod syntax;
+mod timers;
 mod tracking;
+mod tunnel;
+mod values;
 mod virtual_server;
 mod vocabulary;
 mod vrrp;
@@ -26,9 +33,10 @@ use ipvs::Timeouts;
 use super::directive::{Block, Directive};
 use super::draft::{Affinity, Draft, Node};
 use super::machine::Machine;
-use super::source::{Error, Location, Source};
+use super::source::{Error, Location, Notes, Source};
 use crate::document::{Keys, ipvs_keys};
-use preprocess::preprocess;
+use keywords::MAX_TIMEOUT;
+use preprocess::{Preprocessed, preprocess};
 
 /// A parsed keepalived configuration, and the directors that use it.
 struct Director {
@@ -41,16 +49,25 @@ struct Director {
 }
 
 impl Director {
-    /// Reads a directive from `global_defs`, or from the top level, where some files put global settings.
+    fn global_blocks(&self) -> impl Iterator<Item = &Block> {
+        self.tree.all("global_defs").map(|globals| &globals.block)
+    }
+
+    /// Reads a directive from `global_defs`. At the top level, keepalived ignores these directives.
     fn global(&self, name: &str) -> Option<&Directive> {
-        let blocks = self.tree.all("global_defs").map(|globals| &globals.block);
-        blocks.filter_map(|block| block.find(name)).last().or_else(|| self.tree.find(name))
+        self.global_blocks().filter_map(|block| block.find(name)).last()
+    }
+
+    /// Like [`Self::global`], without marking the directive as read.
+    fn peek_global(&self, name: &str) -> Option<&Directive> {
+        self.global_blocks().filter_map(|block| block.peek(name)).last()
     }
 }
 
 pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
     let mut first: Option<(&Director, Keys)> = None;
     let directors = directors(sources, machine, draft)?;
+    timers::read(&directors, draft);
     let mut priorities = scripts::Priorities::new();
     for director in &directors {
         let settings = globals(director, draft);
@@ -87,25 +104,33 @@ fn globals(director: &Director, draft: &mut Draft) -> Keys {
         added.set("alert", keys.clone());
         draft.alerts.push((at, keys));
     }
-    if let Some(directive) = director.global("lvs_timeouts") {
-        let mut timeouts = Timeouts { tcp: 0, tcp_fin: 0, udp: 0 };
+    let mut host = Keys::default();
+    ipvs_keys::timeouts(&mut host, timeouts(director));
+    added.extend(&host);
+    // The timeouts of an earlier director take precedence.
+    host.extend(&draft.host);
+    draft.host = host;
+    added
+}
+
+/// Reads all lines with `lvs_timeouts`. The timeout 0 keeps the kernel's value.
+fn timeouts(director: &Director) -> Timeouts {
+    let mut timeouts = Timeouts { tcp: 0, tcp_fin: 0, udp: 0 };
+    for directive in director.global_blocks().flat_map(|block| block.all("lvs_timeouts")) {
         for pair in directive.words_from(1).chunks(2) {
-            match (pair.first().map(String::as_str), pair.get(1).and_then(|seconds| seconds.parse().ok())) {
-                (Some("tcp"), Some(seconds)) => timeouts.tcp = seconds,
-                (Some("tcpfin"), Some(seconds)) => timeouts.tcp_fin = seconds,
-                (Some("udp"), Some(seconds)) => timeouts.udp = seconds,
-                _ => directive
-                    .note(format!("{:?} is left out: write tcp, tcpfin or udp, and seconds", pair.join(" "))),
+            let seconds = pair.get(1).and_then(|seconds| seconds.parse().ok());
+            match (pair.first().map(String::as_str), seconds) {
+                (Some("tcp"), Some(seconds @ ..=MAX_TIMEOUT)) => timeouts.tcp = seconds,
+                (Some("tcpfin"), Some(seconds @ ..=MAX_TIMEOUT)) => timeouts.tcp_fin = seconds,
+                (Some("udp"), Some(seconds @ ..=MAX_TIMEOUT)) => timeouts.udp = seconds,
+                _ => directive.note(format!(
+                    "{:?} is left out: write tcp, tcpfin or udp, and at most {MAX_TIMEOUT} seconds",
+                    pair.join(" ")
+                )),
             }
         }
-        let mut host = Keys::default();
-        ipvs_keys::timeouts(&mut host, timeouts);
-        added.extend(&host);
-        // The timeouts of an earlier director take precedence.
-        host.extend(&draft.host);
-        draft.host = host;
     }
-    added
+    timeouts
 }
 
 /// Parses the configuration of each director. A single file can serve all directors, with `@` conditions for the differences.
@@ -142,17 +167,21 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
                 origin: file.to_string(),
                 file,
                 nodes: nodes.to_vec(),
-                tree: syntax::parse(&first.lines)?,
+                tree: tree(&first, &mut draft.notes)?,
             });
             continue;
         }
-        let others = ids.map(|id| preprocess(source, id, &mut draft.notes));
-        for (node, preprocessed) in nodes.iter().zip(std::iter::once(Ok(first)).chain(others)) {
+        let first_tree = tree(&first, &mut draft.notes);
+        let others = ids.map(|id| {
+            let preprocessed = preprocess(source, id, &mut draft.notes)?;
+            tree(&preprocessed, &mut draft.notes)
+        });
+        for (node, tree) in nodes.iter().zip(std::iter::once(first_tree).chain(others)) {
             directors.push(Director {
                 file: file.clone(),
                 origin: node.clone(),
                 nodes: vec![node.clone()],
-                tree: syntax::parse(&preprocessed?.lines)?,
+                tree: tree?,
             });
         }
     }
@@ -168,6 +197,10 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
         }
     }
     Ok(directors)
+}
+
+fn tree(file: &Preprocessed, notes: &mut Notes) -> Result<Block, Error> {
+    Ok(keywords::interpret("", syntax::parse(&file.lines)?, notes))
 }
 
 /// keepalived's default `--config-id`, which `@` conditions match: the first label of the host name.

@@ -112,11 +112,9 @@ fn a_vip_stays_only_if_it_stayed_before() {
 fn directors_can_differ_in_all_their_parts() {
     let [one, two] =
         [("a", "192.0.2.1"), ("b", "192.0.2.2")].map(|(name, address)| instance(name, "eth0", address, ""));
-    import("keepalived", &[("a", &one), ("b", &format!("{two}lvs_timeouts tcp 9"))]).notes(&[
-        "a:1: vip a: b does not have it",
-        "b: `tcp_timeout` of b: it differs",
-        "b:1: vip b: b has it",
-    ]);
+    import("keepalived", &[("a", &one), ("b", &format!("{two}global_defs {{ lvs_timeouts tcp 9 }}"))]).notes(
+        &["a:1: vip a: b does not have it", "b: `tcp_timeout` of b: it differs", "b:1: vip b: b has it"],
+    );
     let (separate, grouped) =
         (format!("{one}{two}"), format!("{one}{two}vrrp_sync_group g {{ group {{ a b }} }}"));
     for files in [[("a", &*separate), ("b", &*grouped)], [("a", &*grouped), ("b", &*separate)]] {

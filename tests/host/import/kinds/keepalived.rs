@@ -3,12 +3,12 @@
 use super::{Import, import};
 
 /// A service with these lines, from line 2 on.
-fn service(lines: &str) -> Import {
+pub(super) fn service(lines: &str) -> Import {
     import("keepalived", format!("virtual_server 192.0.2.1 80 {{\n{lines}\nprotocol TCP\n}}\n"))
 }
 
 /// A realserver with these lines, from line 3 on.
-fn realserver(lines: &str) -> Import {
+pub(super) fn realserver(lines: &str) -> Import {
     service(&format!("real_server 10.0.0.1 80 {{\n{lines}\n}}"))
 }
 
@@ -55,7 +55,9 @@ fn checks_go_to_the_port_of_the_realserver() {
 #[test]
 fn expressions_keep_their_meaning() {
     let url = |lines| {
-        realserver(&format!("SSL_GET {{\nenable_sni\nvirtualhost www.example.com\nurl {{\n{lines}\n}}\n}}"))
+        realserver(&format!(
+            "SSL_GET {{\nenable_sni\nvirtualhost www.example.com\nurl {{\n{lines}\npath /\n}}\n}}"
+        ))
     };
     url("regex \"Server: up\"").has(&["contains"]).notes(&["f:7: ...lvsd searches only the body"]);
     url("regex \"ok$\"\nregex_options caseless")
@@ -104,7 +106,10 @@ fn a_missing_program_of_a_udp_service_becomes_a_ping() {
 fn what_is_not_read_is_noted() {
     let table = [
         ("lb_algoo wrr", "f:2: lb_algoo wrr: left out: it is unknown; did you mean `lb_algo`?"),
-        ("lb_algo roundrobin", "f:2: lb_algo roundrobin: left out: this is not a scheduler"),
+        (
+            "lb_algo roundrobin",
+            "f:2: lb_algo roundrobin: left out: keepalived ignored it too, since it knows only rr, ",
+        ),
         ("lb_algo wlc fast", "f:2: lb_algo wlc fast: \"fast\" is left out"),
         ("lb_algo rr\nlb_algo wlc", "f:2: lb_algo rr: left out: line 3 replaces it"),
         ("connect_port 81", "f:2: connect_port 81: left out: it has no effect at this place"),
@@ -131,8 +136,8 @@ fn an_address_can_have_a_prefix_length() {
 
 #[test]
 fn without_a_result_the_reasons_are_printed() {
-    service("alpha\nlb_kind FNAT\nreal_server 10.0.0.1 80 { }").fails(&[
-        "f:1: ...\"FNAT\" is not a method",
+    import("keepalived", "virtual_server group web {\nalpha\nreal_server 10.0.0.1 80 { }\n}").fails(&[
+        "f:1: ...there is no such virtual_server_group",
         "neither a service",
         "help: the lines above",
     ]);
@@ -152,7 +157,9 @@ fn the_ports_of_a_group_become_a_list() {
     };
     let (list, persistent) = ("port = [80, 443]", "lb_kind DR\npersistence_timeout 50");
     group("", "lb_kind DR").has(&[list, "port = 80 }", "name = \"web\""]).lacks("pool").notes(&[]);
-    group("nftables_ipvs", persistent).has(&[list]).notes(&["f:1: nftables_ipvs: ...its own marks"]);
+    group("global_defs { nftables_ipvs }", persistent)
+        .has(&[list])
+        .notes(&["f:1: nftables_ipvs: ...its own marks"]);
     // A list would join the persistence of the ports, and cannot translate them.
     for lines in [persistent, "lb_kind NAT"] {
         group("", lines).has(&["port = 80\n", "port = 443\n", "pool = \"web\""]).notes(&[]);

@@ -7,7 +7,7 @@ use super::cluster::{import, instance};
 use super::{Import, NODES, import_files};
 
 /// Two directors with the priorities 110 and 100, these `lines` in their instance, and the `rest` below it.
-fn pair(lines: &str, rest: &str) -> Import {
+pub(super) fn pair(lines: &str, rest: &str) -> Import {
     let [a, b] = [110, 100].map(|priority| {
         instance("web", "eth0", "192.0.2.1", &format!("priority {priority}\n{lines}")) + rest
     });
@@ -95,7 +95,6 @@ fn directives_that_lose_nothing_are_no_notes() {
     let lines = "advert_int 1\nunicast_peer { 203.0.113.2/24 }\nnotify_master /bin/true\ntrack_interface { eth0 }\n\
                  authentication {\nauth_type PASS\nauth_pass hidden\n}";
     pair(lines, "vrrp_script unused { script /bin/false }").lacks("hidden").lacks("/bin/false").notes(&[]);
-    pair("advert_int 5", "").notes(&["`deadtime`"]);
 }
 
 #[test]
@@ -108,10 +107,16 @@ fn further_tracked_interfaces_become_monitors() {
 
 #[test]
 fn mail_is_sent_only_where_keepalived_sent_it() {
-    let mail = |lines, rest: &str| pair(lines, &format!("notification_email {{ a@example.com }}\n{rest}"));
-    let server = "smtp_server 192.0.2.25\n";
+    let mail = |lines, rest: &str| {
+        pair(lines, &format!("global_defs {{ notification_email {{ a@example.com }} }}\n{rest}"))
+    };
+    let server = "global_defs { smtp_server 192.0.2.25 }\n";
     let service = format!("{server}virtual_server 192.0.2.1 80 {{ real_server 10.0.0.1 80 {{ }} }}\n");
-    for result in [mail("smtp_alert", ""), mail("", server), mail("", &format!("{service}smtp_alert off"))] {
+    for result in [
+        mail("smtp_alert", ""),
+        mail("", server),
+        mail("", &format!("{service}global_defs {{ smtp_alert off }}")),
+    ] {
         result.lacks("[[alert]]").notes(&[]);
     }
     mail("smtp_alert", server).has(&[r#"on = ["vip_moved", "vip_fault"]"#]).notes(&[]);

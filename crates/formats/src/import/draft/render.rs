@@ -132,7 +132,8 @@ impl Draft {
         let mut section = Section { header: "[cluster]", comments: vec![comment.to_owned()], keys };
         section.keys.extend(&self.cluster);
         if !self.ping_hosts.is_empty() {
-            section.keys.set("ping", Keys::default().with("hosts", Value::texts(&self.ping_hosts)));
+            let ping = Keys::default().with("hosts", Value::texts(&self.ping_hosts));
+            section.keys.set("ping", ping.with_some("dampen", self.dampen));
             if self.nodes.len() == 2 {
                 section.keys.set("tie_break", "ping");
             }

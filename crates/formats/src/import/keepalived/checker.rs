@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use ipvs::{Endpoint, Protocol};
 
-use super::syntax::{address, time};
+use super::syntax::{address, seconds, time};
+use super::values::ignored;
 use super::{Director, scripts};
 use crate::document::Value;
 use crate::import::directive::Directive;
@@ -31,7 +32,12 @@ const CHECKERS: [(&str, u32, Option<u64>); 8] = [
     ("MISC_CHECK", 0, Some(1)),
 ];
 
-const RECORDS: [&str; 8] = ["A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "TXT"];
+/// The types of records that both programs can ask for.
+const RECORDS: [&str; 7] = ["A", "AAAA", "CNAME", "MX", "NS", "SOA", "TXT"];
+
+/// The settings with which `SMTP_CHECK` makes a connection of its own, beside those of its `host` blocks.
+const CONNECTION: [&str; 7] =
+    ["connect_ip", "connect_port", "connect_timeout", "bindto", "bind_port", "bind_if", "fwmark"];
 
 pub(super) struct Checkers<'a> {
     pub(super) director: &'a Director,
@@ -66,23 +72,18 @@ impl<'a> Checkers<'a> {
                 }
                 "SMTP_CHECK" => {
                     let smtp = monitor("smtp").with_some("hello", checker.block.value("helo_name"));
-                    let hosts: Vec<_> = checker
-                        .block
-                        .all("host")
-                        .map(|host| self.connect(smtp.clone(), &[host, checker], pace))
-                        .collect();
-                    if !hosts.is_empty() {
-                        monitors.extend(hosts);
-                        continue;
-                    }
-                    vec![smtp]
+                    let has = |name: &str| checker.block.peek(name).is_some();
+                    let own = (!has("host") || CONNECTION.into_iter().any(has)).then_some(checker);
+                    let scopes = own.into_iter().chain(checker.block.all("host"));
+                    monitors.extend(scopes.map(|scope| self.connect(smtp.clone(), scope, pace)));
+                    continue;
                 }
                 _ => {
                     monitors.extend(self.misc(checker, pace));
                     continue;
                 }
             };
-            monitors.extend(base_monitors.into_iter().map(|monitor| self.connect(monitor, &[checker], pace)));
+            monitors.extend(base_monitors.into_iter().map(|monitor| self.connect(monitor, checker, pace)));
         }
         monitors.dedup();
         monitors
@@ -107,49 +108,47 @@ impl<'a> Checkers<'a> {
         let read_fall =
             |line: &Directive| Some(limited(line, line.number::<u32>()?.saturating_add(1), &COUNTS));
         let is_http = checker.name().ends_with("_GET");
-        let http_fall = if is_http { checker.block.find("nb_get_retry").and_then(read_fall) } else { None };
-        let own_fall = checker.block.find("retry").and_then(read_fall).or(http_fall);
+        let names: &[&str] = if is_http { &["retry", "nb_get_retry"] } else { &["retry"] };
+        let own_fall = checker.block.find_any(names).and_then(read_fall);
         // Look up the inherited `retry` even if the checker overrides it, so that its line is marked as read.
-        let inherited_fall = self.setting(checker, "retry", read_fall);
+        let inherited_fall = self.setting(self.realserver, "retry", read_fall);
         let fall = own_fall.or(inherited_fall).unwrap_or(retry + 1);
 
         let max_delay = if fall > 1 { interval } else { Duration::MAX };
         let delays = *INTERVALS.start()..=max_delay;
-        let delay = self.setting(checker, "delay_before_retry", |line| time(line, &delays)).or(delay);
+        // With 0, keepalived repeats a check at once.
+        let read_delay = |line: &Directive| Some(limited(line, seconds(line)?.max(*delays.start()), &delays));
+        let delay = self.setting(checker, "delay_before_retry", read_delay).or(delay);
         Pace { retry_interval: delay.unwrap_or(interval), fall, ..Pace::new(interval, CONNECT_TIMEOUT) }
     }
 
-    /// Adds the target, source and timing to a monitor. Each setting comes from the first of `scopes` that has the setting.
-    fn connect(&self, monitor: Monitor, scopes: &[&'a Directive], pace: Pace) -> Monitor {
-        let find = |name| scopes.iter().find_map(|scope| scope.block.find(name));
+    /// Adds the target, source and timing to a monitor. `scope` is a checker, or a `host` of `SMTP_CHECK`.
+    fn connect(&self, monitor: Monitor, scope: &'a Directive, pace: Pace) -> Monitor {
+        let find = |name| scope.block.find(name);
         let address = |name| {
             let directive = find(name)?;
-            address(directive.word(1), self.machine).map_err(|reason| directive.leave_out(reason)).ok()
+            address(directive.word(1)).map_err(|reason| directive.leave_out(reason)).ok()
         };
         let target = address("connect_ip").filter(|address| *address != self.endpoint.address());
         let port = find("connect_port").and_then(Directive::number).unwrap_or(self.port);
-        let timeouts = scopes
-            .iter()
-            .map(|scope| scope.block.find("connect_timeout").and_then(|line| time(line, &TIMEOUTS)));
-        let inherited = self.setting(self.realserver, "connect_timeout", |line| time(line, &TIMEOUTS));
-        let timeout = timeouts.flatten().next().or(inherited).unwrap_or(CONNECT_TIMEOUT);
+        let timeout =
+            self.setting(scope, "connect_timeout", |line| time(line, &TIMEOUTS)).unwrap_or(CONNECT_TIMEOUT);
 
         // With its `port`, a check of an unusual protocol gets no warning. A service without `protocol` may be UDP by mistake.
-        let is_unusual = match scopes.last().map(|checker| checker.name()) {
-            Some("HTTP_GET") if port == 443 => true,
-            Some("SSL_GET") if port == 80 => true,
-            Some("TCP_CHECK" | "HTTP_GET" | "SSL_GET" | "SMTP_CHECK") => {
+        let is_unusual = match scope.name() {
+            "HTTP_GET" if port == 443 => true,
+            "SSL_GET" if port == 80 => true,
+            "TCP_CHECK" | "HTTP_GET" | "SSL_GET" | "SMTP_CHECK" | "host" => {
                 self.protocol != Some(Protocol::Tcp) && self.server.block.peek("protocol").is_some()
             }
-            Some("UDP_CHECK" | "DNS_CHECK") => matches!(self.protocol, Some(Protocol::Tcp | Protocol::Sctp)),
+            "UDP_CHECK" | "DNS_CHECK" => matches!(self.protocol, Some(Protocol::Tcp | Protocol::Sctp)),
             _ => false,
         };
         let monitor = monitor.with_some("port", (is_unusual && port != 0).then_some(port));
-        let monitor =
-            at_port(monitor, scopes.first().unwrap_or(&self.realserver), port, self.endpoint.port())
-                .with_some("address", target.map(|address| address.to_string()))
-                .with_some("source", address("bindto").map(|address| address.to_string()))
-                .with_some("interface", find("bind_if").map(|line| line.word(1)));
+        let monitor = at_port(monitor, scope, port, self.endpoint.port())
+            .with_some("address", target.map(|address| address.to_string()))
+            .with_some("source", address("bindto").map(|address| address.to_string()))
+            .with_some("interface", find("bind_if").map(|line| line.word(1)));
         Pace { timeout, ..pace }.apply(monitor)
     }
 
@@ -188,14 +187,21 @@ pub(super) fn unbind_from_vips(draft: &mut Draft) {
 }
 
 fn dns(checker: &Directive) -> Monitor {
-    let known = |name: &str| RECORDS.into_iter().find(|record| record.eq_ignore_ascii_case(name));
-    let record = checker
-        .block
-        .find("type")
-        .and_then(|line| line.parse("a type of record that lvsd can ask for", known));
+    let record = checker.block.find("type").and_then(record);
     monitor("dns")
         .with("name", checker.block.value("name").unwrap_or("."))
         .with("record", record.unwrap_or("SOA"))
+}
+
+fn record(line: &Directive) -> Option<&'static str> {
+    let name = line.word(1).to_uppercase();
+    let record = RECORDS.into_iter().find(|record| *record == name);
+    if ["RRSIG", "DNSKEY"].contains(&name.as_str()) {
+        line.leave_out("lvsd cannot ask for this type of record, so the monitor asks for SOA");
+    } else if record.is_none() {
+        line.leave_out(ignored("it does not know this type, and asks for SOA"));
+    }
+    record
 }
 
 fn udp(checker: &Directive) -> Monitor {

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::values::ignored;
 use crate::import::directive::{Block, Builder, Directive};
-use crate::import::machine::{Machine, is_host_name};
 use crate::import::monitor::{from_seconds, limited};
 use crate::import::source::{Error, Location};
 use crate::import::template;
@@ -24,14 +24,10 @@ pub(super) fn time(directive: &Directive, range: &RangeInclusive<Duration>) -> O
     Some(limited(directive, seconds(directive).filter(|time| !time.is_zero())?, range))
 }
 
-/// Reads an address or a host name. keepalived ignores a prefix length, and refuses octal numbers.
-pub(super) fn address(text: &str, machine: &Machine) -> Result<IpAddr, String> {
+/// Reads an address. keepalived ignores a prefix length, and refuses host names and octal numbers.
+pub(super) fn address(text: &str) -> Result<IpAddr, String> {
     let text = text.split('/').next().unwrap_or_default();
-    if is_host_name(text) {
-        machine.resolve(text)
-    } else {
-        text.parse().map_err(|_| format!("{text:?} is not an address"))
-    }
+    text.parse().map_err(|_| ignored(format!("{text:?} is not an address")))
 }
 
 /// Parses the preprocessed lines of `keepalived.conf` into nested blocks of directives.
@@ -51,16 +47,12 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
             if words.is_empty() {
                 return None;
             }
-            Some(Directive::new(at.clone(), std::mem::take(words), " "))
+            let directive = Directive::new(at.clone(), std::mem::take(words), " ");
+            note_escapes(&directive, line);
+            Some(directive)
         };
         for Word { text, is_quoted } in split(line) {
-            if !is_quoted
-                && !text.contains('$')
-                && let Some(name) = text.strip_suffix('{')
-            {
-                if !name.is_empty() {
-                    words.push(name.to_owned());
-                }
+            if !is_quoted && text == "{" {
                 // A block's opening brace can be on the line after its directive.
                 let directive = take_directive(&mut words).or_else(|| tree.pop());
                 let Some(directive) = directive else {
@@ -71,12 +63,9 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
                     ));
                 };
                 tree.open(directive)?;
-            } else if !is_quoted && ["}", "{}"].contains(&text.as_str()) {
+            } else if !is_quoted && text == "}" {
                 if let Some(directive) = take_directive(&mut words) {
                     tree.push(directive);
-                }
-                if text == "{}" {
-                    continue;
                 }
                 let was_open = tree.close();
                 if !was_open {
@@ -105,8 +94,37 @@ fn blocks(lines: &[(Location, String)]) -> Result<Block, Error> {
     }
 }
 
+/// Notes a command with backslashes. Only the text of its `line` still has them all.
+fn note_escapes(directive: &Directive, line: &str) {
+    if directive.name() == "misc_path" && line.contains('\\') {
+        directive.note(
+            "the import resolves backslashes twice, as keepalived did before version 2.3.2; later versions do that once: check the \
+             arguments in the result",
+        );
+    }
+}
+
 fn split(line: &str) -> Vec<Word> {
     let mut names = line.split('{').map(str::trim_start);
     let has_escapes = names.any(|name| WITH_ESCAPES.iter().any(|start| name.starts_with(start)));
-    words::words(line, if has_escapes { Syntax::Escapes } else { Syntax::Plain })
+    let words = words::words(line, if has_escapes { Syntax::Escapes } else { Syntax::Plain });
+    // The rest of a password would become a directive, which a note quotes.
+    if line.starts_with("auth_pass") {
+        return words;
+    }
+    words.into_iter().flat_map(split_at_braces).collect()
+}
+
+/// Makes each brace a word of its own, except in an undefined `${NAME}`.
+fn split_at_braces(word: Word) -> Vec<Word> {
+    if word.is_quoted || word.text.contains('$') {
+        return vec![word];
+    }
+    let mut parts = Vec::new();
+    for part in word.text.split_inclusive(['{', '}']) {
+        let text = part.trim_end_matches(['{', '}']);
+        let brace = part.strip_prefix(text).unwrap_or_default();
+        parts.extend([text, brace].into_iter().filter(|text| !text.is_empty()));
+    }
+    parts.into_iter().map(|text| Word { text: text.to_owned(), is_quoted: false }).collect()
 }

@@ -1,17 +1,17 @@
 //! `virtual_server`, `virtual_server_group` and `real_server`.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
-use std::num::NonZeroU16;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipvs::{
-    Destination, Encapsulation, Endpoint, EngineName, Family, Flags, Forward, GreChecksum, GueChecksum,
-    Netmask, Persistence, PersistenceTimeout, Protocol, Scheduler, ServiceId, Thresholds, Weight,
+    Destination, Encapsulation, Endpoint, EngineName, Family, Flags, Forward, Netmask, Persistence,
+    PersistenceTimeout, Protocol, Scheduler, ServiceId, Thresholds, Weight,
 };
 
 use super::checker::Checkers;
 use super::syntax::address;
-use super::{Director, group};
+use super::values::ignored;
+use super::{Director, group, tunnel};
 use crate::import::directive::Directive;
 use crate::import::draft::{Realserver, Service};
 use crate::import::machine::Machine;
@@ -24,7 +24,7 @@ const DEFAULT_PERSISTENCE: u32 = 360;
 pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service>, Error> {
     let groups = director.tree.iter().filter(|directive| directive.name() == "virtual_server_group");
     let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
-    check_size(director, &groups, machine)?;
+    check_size(director, &groups)?;
 
     let mut services = Vec::new();
     for server in director.tree.all("virtual_server") {
@@ -38,8 +38,11 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
         };
         let converted: Result<Vec<Service>, String> = ids.and_then(|ids| {
             let pool = if ids.len() > 1 { pool.map(str::to_owned) } else { None };
+            // keepalived makes the whole group persistent if one member takes all ports.
+            let has_all_ports =
+                ids.iter().copied().filter_map(ServiceId::endpoint).any(|endpoint| endpoint.port() == 0);
             let service = |id| {
-                let service = reader.service(id)?;
+                let service = reader.service(id, has_all_ports)?;
                 let max_ports = if pool.is_some() { reader.max_ports(&service) } else { 1 };
                 Ok(Service { pool: pool.clone(), max_ports, ..service })
             };
@@ -53,14 +56,10 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
     Ok(services)
 }
 
-fn check_size(
-    director: &Director,
-    groups: &HashMap<&str, &Directive>,
-    machine: &Machine,
-) -> Result<(), Error> {
+fn check_size(director: &Director, groups: &HashMap<&str, &Directive>) -> Result<(), Error> {
     let count_addresses = |line: &Directive| match line.name() {
         "fwmark" => 1,
-        text => group::range(text, machine).map_or(1, |range| range.len()),
+        text => group::range(text).map_or(1, |range| range.len()),
     };
     let mut sizes = HashMap::new();
     size::check(director.tree.all("virtual_server").map(|server| {
@@ -109,12 +108,12 @@ impl Reader<'_> {
     fn own_id(&self) -> Result<ServiceId, String> {
         match self.server.word(1) {
             "fwmark" => self.mark(self.server.word(2), ""),
-            text => self.id(address(text, self.machine)?, self.server.word(2)),
+            text => self.id(address(text)?, self.server.word(2)),
         }
     }
 
-    fn id(&self, address: IpAddr, port: &str) -> Result<ServiceId, String> {
-        let endpoint = Endpoint::new(address, self.port(port)?).map_err(|error| error.to_string())?;
+    fn id(&self, address: IpAddr, port_text: &str) -> Result<ServiceId, String> {
+        let endpoint = Endpoint::new(address, port(port_text)?).map_err(|error| error.to_string())?;
         Ok(ServiceId::Address { protocol: self.protocol, endpoint })
     }
 
@@ -133,12 +132,6 @@ impl Reader<'_> {
         Ok(ServiceId::Mark { mark, family: family.unwrap_or(Family::V4) })
     }
 
-    /// Parses a port number or name. A missing port is 0.
-    fn port(&self, text: &str) -> Result<u16, String> {
-        let port = if text.is_empty() { Some(0) } else { self.machine.port(text, self.protocol) };
-        port.ok_or_else(|| format!("{text:?} is not a port"))
-    }
-
     /// The services of a group: addresses, ranges and firewall marks.
     fn group(&self, group: &Directive) -> Vec<ServiceId> {
         group.mark_read(1);
@@ -146,7 +139,7 @@ impl Reader<'_> {
         for line in group.block.iter() {
             let found = match line.word(0) {
                 "fwmark" => self.mark(line.word(1), line.word(2)).map(|id| vec![id]),
-                text => group::range(text, self.machine)
+                text => group::range(text)
                     .and_then(|addresses| addresses.map(|address| self.id(address, line.word(1))).collect()),
             };
             match found {
@@ -157,10 +150,10 @@ impl Reader<'_> {
         ids
     }
 
-    fn service(&self, id: ServiceId) -> Result<Service, String> {
+    fn service(&self, id: ServiceId, has_all_ports: bool) -> Result<Service, String> {
         let block = &self.server.block;
-        let forward = block.find_any(&["lvs_method", "lb_kind"]).map_or(Ok(Forward::Masquerade), method)?;
-        let mut service = Service::new(&self.server.at, Some(id), self.settings(id)?);
+        let forward = block.find_any(&["lvs_method", "lb_kind"]).map_or(Forward::Masquerade, method);
+        let mut service = Service::new(&self.server.at, Some(id), self.settings(id, has_all_ports)?);
         if service.is(Protocol::Udp) && block.peek("protocol").is_none() {
             service.comments.push(
                 "Without `protocol`, keepalived 2 creates a service for UDP. Version 1 used TCP.".to_owned(),
@@ -187,11 +180,9 @@ impl Reader<'_> {
         }
 
         if let Some(sorry) = block.find("sorry_server") {
-            let forward = block.find("sorry_server_lvs_method").map_or(Ok(forward), method);
-            let fallback =
-                forward.and_then(|forward| Ok((self.endpoint(&service, sorry, forward)?, forward)));
-            match fallback {
-                Ok(fallback) => service.fallback = Some(fallback),
+            let forward = block.find("sorry_server_lvs_method").map_or(forward, method);
+            match endpoint(&service, sorry, forward) {
+                Ok(endpoint) => service.fallback = Some((endpoint, forward)),
                 Err(reason) => sorry.leave_out(reason),
             }
         }
@@ -214,17 +205,9 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads the `ADDRESS [PORT]` of a `real_server` or `sorry_server`.
-    fn endpoint(&self, service: &Service, line: &Directive, forward: Forward) -> Result<Endpoint, String> {
-        service.endpoint(address(line.word(1), self.machine)?, self.port(line.word(2))?, forward)
-    }
-
-    fn settings(&self, id: ServiceId) -> Result<ipvs::Service, String> {
+    fn settings(&self, id: ServiceId, has_all_ports: bool) -> Result<ipvs::Service, String> {
         let block = &self.server.block;
-        let parse_scheduler = |name| Scheduler::KNOWN.into_iter().find(|scheduler| *scheduler == name);
-        let scheduler = block
-            .find_any(&["lvs_sched", "lb_algo"])
-            .and_then(|line| line.parse("a scheduler", parse_scheduler));
+        let scheduler = block.find_any(&["lvs_sched", "lb_algo"]).map(|line| line.word(1));
         let mut settings = ipvs::Service::new(
             Scheduler::new(scheduler.unwrap_or("wlc")).map_err(|error| error.to_string())?,
         );
@@ -235,26 +218,21 @@ impl Reader<'_> {
             settings.one_packet = block.flag("ops").unwrap_or_default();
         }
 
-        let engine = block
-            .find("persistence_engine")
-            .and_then(|line| line.parse("an engine", |name| EngineName::new(name).ok()));
-        let netmask = block.find("persistence_granularity").and_then(|directive| {
-            directive.parse("a netmask", |mask| match id.family() {
-                Family::V4 => mask.parse().ok().map(Netmask::v4),
-                Family::V6 => Netmask::v6(mask.parse().ok()?).ok(),
-            })
-        });
+        let netmask = block.find("persistence_granularity").and_then(|line| netmask(line, id.family()));
         let seconds = block.find("persistence_timeout").and_then(|directive| match directive.word(1) {
             "" => Some(DEFAULT_PERSISTENCE),
             _ => directive.number().filter(|seconds| *seconds != 0),
         });
-        let takes_all_ports = matches!(id, ServiceId::Address { endpoint, .. } if endpoint.port() == 0);
-        let needs_persistence = takes_all_ports || engine.is_some() || netmask.is_some();
-        if seconds.is_some() || needs_persistence {
+        let engine_line = block.find("persistence_engine");
+        if seconds.is_some() || netmask.is_some() || has_all_ports {
+            let engine =
+                engine_line.and_then(|line| line.parse("an engine", |name| EngineName::new(name).ok()));
             let seconds = seconds.unwrap_or(DEFAULT_PERSISTENCE);
             let timeout = PersistenceTimeout::from_seconds(seconds).map_err(|error| error.to_string())?;
             settings.persistence = Some(Persistence { timeout, engine });
             settings.netmask = netmask.unwrap_or(Netmask::Host);
+        } else if let Some(line) = engine_line {
+            line.leave_out(ignored("the service has no `persistence_timeout`"));
         }
         Ok(settings)
     }
@@ -265,16 +243,14 @@ impl Reader<'_> {
         line: &Directive,
         forward: Forward,
     ) -> Result<Realserver, String> {
-        let forward = line.block.find("lvs_method").map_or(Ok(forward), method)?;
-        let endpoint = self.endpoint(service, line, forward)?;
+        let forward = line.block.find("lvs_method").map_or(forward, method);
+        let endpoint = endpoint(service, line, forward)?;
         let weights = [line, self.server].map(|scope| {
             scope.block.find("weight")?.parse("a weight", |text| Weight::new(text.parse().ok()?).ok())
         });
-        let thresholds = match line.block.number("uthreshold").unwrap_or(0) {
-            0 => Thresholds::NONE,
-            upper => Thresholds::new(upper, line.block.number("lthreshold").unwrap_or(0))
-                .map_err(|error| error.to_string())?,
-        };
+        let [upper, lower] = ["uthreshold", "lthreshold"].map(|name| line.block.number(name).unwrap_or(0));
+        let thresholds = Thresholds::new(upper, lower)
+            .map_err(|error| format!("the kernel refused it from keepalived too: {error}"))?;
         let checkers = Checkers {
             director: self.director,
             machine: self.machine,
@@ -282,7 +258,7 @@ impl Reader<'_> {
             realserver: line,
             endpoint,
             // keepalived checks the port in the `real_server` line, even if forwarded packets keep the service's port.
-            port: self.port(line.word(2))?,
+            port: port(line.word(2))?,
             protocol: service.is(self.protocol).then_some(self.protocol),
         };
         Ok(Realserver {
@@ -299,40 +275,38 @@ impl Reader<'_> {
     }
 }
 
-/// Reads `lvs_method NAT|DR|TUN [type ipip|gue port NUMBER|gre] [nocsum|csum|remcsum]`.
-fn method(directive: &Directive) -> Result<Forward, String> {
-    let name = directive.word(1);
-    match name.to_uppercase().as_str() {
-        "NAT" => Ok(Forward::Masquerade),
-        "DR" => Ok(Forward::Route),
-        "TUN" => tunnel(directive.words_from(2)).map(Forward::Tunnel),
-        _ => Err(format!(
-            "{name:?} is not a method: use NAT, DR or TUN. For full NAT, add `source_nat = true` to the result"
-        )),
+/// Reads `lvs_method NAT|DR|TUN [OPTION]...`.
+fn method(directive: &Directive) -> Forward {
+    match directive.word(1) {
+        "DR" => Forward::Route,
+        "TUN" => Forward::Tunnel(tunnel::read(directive.words_from(2)).unwrap_or(Encapsulation::Ipip)),
+        _ => Forward::Masquerade,
     }
 }
 
-fn tunnel(words: &[String]) -> Result<Encapsulation, String> {
-    const OPTIONS: [&str; 8] = ["type", "ipip", "gue", "gre", "port", "nocsum", "csum", "remcsum"];
-    let has = |word: &str| words.iter().any(|option| option == word);
-    let port = words.iter().find_map(|word| word.parse::<NonZeroU16>().ok());
-    if let Some(word) =
-        words.iter().find(|word| !OPTIONS.contains(&word.as_str()) && word.parse::<u16>().is_err())
+/// Parses a port. A missing port is 0.
+fn port(text: &str) -> Result<u16, String> {
+    if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| format!("{text:?} is not a port")) }
+}
+
+/// Reads the `ADDRESS [PORT]` of a `real_server` or `sorry_server`.
+fn endpoint(service: &Service, line: &Directive, forward: Forward) -> Result<Endpoint, String> {
+    service.endpoint(address(line.word(1))?, port(line.word(2))?, forward)
+}
+
+/// Reads `persistence_granularity`.
+fn netmask(line: &Directive, family: Family) -> Option<Netmask> {
+    if family == Family::V4
+        && let Ok(number) = line.word(1).parse::<u32>()
     {
-        return Err(format!("{word:?} is not an option of a tunnel"));
+        line.note(format!(
+            "keepalived read this as the netmask {}, which lvsd refuses, so each client counts by itself: write `netmask`",
+            Ipv4Addr::from(number)
+        ));
+        return Some(Netmask::Host);
     }
-    if has("gue") {
-        let checksum = if has("csum") {
-            GueChecksum::Full
-        } else if has("remcsum") {
-            GueChecksum::Remote
-        } else {
-            GueChecksum::None
-        };
-        Ok(Encapsulation::Gue { port: port.ok_or("a GUE tunnel needs a port")?, checksum })
-    } else if has("gre") {
-        Ok(Encapsulation::Gre { checksum: if has("csum") { GreChecksum::Full } else { GreChecksum::None } })
-    } else {
-        Ok(Encapsulation::Ipip)
-    }
+    line.parse("a netmask", |mask| match family {
+        Family::V4 => mask.parse().ok().map(Netmask::v4),
+        Family::V6 => Netmask::v6(mask.parse().ok()?).ok(),
+    })
 }

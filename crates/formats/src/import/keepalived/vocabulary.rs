@@ -2,6 +2,8 @@
 
 use crate::import::unread::Vocabulary;
 
+pub(super) const REPLACES_VRRP: &str = "The nodes and their links take the place of VRRP";
+
 pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     converted: "global_defs, notification_email, notification_email_from, smtp_server, lvs_timeouts, script_user, default_interface, \
                 virtual_server, virtual_server_group, protocol, ip_family, lb_algo, lvs_sched, lb_kind, lvs_method, ops, sh-port, \
@@ -13,10 +15,10 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
                 require_reply, misc_path, misc_timeout, misc_dynamic, user, vrrp_instance, vrrp_sync_group, group, interface, priority, \
                 nopreempt, preempt_delay, virtual_ipaddress, virtual_ipaddress_excluded, virtual_routes, virtual_rules, notify, \
                 notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall, weight, process, delay, fork_delay, \
-                terminate_delay",
+                terminate_delay, advert_int, down_timer_adverts, vrrp_down_timer_adverts, vrrp_startup_delay, vrrp_delay_after_boot",
     idle: &[
         ("", "virtual_server_group"),
-        ("global_defs", "script_user, default_interface"),
+        ("global_defs", "script_user, default_interface, vrrp_down_timer_adverts"),
         ("virtual_server", "ops, ip_family, sorry_server_lvs_method"),
         (
             "virtual_server, real_server",
@@ -34,14 +36,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         (
             "track_script, track_process",
             "a single director always has its VIPs: add --node NAME=ADDRESS for each director",
-        ),
-        (
-            "advert_int, down_timer_adverts",
-            "lvsd replaces a dead director after one second; `keepalive` and `deadtime` in [cluster] change that",
-        ),
-        (
-            "vrrp_startup_delay, vrrp_delay_after_boot",
-            "a director that starts waits 5 s for the others; `initdead` in [cluster] changes that",
         ),
         (
             "use_vmac, use_vmac_addr, vmac_xmit_base, use_ipvlan",
@@ -133,14 +127,15 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         (
             "router_id, lvs_id, state, virtual_router_id, unicast_peer, unicast_src_ip, mcast_src_ip, vrrp_mcast_group4, \
              vrrp_mcast_group6, version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6, \
-             advert_int 1, garp_lower_prio_delay, garp_lower_prio_repeat, vrrp_garp_lower_prio_delay, vrrp_garp_lower_prio_repeat",
-            "The nodes and their links take the place of VRRP",
+             garp_lower_prio_delay, garp_lower_prio_repeat, vrrp_garp_lower_prio_delay, vrrp_garp_lower_prio_repeat",
+            REPLACES_VRRP,
         ),
         (
             "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
              smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
              dynamic_interfaces, global_tracking, sync_group_tracking_weight, init_fail, no_checker_emails, \
-             smtp_connect_timeout, nftables_ipvs, garp_master_delay, vrrp_garp_master_delay, vrrp_garp_interval 0, vrrp_gna_interval 0",
+             smtp_connect_timeout, nftables_ipvs, garp_master_delay, vrrp_garp_master_delay, vrrp_garp_interval 0, vrrp_gna_interval 0, \
+             strict_mode off, strict_mode no, strict_mode false",
             "lvsd does this by itself",
         ),
         (

@@ -5,17 +5,18 @@ use std::collections::HashMap;
 use failover::Score;
 use ipnet::IpNet;
 
+use super::instance::{
+    DEFAULT_PRIORITY, OWNER_PRIORITY, is_ipv6, master_line, obstacle_to_delay, obstacle_to_nopreempt,
+};
 use super::scripts::{self, Priorities};
 use super::syntax::{self, seconds};
+use super::values::ignored;
 use super::{Director, routes, tracking};
 use crate::document::Keys;
 use crate::import::directive::Directive;
 use crate::import::draft::{Address, Draft, Group, NO_LABEL, STICKINESS};
 use crate::import::machine::Machine;
 use crate::import::source::{Error, relative};
-
-/// The VRRP priority of an instance without `priority`.
-const DEFAULT_PRIORITY: u8 = 100;
 
 /// Adds a group of addresses for each `vrrp_sync_group` and each ungrouped instance.
 pub(super) fn read(
@@ -37,9 +38,8 @@ pub(super) fn read(
         ));
     }
 
-    // Collect in reverse, so that the first of several instances with the same name stays in the map.
     let mut ungrouped: HashMap<&str, &Directive> =
-        instances.iter().rev().map(|instance| (instance.word(1), *instance)).collect();
+        instances.iter().map(|instance| (instance.word(1), *instance)).collect();
     // Each set fails over as a unit: a sync group followed by its instances, or a single instance.
     let mut sets: Vec<Vec<&Directive>> = Vec::new();
     for sync_group in director.tree.all("vrrp_sync_group") {
@@ -124,26 +124,19 @@ fn group(
     group.hooks = scripts::hooks(blocks, director, machine, priorities);
     tracking::excuse_own_interfaces(blocks, &group);
     routes::add(blocks, &mut group, machine);
-    let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
     if !is_cluster {
+        let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
         for line in ["priority", "nopreempt", "preempt_delay"].into_iter().flat_map(lines) {
             line.excuse("A single director always has its VIPs");
         }
         return Some(group);
     }
 
-    let priority = common(lines("priority").filter_map(|line| Some((line, line.number()?))));
-    if director.nodes.len() > 1
-        && let Some((line, _)) = priority
-    {
-        line.leave_out("no director is preferred: import the files of all directors together, or write `prefer` in the [[vip]]");
-    }
-    let score = Score::new(priority.map_or(DEFAULT_PRIORITY, |(_, priority)| priority).into());
+    let score = Score::new(priority(blocks, director).into());
     group.prefer = director.nodes.iter().map(|node| (node.clone(), score)).collect();
     group.has_assumed_scores = director.nodes.len() > 1;
-    let mut states = blocks.iter().filter_map(|instance| instance.block.peek("state"));
-    group.starts_as_master = states.any(|state| state.peek(1) == "MASTER");
-    group.keys = preemption(blocks);
+    group.starts_as_master = blocks.iter().copied().find_map(master_line).is_some();
+    group.keys = preemption(blocks, director);
     tracking::add_monitors(blocks, &mut group, director, machine);
     Some(group)
 }
@@ -160,40 +153,69 @@ fn common<'a, T: PartialEq>(
     Some((first, value))
 }
 
-fn preemption(blocks: &[&Directive]) -> Keys {
-    let lines = |name| {
+/// The priority of the first instance that names one, or else keepalived's default.
+fn priority(blocks: &[&Directive], director: &Director) -> u8 {
+    let lines = blocks.iter().filter_map(|instance| instance.block.find("priority"));
+    if let Some((line, priority)) = common(lines.filter_map(|line| Some((line, line.number()?)))) {
+        if director.nodes.len() > 1 {
+            line.leave_out("no director is preferred: import the files of all directors together, or write `prefer` in the [[vip]]");
+        }
+        return priority;
+    }
+    let Some(state) = blocks.iter().copied().find_map(master_line) else { return DEFAULT_PRIORITY };
+    if director.nodes.len() == 1 {
+        state.mark_read(1);
+        state.inform(format!(
+            "without `priority`, keepalived gave this director {OWNER_PRIORITY}, and so does `prefer`"
+        ));
+    }
+    OWNER_PRIORITY
+}
+
+fn preemption(blocks: &[&Directive], director: &Director) -> Keys {
+    let lines = |name, obstacle: fn(&Directive, &Director) -> Option<&'static str>| {
         blocks.iter().filter_map(move |instance| {
             let line = instance.block.find(name)?;
-            if instance.block.peek("state").is_some_and(|state| state.peek(1) == "MASTER") {
-                line.excuse("keepalived ignores this with `state MASTER`");
+            if let Some(reason) = obstacle(instance, director) {
+                line.excuse(reason);
                 return None;
             }
             Some(line)
         })
     };
-    let delay = common(lines("preempt_delay").filter_map(|line| Some((line, seconds(line)?))));
+    let delay =
+        common(lines("preempt_delay", obstacle_to_delay).filter_map(|line| Some((line, seconds(line)?))));
     // Unlike `any`, `count` visits all lines, which marks them as read.
-    let has_nopreempt = lines("nopreempt").count() > 0;
+    let has_nopreempt = lines("nopreempt", obstacle_to_nopreempt).count() > 0;
     Keys::default()
         .with_some("stickiness", has_nopreempt.then_some(STICKINESS))
         .with_some("preempt_delay", delay.map(|(_, delay)| delay))
 }
 
 fn addresses(instance: &Directive, director: &Director, machine: &Machine) -> Vec<Address> {
-    let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
-        .into_iter()
-        .flat_map(|name| instance.block.all(name));
     let default =
         instance.block.value("interface").or_else(|| Some(director.global("default_interface")?.word(1)));
-    let lines = lists.flat_map(|list| list.block.iter());
-    lines
-        .filter_map(|line| address(line, default, machine).map_err(|reason| line.leave_out(reason)).ok())
-        .collect()
+    let is_ipv6 = is_ipv6(instance);
+    let mut addresses = Vec::new();
+    for (name, allows_both_families) in [("virtual_ipaddress", false), ("virtual_ipaddress_excluded", true)] {
+        for line in instance.block.all(name).flat_map(|list| list.block.iter()) {
+            match address(line, default, machine) {
+                Ok(address) if allows_both_families || address.net.addr().is_ipv6() == is_ipv6 => {
+                    addresses.push(address)
+                }
+                Ok(_) => line.leave_out(ignored(
+                    "the other address family of an instance belongs in `virtual_ipaddress_excluded`",
+                )),
+                Err(reason) => line.leave_out(reason),
+            }
+        }
+    }
+    addresses
 }
 
 /// Reads `ADDRESS[/PREFIX] [dev INTERFACE] ...`. Without a prefix length, keepalived uses /32 or /128.
 fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result<Address, String> {
-    let address = syntax::address(line.word(0), machine)?;
+    let address = syntax::address(line.word(0))?;
     let net = match line.word(0).split_once('/') {
         None => IpNet::from(address),
         Some((_, length)) => {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use crate::document::Value;
 use crate::import::directive::Directive;
+use crate::import::keepalived::values::ignored;
 use crate::import::monitor::{Monitor, expecting, request};
 
 /// keepalived's `regex_options`, each with the equivalent inline flag of a regular expression.
@@ -13,10 +14,7 @@ const OPTIONS: [(&str, &str); 5] =
 /// The monitors for all URLs. `host` is the `virtualhost` of the checker or of its servers.
 pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> {
     let is_encrypted = checker.name() == "SSL_GET";
-    let parse_version =
-        |version| ["1.0", "1.0C", "1.1"].contains(&version).then(|| version.trim_end_matches('C'));
-    let version =
-        checker.block.find("http_protocol").and_then(|line| line.parse("1.0, 1.0C or 1.1", parse_version));
+    let version = checker.block.value("http_protocol").map(|version| version.trim_end_matches(['C', 'c']));
     let has_sni = is_encrypted && checker.block.flag("enable_sni").unwrap_or_default();
 
     let mut monitors = Vec::new();
@@ -40,11 +38,7 @@ pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> 
             .with("status", statuses(url))
             .with_some("version", (version != "1.1").then_some(version));
 
-        let is_digest = |text: &&str| text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let digest = url
-            .block
-            .find("digest")
-            .and_then(|line| line.parse("an MD5 digest", |text| Some(text).filter(is_digest)));
+        let digest = url.block.value("digest");
         // A monitor can check either a digest or a pattern, so a `url` with both becomes two monitors.
         let mut bodies: Vec<_> =
             digest.map(|digest| plain.clone().with("digest", digest)).into_iter().collect();
@@ -98,10 +92,18 @@ fn statuses(url: &Directive) -> Value {
         None => status(word).map(Value::from),
         Some((first, last)) => (status(first)? <= status(last)?).then(|| word.as_str().into()),
     };
-    let parse_line = |line: &Directive| {
-        line.parse("a list of statuses", |_| line.words_from(1).iter().map(range).collect::<Option<Vec<_>>>())
-    };
-    let ranges: Vec<Value> = url.block.all("status_code").filter_map(parse_line).flatten().collect();
+    let mut ranges = Vec::new();
+    for line in url.block.all("status_code") {
+        for word in line.words_from(1) {
+            match range(word) {
+                Some(range) => ranges.push(range),
+                None => line.note(format!(
+                    "{word:?} is left out: {}",
+                    ignored("it is no status or range of statuses")
+                )),
+            }
+        }
+    }
     match ranges.as_slice() {
         [] => "200-299".into(),
         [only] => only.clone(),
