@@ -100,6 +100,16 @@ fn tables_are_counted_before_they_are_built() {
 }
 
 #[test]
+fn fifty_thousand_routes_are_imported() {
+    let routes = lines(50_000, |it| format!("{} via 192.0.2.254", address(it)));
+    let file = format!(
+        "vrrp_instance web {{\ninterface eth0\nvirtual_ipaddress {{ 192.0.2.1/24 }}\nvirtual_routes {{\n{routes}}}\n}}"
+    );
+    let (status, output) = run(&format!("{KEEPALIVED} --node lb1=192.0.2.21"), &file);
+    assert!(status == Some(0) && output.matches("via =").count() == 50_000, "{status:?} {output:.500}");
+}
+
+#[test]
 fn importers_count_ranges_and_groups_before_they_expand_them() {
     let group = lines(200, |it| format!("172.16.{it}.1-250 80"));
     let servers = lines(100, |it| format!("real_server {} 80 {{\n}}", address(it)));

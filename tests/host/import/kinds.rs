@@ -4,6 +4,7 @@ mod cluster;
 mod keepalived;
 mod ldirectord;
 mod mon;
+mod routes;
 mod scripts;
 mod timers;
 mod together;

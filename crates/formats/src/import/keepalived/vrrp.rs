@@ -123,7 +123,7 @@ fn group(
     let mut group = Group::new(&owner.at, owner.word(1), addresses);
     group.hooks = scripts::hooks(blocks, director, machine, priorities);
     tracking::excuse_own_interfaces(blocks, &group);
-    routes::add(blocks, &mut group, machine);
+    routes::add(blocks, &mut group, machine, is_cluster);
     if !is_cluster {
         let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
         for line in ["priority", "nopreempt", "preempt_delay"].into_iter().flat_map(lines) {
