@@ -158,7 +158,7 @@ fn owner() -> Option<u32> {
 fn free_ports<const N: usize>() -> [u16; N] {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 20_000;
-    /// Tests in other processes begin at least this many ports away.
+    /// Processes with neighbouring IDs begin this many ports apart. The beginnings repeat after 400 IDs.
     const PER_PROCESS: u32 = 50;
     static TRIED: AtomicU32 = AtomicU32::new(0);
 

@@ -775,14 +775,23 @@ impl Driver {
         if at < self.next_report {
             return;
         }
-        self.next_report = at + REPORT_INTERVAL;
         self.watchdog.report(Component::Cluster);
+
+        let view = self.core.view(at);
+        let me = self.settings.core.me;
+        // A witness never has a VIP, but can run on a realserver with connections at that address.
+        if !self.settings.is_witness() {
+            self.handovers.report_losses(&view, me, at, self.settings.core.deadtime);
+        }
+        let awaits_successor = self.handovers.awaits_successor(&view, me);
+        // The daemon ends as soon as the awaited heartbeat is reported.
+        self.next_report = if awaits_successor { at } else { at + REPORT_INTERVAL };
 
         let dropped = self.links.dropped();
         let rejections = self.channel.rejections().map(|(reason, count)| (reason.name(), count));
         let report = ClusterReport {
             at,
-            view: self.core.view(at),
+            view,
             announced: self.takeover_status.announced.clone(),
             enforced: self.takeover_status.enforced.clone(),
             refused: self.takeover_status.refused.clone(),
@@ -792,21 +801,12 @@ impl Driver {
             unknown_senders: dropped.unknown_senders,
             duplicates: self.channel.duplicates(at),
             storage_errors: self.storage.errors(),
-            left: self.core.has_left(),
+            left: self.core.has_left() && !awaits_successor,
             staying: self.staying().collect(),
             unreachable_fallbacks: self.takeover_status.unreachable_fallbacks.clone(),
         };
 
         self.follow_placement(&report.view);
-        // A witness never has a VIP, but can run on a realserver with connections at that address.
-        if !self.settings.is_witness() {
-            self.handovers.report_losses(
-                &report.view,
-                self.settings.core.me,
-                at,
-                self.settings.core.deadtime,
-            );
-        }
         self.follow_evidence(&report.view);
         let reported_duplicates = self.steady_report.duplicates;
         for node in report.duplicates.iter().filter(|node| !reported_duplicates.contains(*node)) {

@@ -77,6 +77,11 @@ impl Handovers {
         }
     }
 
+    /// See [`LossDetector::awaits_successor`].
+    pub(super) fn awaits_successor(&self, view: &View, me: NodeId) -> bool {
+        self.losses.awaits_successor(view, me)
+    }
+
     fn tell_sync(&self, tell: impl FnOnce(&Vips) + Send + 'static) {
         let vips = self.vips.clone();
         self.relay.post(move || tell(&vips));

@@ -2,7 +2,7 @@
 //!
 //! From then on, the connections of this machine's programs at that VIP cannot continue. A placement alone proves nothing: if the next owner
 //! fails to add the addresses, the VIP can return with all its connections. Heartbeats report only a late takeover, so the VIP counts as
-//! served when they have reported none for a while.
+//! served when the next owner requests its lease, and has reported no late takeover for a while. A daemon that ends waits only for the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,8 +17,6 @@ pub(crate) struct LostVips {
     pub(crate) owned: BTreeSet<VipId>,
     /// The VIPs that an earlier process may have owned.
     pub(crate) before_start: BTreeSet<VipId>,
-    /// Whether the VIPs are only placed on other directors, which may have died a moment ago.
-    pub(crate) is_unproven: bool,
 }
 
 #[derive(Default)]
@@ -48,23 +46,33 @@ impl LossDetector {
     /// Returns the VIPs that are newly known to be lost. An owner reports a late takeover within a quarter of `deadtime`.
     pub(super) fn update(&mut self, view: &View, me: NodeId, now: BootTime, deadtime: Duration) -> LostVips {
         self.0.retain(|vip, _| view.vip(*vip).is_some());
-        // A daemon that ends cannot wait for the proof. It reports the placement, and `local_sockets` waits for an answer of a peer.
-        let is_leaving = view.node(me).is_some_and(|node| node.status.leaving);
+        let is_leaving = is_leaving(view, me);
         let wait = if is_leaving { Duration::ZERO } else { deadtime };
 
         let mut lost = LostVips::default();
         for vip in &view.vips {
             let record = self.0.entry(vip.id).or_default();
-            let successor = successor(view, vip, me).filter(|_| view.quorate || is_leaving);
+            let is_proven = vip.is_requested_by_peer && (view.quorate || is_leaving);
+            let successor = successor(view, vip, me).filter(|_| is_proven);
             match record.follow(successor, now, wait) {
                 Some(Past::Owned) => lost.owned.insert(vip.id),
                 Some(Past::Unknown) => lost.before_start.insert(vip.id),
                 Some(Past::Reported) | None => continue,
             };
-            lost.is_unproven = is_leaving;
         }
         lost
     }
+
+    /// Whether this daemon ends, and one of its VIPs is placed on a director that has yet to request the lease or to fall silent.
+    pub(super) fn awaits_successor(&self, view: &View, me: NodeId) -> bool {
+        let was_owned = |vip: &&VipView| self.0.get(&vip.id).is_some_and(|record| record.past == Past::Owned);
+        is_leaving(view, me)
+            && view.vips.iter().filter(was_owned).any(|vip| successor(view, vip, me).is_some())
+    }
+}
+
+fn is_leaving(view: &View, me: NodeId) -> bool {
+    view.node(me).is_some_and(|node| node.status.leaving)
 }
 
 impl Record {

@@ -163,6 +163,8 @@ pub struct VipView {
     pub id: VipId,
     /// The node on which the cluster leader (DC) placed the VIP.
     pub owner: Option<NodeId>,
+    /// Whether `owner` is a peer whose heartbeats request the lease. That peer has thus lived to see the placement.
+    pub is_requested_by_peer: bool,
     /// The node to which an operator moved the VIP.
     pub moved_to: Option<NodeId>,
     /// The only node that may own the VIP.
@@ -276,9 +278,12 @@ impl Core {
             }
             Some(State::Releasing) => LeaseState::Releasing,
         };
+        let owner = placement.and_then(|placement| placement.owner);
+        let heartbeat = owner.and_then(|owner| self.membership.heartbeat(&self.env, owner));
         VipView {
             id,
-            owner: placement.and_then(|placement| placement.owner),
+            owner,
+            is_requested_by_peer: heartbeat.is_some_and(|last| last.lease_requests.contains(&id)),
             moved_to: declared.and_then(|vip| vip.moved_to),
             reserved_for: declared.and_then(|vip| vip.reserved_for),
             unmanaged: declared.is_some_and(|vip| vip.unmanaged),

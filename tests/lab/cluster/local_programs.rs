@@ -7,7 +7,8 @@ use std::time::Duration;
 use harness::client::Load;
 use harness::disk::Disk;
 use harness::three_directors::{
-    NAMES, ThreeDirectors, VIP, VIPS, config_with_realservers, with_witness, without_third,
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config_with_realservers, drop_packets, with_witness,
+    without_third,
 };
 use harness::wait::{throughout, until};
 use nix::sys::signal::Signal;
@@ -113,8 +114,10 @@ fn clients_get_their_reset_although_the_next_owner_crashes_before_it_has_prompte
 #[test]
 fn a_stopping_owner_keeps_the_connections_if_its_successor_has_just_died() {
     let mut cluster = ThreeDirectors::with_realservers(0);
-    cluster.start_with(&(with_witness().replace("\"1s\"", "\"3s\"") + VIPS));
+    cluster.start_with(&(CLUSTER.replace("\"1s\"", "\"3s\"") + VIPS));
     cluster.until_settled();
+    // The third director runs and answers, but cannot have the VIP.
+    cluster.run(2, ["node", "standby", NAMES[2]]);
     let mut connection = connect(&cluster);
 
     cluster.stop(1, Signal::SIGKILL);
@@ -126,6 +129,19 @@ fn a_stopping_owner_keeps_the_connections_if_its_successor_has_just_died() {
     cluster.start_again(0);
     cluster.until_owner(0);
     connection.assert_works();
+}
+
+#[test]
+fn a_stopping_owner_closes_its_sockets_also_if_a_firewall_passes_only_heartbeats() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    cluster.start_with(&[&with_witness(), VIPS].concat());
+    cluster.until_settled();
+    let mut connection = connect(&cluster);
+    drop_packets(&cluster.nodes[1], "input", "tcp dport 694");
+
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.until_owner(1);
+    assert_eq!(connection.server.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionAborted);
 }
 
 #[test]

@@ -50,6 +50,7 @@ pub fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> ClusterState
     let vip = |name: &str, owner| VipView {
         id: VipId::of(name),
         owner: Some(id(owner)),
+        is_requested_by_peer: false,
         moved_to: None,
         reserved_for: None,
         unmanaged: false,

@@ -48,14 +48,16 @@ pub(super) struct Ended {
 struct Batch {
     time: BootTime,
     connections: Box<[Established]>,
-    /// Whether these are connections of local programs, which the file has too.
-    is_local: bool,
 }
 
 impl Batch {
     fn new(time: BootTime, connections: Vec<Established>) -> Self {
-        let is_local = connections.iter().all(|connection| connection.realserver == connection.virtual_);
-        Self { time, connections: connections.into(), is_local }
+        Self { time, connections: connections.into() }
+    }
+
+    /// Whether these are connections of local programs, which the file has too.
+    fn is_local(&self) -> bool {
+        self.connections.iter().all(|connection| connection.realserver == connection.virtual_)
     }
 }
 
@@ -80,7 +82,7 @@ impl Ended {
     fn expire(&self, now: BootTime) {
         let mut batches = threads::lock(&self.batches);
         let expired: Vec<_> = batches.extract_if(.., |batch| batch.time + MEMORY <= now).collect();
-        if expired.iter().any(|batch| batch.is_local) {
+        if expired.iter().any(Batch::is_local) {
             self.file.replace(&batches);
         }
     }

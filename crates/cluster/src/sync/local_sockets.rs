@@ -48,7 +48,7 @@ impl LocalSockets {
         Self { ended: Arc::clone(ended), calls, inputs, synchronisation }
     }
 
-    /// Returns when the sockets are closed or spared, and each peer was called once.
+    /// Returns when the sockets are closed, and each peer was called once.
     pub(super) async fn end(self: Arc<Self>, lost: LostVips) {
         let sockets = self.find(&lost).await.inspect_err(warn).unwrap_or_default();
         if sockets.is_empty() {
@@ -64,21 +64,13 @@ impl LocalSockets {
             .collect();
         // The VIP can be back before its clients are prompted.
         self.ended.receive(connections.clone(), Duration::ZERO);
-        let close = || spawn_blocking(move || sock_diag::abort(&sockets).inspect_err(warn));
-        if !self.inputs.borrow().format_level.has(Feature::EndedCalls) {
-            let closed = close();
+        let closed = spawn_blocking(move || sock_diag::abort(&sockets).inspect_err(warn));
+        let has_calls = self.inputs.borrow().format_level.has(Feature::EndedCalls);
+        if has_calls {
+            self.call_peers(&connections).join_all().await;
+        } else {
             self.send_on_streams(&connections).await;
-            let _ = closed.await;
-            return;
         }
-
-        let mut first_calls = self.call_peers(&connections);
-        // If no other director runs, the VIP returns before anybody else has had it. The prompts do not harm connections that continue.
-        if lost.is_unproven && !is_any_delivered(&mut first_calls).await {
-            return;
-        }
-        let closed = close();
-        first_calls.join_all().await;
         let _ = closed.await;
     }
 
@@ -98,7 +90,7 @@ impl LocalSockets {
     }
 
     /// Calls each peer once, and repeats the failed calls in the background. After a split, heartbeats can pass earlier than TCP.
-    fn call_peers(&self, connections: &[Established]) -> JoinSet<bool> {
+    fn call_peers(&self, connections: &[Established]) -> JoinSet<()> {
         let mut first_calls = JoinSet::new();
         for part in connections.chunks(MAX_PER_CALL) {
             let request: Arc<[u8]> = Message::Ended(part.to_vec()).encode().into();
@@ -128,13 +120,12 @@ struct Notice {
 }
 
 impl Notice {
-    /// Returns whether the first call has succeeded.
-    async fn deliver(self) -> bool {
+    /// Returns after the first call.
+    async fn deliver(self) {
         let is_delivered = self.send().await;
         if !is_delivered {
             tokio::spawn(timeout(MEMORY, self.repeat()));
         }
-        is_delivered
     }
 
     async fn repeat(self) {
@@ -149,16 +140,6 @@ impl Notice {
     async fn send(&self) -> bool {
         self.calls.call(&self.peer, Topic::Ended, &self.request, CALL_TIMEOUT).await.is_some()
     }
-}
-
-/// Waits until one of the calls has succeeded, or all have failed.
-async fn is_any_delivered(calls: &mut JoinSet<bool>) -> bool {
-    while let Some(result) = calls.join_next().await {
-        if matches!(result, Ok(true)) {
-            return true;
-        }
-    }
-    false
 }
 
 fn warn(error: &io::Error) {

@@ -58,6 +58,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
     let vip = VipView {
         id: VipId::of("web"),
         owner: owner.map(id),
+        is_requested_by_peer: false,
         moved_to: moved_to.map(id),
         reserved_for: None,
         unmanaged: false,

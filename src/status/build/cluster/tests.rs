@@ -101,6 +101,7 @@ fn vip_view(name: &str, owner: Option<NodeId>, lease: core::LeaseState) -> VipVi
     VipView {
         id: VipId::of(name),
         owner,
+        is_requested_by_peer: false,
         moved_to: None,
         reserved_for: None,
         unmanaged: false,

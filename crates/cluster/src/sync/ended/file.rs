@@ -19,6 +19,8 @@ use crate::peers::message::Message;
 
 /// The addresses of clients are private.
 const MODE: u32 = 0o600;
+/// Enough for a million connections of 36 bytes. The tmpfs must keep room for the copies of the state.
+const MAX_BYTES: u64 = 40 << 20;
 
 /// Has no path if the runtime directory is no tmpfs, since the sync thread must not wait for a disk.
 #[derive(Default)]
@@ -46,7 +48,7 @@ impl EndedFile {
 
     pub(super) fn append(&self, batch: &Batch) {
         if let Some(path) = &self.0
-            && batch.is_local
+            && batch.is_local()
             && let Err(error) = write(path, batch)
         {
             tracing::warn!(%error, "cannot pass the clients that wait for a reset to the next daemon");
@@ -67,7 +69,12 @@ fn write(path: &Path, batch: &Batch) -> io::Result<()> {
     let message = Message::Ended(batch.connections.to_vec()).encode();
     let length = message.len() as u64;
     let record = [&milliseconds.to_be_bytes()[..], &length.to_be_bytes(), &message].concat();
-    OpenOptions::new().create(true).append(true).mode(MODE).open(path)?.write_all(&record)
+
+    let mut file = OpenOptions::new().create(true).append(true).mode(MODE).open(path)?;
+    if file.metadata()?.len() + length > MAX_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    file.write_all(&record)
 }
 
 /// Parses one record, and returns what follows it.
@@ -114,5 +121,13 @@ mod tests {
 
         file.replace(&[]);
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_full_file_does_not_grow() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(MAX_BYTES).unwrap();
+        EndedFile(Some(file.path().to_owned())).append(&batch(1, "192.0.2.205:80"));
+        assert_eq!(file.as_file().metadata().unwrap().len(), MAX_BYTES);
     }
 }
