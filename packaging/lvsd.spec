@@ -35,6 +35,8 @@ cp -a %{_topdir}/lvsd/. %{_topdir}/lvsd-ipvsadm/. %{buildroot}
 %(sed -n '/^# SHA-256/,/^}/p' %{debian_scripts}/postinst | sed 's/%/%%/g')
 remove_former_unit lvsd.service
 remove_former_unit lvsd-witness.service
+remove_former_unit lvsd-executor.service
+remove_former_unit lvsd-executor.socket
 systemd-sysusers lvsd.conf
 systemd-tmpfiles --create lvsd.conf
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
@@ -49,6 +51,7 @@ if [ "$1" = 0 ]; then
     # Without the program, nothing could remove the services and addresses any more.
     lvsd release || :
     systemctl --no-reload disable --now lvsd.service lvsd-witness.service || :
+    systemctl stop lvsd-executor.socket lvsd-executor.service || :
 elif lvsd --version | grep -q '^lvsd 0\.[123]\.'; then
     # Earlier releases cannot replace a filter that is attached by tcx. Without the pins, the filter ends, or its daemon changes to tc.
     rm -f /sys/fs/bpf/lvsd/*/tcx-*

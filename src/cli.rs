@@ -1,6 +1,6 @@
 //! The command line: parses the arguments and dispatches each `Command` to its module.
 //!
-//! - `run` starts the daemon.
+//! - `run` starts the daemon, and `executor` runs its programs outside the sandbox.
 //! - `status`, `list`, `watch`, `events`, `explain`, `doctor`, `drill`, `operator`, `realserver` and `cib` talk to a running daemon. `client` sends
 //!   their HTTP requests over the control socket, from a single-threaded runtime on the calling thread.
 //! - `check`, `import`, `compare`, `route` and `realserver::setup` need no daemon. `plan` and `report` use the daemon if it runs.
@@ -24,6 +24,7 @@ mod countdown;
 mod doctor;
 mod drill;
 mod events;
+mod executor;
 mod explain;
 mod guesses;
 mod help;
@@ -253,6 +254,9 @@ enum Command {
     Version,
     /// Print a completion script.
     Completions { shell: Shell },
+    /// Run the daemon's programs that have `sandbox = false`. systemd starts this command.
+    #[command(hide = true)]
+    Executor,
     /// Write the manual pages of all commands, or print the first one.
     #[command(hide = true)]
     Man { directory: Option<PathBuf> },
@@ -345,6 +349,7 @@ fn dispatch(socket: PathBuf, node: Option<String>, command: Command) -> anyhow::
             clap_complete::generate(shell, &mut Arguments::command(), "lvsd", &mut io::stdout());
             Ok(ExitCode::SUCCESS)
         }
+        Command::Executor => executor::executor(),
         Command::Man { directory: Some(directory) } => write_manual_pages(Arguments::command(), &directory),
         Command::Man { directory: None } => print_manual_page(Arguments::command()),
     }

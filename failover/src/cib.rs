@@ -160,6 +160,13 @@ impl Declaration {
         self.vips.iter().any(|resource| resource.name == leader && resource.has_required_monitor())
     }
 
+    /// Whether a VIP or its leader [is stateful](Resource::is_stateful).
+    #[must_use]
+    pub fn is_stateful(&self, vip: &str) -> bool {
+        let leader = self.leader_of(vip);
+        self.vips.iter().any(|resource| resource.name == leader && resource.is_stateful())
+    }
+
     /// The VIP that `with` of this VIP names, or else the VIP itself.
     #[must_use]
     pub fn leader_of<'a>(&'a self, vip: &'a str) -> &'a str {
@@ -180,13 +187,22 @@ impl Declaration {
     /// The declaration as far as nodes of this format level can read it.
     #[must_use]
     pub fn at_level(&self, level: FormatLevel) -> Cow<'_, Self> {
-        if level.has(Feature::VipMonitors)
+        if level.has(Feature::StatelessMonitors)
             || self.vips.iter().all(|vip| vip.with.is_none() && vip.monitors.is_empty())
         {
             return Cow::Borrowed(self);
         }
-        let vips = self.vips.iter().map(|vip| Resource { with: None, monitors: Vec::new(), ..vip.clone() });
-        Cow::Owned(Self { vips: vips.collect(), ..self.clone() })
+        let mut declaration = self.clone();
+        for vip in &mut declaration.vips {
+            if !level.has(Feature::VipMonitors) {
+                vip.with = None;
+                vip.monitors.clear();
+            }
+            for monitor in &mut vip.monitors {
+                monitor.stateless = false;
+            }
+        }
+        Cow::Owned(declaration)
     }
 }
 
@@ -228,6 +244,19 @@ impl Resource {
     pub fn has_required_monitor(&self) -> bool {
         self.monitors.iter().any(|monitor| monitor.required)
     }
+
+    /// Whether the VIP requires a program with state, such as a database. The monitors can also pass on a director whose state is outdated,
+    /// so the VIP stays on its owner for as long as possible.
+    #[must_use]
+    pub fn is_stateful(&self) -> bool {
+        self.monitors.iter().any(|monitor| monitor.required && !monitor.stateless)
+    }
+
+    /// Whether the VIP has required monitors, and all directors on which they pass are equally good.
+    #[must_use]
+    pub fn is_stateless(&self) -> bool {
+        self.has_required_monitor() && !self.is_stateful()
+    }
 }
 
 /// A monitor of a VIP, as far as the placement and its explanations need it.
@@ -237,6 +266,8 @@ pub struct DeclaredMonitor {
     /// What the monitor checks, such as `process haproxy`.
     pub name: String,
     pub required: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stateless: bool,
 }
 
 /// A rule for the placement of VIPs that an operator added.

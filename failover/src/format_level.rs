@@ -92,6 +92,8 @@ pub enum Feature {
     MissingAddresses,
     /// Directors answer calls with the connections that a former owner has ended.
     EndedCalls,
+    /// The monitors of a document can be `stateless`.
+    StatelessMonitors,
     /// Nodes accept the settings that were added to the file after 0.4.0.
     SettingsAfter0_4,
 }
@@ -127,6 +129,7 @@ impl Feature {
             | Self::RepeatedExpiries
             | Self::MissingAddresses
             | Self::EndedCalls
+            | Self::StatelessMonitors
             | Self::SettingsAfter0_4 => 6,
         })
     }

@@ -2,7 +2,13 @@
 //!
 //! setpriv(1) changes the user and removes capabilities. If the standard library did it, this process would fork, which
 //! takes 30 ms with 300 MiB of memory and delays its other threads.
+//!
+//! A program without [`Program::sandbox`] can leave a server running. If this process has restrictions, the `executor` starts that program.
 
+pub mod executor;
+mod leftovers;
+
+use std::env;
 use std::fs;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -44,6 +50,10 @@ const CHANGE_USER: u64 = 1 << 6 | 1 << 7;
 ///
 /// Source: `sysdeps/generic/unsecvars.h` in glibc. The other variables there do not affect setpriv.
 const LOADED_BY_GLIBC: [&str; 4] = ["GCONV_PATH", "GLIBC_TUNABLES", "LOCPATH", "NLSPATH"];
+
+/// The variables with which systemd addresses this process. A server that inherited them would take itself for the unit's main process.
+const SET_BY_SYSTEMD: [&str; 6] =
+    ["INVOCATION_ID", "JOURNAL_STREAM", "NOTIFY_SOCKET", "SYSTEMD_EXEC_PID", "WATCHDOG_PID", "WATCHDOG_USEC"];
 
 /// The time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(1);
@@ -95,21 +105,26 @@ pub struct Program<'a> {
     pub path: &'a Path,
     /// The program's arguments.
     pub arguments: &'a [String],
-    /// The program's environment, in addition to `PATH`. No variable of this process is inherited.
+    /// The program's environment, in addition to `PATH`. Only a program without `sandbox` inherits further variables.
     pub environment: &'a [(String, String)],
     /// The bytes for the program's standard input. If empty, standard input is `/dev/null`.
     pub input: &'a [u8],
     /// The user to run the program as; `None` keeps the user of this process. Only root can run programs as other users.
     pub user: Option<&'a User>,
+    /// Whether the program has the restrictions of this process, and its children end with it.
+    pub sandbox: bool,
 }
 
 impl Program<'_> {
-    /// Builds the setpriv command. The program has no capabilities, and cannot gain any through set-user-ID executables. Only a program
-    /// that runs as root keeps the capabilities of this process.
+    /// Builds the setpriv command. The program has no capabilities, and in the sandbox cannot gain any through set-user-ID executables.
+    /// Only a program that runs as root keeps the capabilities of this process.
     fn command(&self) -> io::Result<Command> {
         let mut command = Command::new(SETPRIV);
+        if self.sandbox {
+            command.arg("--no-new-privs");
+        }
         // The bounding set must stay: programs with file capabilities, such as ping, do not start without it.
-        command.args(["--no-new-privs", "--inh-caps=-all"]);
+        command.arg("--inh-caps=-all");
         match self.user {
             Some(user) if can_change_user() => {
                 command.args(identity(user));
@@ -137,11 +152,21 @@ impl Program<'_> {
             }
         }
         command.arg(self.path).args(self.arguments);
-        command
-            .env_clear()
-            .env("PATH", SEARCH_PATH)
-            .envs(other_variables.iter().map(|(name, value)| (name, value)));
+        self.inherit_environment(&mut command);
+        command.envs(other_variables.iter().map(|(name, value)| (name, value)));
         Ok(command)
+    }
+
+    fn inherit_environment(&self, command: &mut Command) {
+        if self.sandbox {
+            command.env_clear();
+        }
+        for name in SET_BY_SYSTEMD {
+            command.env_remove(name);
+        }
+        if self.sandbox || env::var_os("PATH").is_none() {
+            command.env("PATH", SEARCH_PATH);
+        }
     }
 }
 
@@ -263,16 +288,27 @@ impl From<ExitStatus> for End {
 /// After `timeout`, the whole process group gets SIGTERM, and one second later
 /// SIGKILL. Processes that the program left behind may write to its output until then, and are killed as well. If the
 /// future is dropped, the process group is killed at once.
+///
+/// A program without `sandbox` that ends in time keeps the processes that it has left behind.
 pub async fn run(program: Program<'_>, timeout: Duration) -> Run {
     let deadline = Instant::now() + timeout;
     let user = with_current_groups(program.user, timeout).await;
     let program = Program { user: user.as_ref().or(program.user), ..program };
+    if !program.sandbox
+        && let Some(socket) = executor::socket()
+    {
+        return executor::call(socket, program, timeout).await;
+    }
+    run_here(program, deadline, timeout).await
+}
+
+async fn run_here(program: Program<'_>, deadline: Instant, timeout: Duration) -> Run {
     let command = program.command();
     let has_input = !program.input.is_empty();
     // Spawning can block on the disk that holds setpriv, so keep it off the runtime's thread.
     let started = timeout_at(deadline, spawn_blocking(move || Running::start(command?, has_input))).await;
     match started.map(|result| result?) {
-        Ok(Ok(running)) => running.finish(program.input, deadline, timeout).await.or_error_of_launcher(),
+        Ok(Ok(running)) => running.finish(program, deadline, timeout).await.or_error_of_launcher(),
         Ok(Err(cause)) => Run { end: End::NotStarted(cause), output: Vec::new() },
         Err(_) => Run { end: End::TimedOut(timeout), output: Vec::new() },
     }
@@ -282,12 +318,18 @@ pub async fn run(program: Program<'_>, timeout: Duration) -> Run {
 ///
 /// The kernel may reuse the group ID once the group is empty and its leader has been reaped. The last signal follows too soon after that
 /// for PIDs to wrap around.
-struct Group(Pid);
+struct Group(Option<Pid>);
 
 impl Group {
     fn signal(&self, signal: Signal) {
+        let Some(leader) = self.0 else { return };
         // `killpg` fails if the group is already empty, which is harmless.
-        killpg(self.0, signal).ok();
+        killpg(leader, signal).ok();
+    }
+
+    /// Lets the processes of the group continue.
+    fn spare(&mut self) {
+        self.0 = None;
     }
 }
 
@@ -319,21 +361,35 @@ impl Running {
             .spawn()
             .map_err(|cause| io::Error::new(shortage::kind(&cause), format!("{SETPRIV}: {cause}")))?;
         let number = leader.id().and_then(|id| i32::try_from(id).ok());
-        let group = number.map(|number| Group(Pid::from_raw(number))).ok_or(io::ErrorKind::NotFound)?;
+        let group = number.map(|number| Group(Some(Pid::from_raw(number)))).ok_or(io::ErrorKind::NotFound)?;
         Ok(Self { group, leader, pipe, output: Vec::new() })
     }
 
-    async fn finish(mut self, input: &[u8], deadline: Instant, timeout: Duration) -> Run {
+    async fn finish(mut self, program: Program<'_>, deadline: Instant, timeout: Duration) -> Run {
         let stdin = self.leader.stdin.take();
         let ended = async {
-            let ((), status) = tokio::join!(write_input(stdin, input), self.wait());
+            let waited =
+                async { if program.sandbox { self.wait().await } else { self.wait_for_leader().await } };
+            let ((), status) = tokio::join!(write_input(stdin, program.input), waited);
             status
         };
-        let end = match timeout_at(deadline, ended).await {
-            Ok(status) => status.map_or_else(End::NotStarted, End::from),
-            Err(_) => self.stop().await.unwrap_or(End::TimedOut(timeout)),
+        let Ok(status) = timeout_at(deadline, ended).await else {
+            let end = self.stop().await.unwrap_or(End::TimedOut(timeout));
+            return Run { end, output: self.output };
         };
-        Run { end, output: self.output }
+        if !program.sandbox {
+            self.group.spare();
+            leftovers::finish_output(self.pipe, &mut self.output);
+        }
+        Run { end: status.map_or_else(End::NotStarted, End::from), output: self.output }
+    }
+
+    /// Waits until the leader of the process group has ended. A server that it has started can keep the output open.
+    async fn wait_for_leader(&mut self) -> io::Result<ExitStatus> {
+        tokio::select! {
+            () = read_output(&mut self.pipe, &mut self.output) => self.leader.wait().await,
+            status = self.leader.wait() => status,
+        }
     }
 
     /// Waits until the leader of the process group has ended and its output is closed.

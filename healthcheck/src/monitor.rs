@@ -490,6 +490,8 @@ pub struct Exec {
     pub environment: Vec<(String, Secret)>,
     /// The user to run the program as; `None` keeps the user of this process.
     pub user: Option<User>,
+    /// Whether the program has the restrictions of the daemon. Only a monitor of a VIP can do without them.
+    pub sandbox: bool,
     /// How the program reports the realserver's weight, if it does.
     pub weight: Option<WeightSource>,
 }
@@ -525,6 +527,7 @@ pub enum Hosts {
 
 /// The Unix account under which monitor or alert programs run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "io", derive(serde::Serialize, serde::Deserialize))]
 pub struct User {
     pub name: String,
     pub uid: u32,
@@ -536,6 +539,7 @@ pub struct User {
 
 /// A Unix group of the account under which a program runs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "io", derive(serde::Serialize, serde::Deserialize))]
 pub struct Group {
     pub gid: u32,
     /// The group's name, if the group is in `/etc/group` and setpriv accepts a name for it.

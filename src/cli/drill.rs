@@ -255,10 +255,10 @@ async fn move_vip(
         command(daemon, "/v1/vip/move", &query).await?;
         let status = within(COMMAND_TIMEOUT, current_status(daemon)).await?;
         let vip = find(&status, name)?;
-        // The document does not keep the move of a VIP with required monitors.
-        let has_required_monitor = vip.monitors.iter().any(|monitor| monitor.required);
+        // The document does not keep the move of a stateful VIP.
+        let is_stateful = vip.monitors.iter().any(lvsd::status::VipMonitor::is_stateful);
         let mut to = vip.moved_to.as_ref();
-        if to.is_none() && has_required_monitor {
+        if to.is_none() && is_stateful {
             to = vip.owner.as_ref();
         }
         let to = to.cloned().context("another command has released the vip")?;

@@ -378,6 +378,12 @@ impl ClusterMember {
         self.handle.report.borrow().staying.clone()
     }
 
+    /// The VIPs that no operator has left to another program.
+    pub(super) fn managed_vips(&self) -> Vec<VipId> {
+        let report = self.handle.report.borrow();
+        report.view.vips.iter().filter(|vip| !vip.unmanaged).map(|vip| vip.id).collect()
+    }
+
     /// Why the cluster thread ended unexpectedly.
     pub(super) fn failure(mut self) -> anyhow::Error {
         let error = self.handle.failure();

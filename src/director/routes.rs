@@ -18,6 +18,7 @@ use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
+use super::vip_programs::Situation;
 use inputs::Routing;
 
 /// A running cluster thread reports at least once in each second.
@@ -60,7 +61,8 @@ impl Director {
             self.vip_programs.clean_up(&routes.cleaned);
             self.owner_monitors.clean_up(&routes.cleaned);
         }
-        self.vip_programs.update(&self.config.vips, &routes.owned);
+        let situation = Situation { owned: &routes.owned, faulty: &routes.faulty, stopped: &[] };
+        self.vip_programs.update(&self.config.vips, situation);
         // After a pause of the daemon, the last report can name a lease that has ended.
         let report_age = BootTime::now().since(member.handle.report.borrow().at);
         if report_age < MAX_REPORT_AGE {
@@ -85,11 +87,18 @@ impl Director {
         self.reconciler.renew_routes();
 
         let mut staying_vips = Vec::new();
+        let mut faulty = Vec::new();
+        let mut stopped = Vec::new();
         if let Some(member) = &mut self.cluster {
             // If all directors stop at the same time, none of them can rely on the others.
             let hear_others = !self.config.routed_vips.is_empty();
+            // The last heartbeats of a stopping node lack the results of its required monitors.
+            faulty.clone_from(&member.routes.faulty);
             member.leave(shutdown, hear_others, &self.watchdog).await;
             staying_vips = member.staying_vips();
+            if shutdown != Shutdown::Restart {
+                stopped = member.managed_vips();
+            }
             member.update_routes();
         }
 
@@ -105,7 +114,8 @@ impl Director {
             if let Some(member) = &self.cluster {
                 staying_vips = member.staying_vips();
             }
-            self.vip_programs.update(&[], &staying_vips);
+            self.vip_programs
+                .update(&[], Situation { owned: &staying_vips, faulty: &faulty, stopped: &stopped });
             let route_timeout = self.routed_vips.next_timeout();
             if route_timeout.is_none() && self.vip_programs.is_idle() {
                 break;

@@ -1,8 +1,9 @@
-//! Runs a VIP's `on_acquire` or `on_release` program when this director has acquired or released the VIP.
+//! Runs a VIP's programs when this director has acquired or released the VIP, cannot own it, or stops.
 //!
 //! With `retry`, `on_acquire` requests an `assignment` at a provider. That program and `verify` run only while this director has the lease.
 
 mod assignment;
+mod occasion;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -11,17 +12,19 @@ use std::future::pending;
 use std::time::Instant;
 
 use failover::{Reachabilities, Reachability, VipId};
-use healthcheck::child::{self, End, Program};
+use healthcheck::child::{self, End, Program, executor};
 use healthcheck::passwords::redact_arguments;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
-use crate::support::events::{Cause, Kind};
+use crate::support::events::Cause;
 use crate::support::faults::{FaultKind, Faults};
 use crate::support::object::Object;
 
 use assignment::{AssignmentState, Step, Verdict};
+use occasion::Occasion;
+pub(super) use occasion::Situation;
 
 /// The exit status with which `verify` says that the provider sends the VIP's packets to another machine.
 const ELSEWHERE: i32 = 1;
@@ -36,9 +39,8 @@ pub(super) struct VipPrograms {
 struct VipState {
     /// The VIP's last configuration, kept so that `on_release` still runs after a reload has removed the VIP.
     vip: Vip,
-    /// Whether this director owned the VIP at the last update that was acted on. `None`, as at start-up, makes the next update run
-    /// `on_acquire` or `on_release` in any case.
-    is_owned: Option<bool>,
+    /// The occasion of the last update that was acted on. `None`, as at start-up, makes the next update run a program in any case.
+    occasion: Option<Occasion>,
     job: Option<Job>,
     assignment: AssignmentState,
     /// Why the VIP's last program failed.
@@ -47,7 +49,7 @@ struct VipState {
 
 /// The running program of a VIP.
 enum Job {
-    /// `on_release`, or `on_acquire` without `retry`. Such a program runs to its end.
+    /// Any program but `verify` and `on_acquire` with `retry`. Such a program runs to its end.
     Hook(&'static str),
     Assignment {
         step: Step,
@@ -66,36 +68,31 @@ impl VipPrograms {
         Self { vips: BTreeMap::new(), running: JoinSet::new(), faults }
     }
 
-    /// Starts the `on_acquire` or `on_release` programs of VIPs whose ownership has changed, and of all VIPs at start-up. Each VIP runs one
-    /// program at a time. A failed program is retried when the VIP's configuration changes.
-    pub(super) fn update(&mut self, configured: &[Vip], owned: &[VipId]) {
+    /// Starts the programs of VIPs whose occasion has changed, and of all VIPs at start-up. Each VIP runs one program at a time. A failed
+    /// program is retried when the VIP's configuration changes.
+    pub(super) fn update(&mut self, configured: &[Vip], situation: Situation<'_>) {
         for vip in configured {
-            let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState {
-                vip: vip.clone(),
-                is_owned: None,
-                job: None,
-                assignment: AssignmentState::default(),
-                failure: None,
-            });
+            let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState::new(vip));
             if state.vip != *vip {
                 state.configure(vip);
             }
         }
 
         for (name, state) in &mut self.vips {
-            let is_owned = owned.contains(&VipId::of(name.as_str()));
+            let occasion = situation.occasion(&state.vip);
+            let is_owned = occasion == Occasion::Acquired;
             if !is_owned {
                 state.end_assignment();
                 // The VIP can return before the cancelled program has ended, and then needs a new assignment.
-                if state.is_owned == Some(true) && state.vip.retry {
-                    state.is_owned = None;
+                if state.is_owned() && state.vip.retry {
+                    state.occasion = None;
                 }
             }
-            if state.job.is_some() || state.is_owned == Some(is_owned) {
+            if state.job.is_some() || state.occasion == Some(occasion) {
                 continue;
             }
 
-            state.is_owned = Some(is_owned);
+            state.occasion = Some(occasion);
             state.failure = None;
             if is_owned && state.vip.retry {
                 state.assignment.begin(&state.vip, Instant::now());
@@ -105,24 +102,17 @@ impl VipPrograms {
                 // A reload can add `retry` to a program that has already run.
                 state.assignment = AssignmentState::default();
             }
-            let (key, program) = if is_owned {
-                ("on_acquire", &state.vip.on_acquire)
-            } else {
-                ("on_release", &state.vip.on_release)
-            };
-            if let Some(program) = program.clone() {
-                state.job = Some(Job::Hook(key));
+            if let Some(program) = occasion.program(&state.vip).cloned() {
+                state.job = Some(Job::Hook(occasion.key()));
                 let name = name.clone();
-                let environment = environment(&state.vip, is_owned);
+                let environment = occasion.environment(&state.vip);
                 self.running.spawn(async move { (name, Some(run(&program, &environment).await)) });
             }
         }
 
         // A VIP that has left the configuration is kept until its `on_release` has ended.
         self.vips.retain(|name, state| {
-            state.job.is_some()
-                || state.is_owned == Some(true)
-                || configured.iter().any(|vip| vip.name == *name)
+            state.job.is_some() || state.is_owned() || configured.iter().any(|vip| vip.name == *name)
         });
         self.report_faults();
     }
@@ -145,7 +135,7 @@ impl VipPrograms {
             let (cancel, cancelled) = oneshot::channel();
             state.job = Some(Job::Assignment { step, cancel: Some(cancel) });
             let name = name.clone();
-            let environment = environment(&state.vip, true);
+            let environment = Occasion::Acquired.environment(&state.vip);
             self.running.spawn(async move {
                 tokio::select! {
                     biased;
@@ -201,7 +191,7 @@ impl VipPrograms {
         self.report_faults();
     }
 
-    /// Whether a VIP's `on_release` or `on_acquire` runs.
+    /// Whether a program of a VIP runs, other than `verify`.
     pub(super) fn runs_hook(&self, vip: &Name) -> bool {
         let job = self.vips.get(vip).and_then(|state| state.job.as_ref());
         matches!(job, Some(Job::Hook(_) | Job::Assignment { step: Step::Request, .. }))
@@ -223,7 +213,23 @@ impl VipPrograms {
 }
 
 impl VipState {
+    fn new(vip: &Vip) -> Self {
+        prepare_executor(vip);
+        Self {
+            vip: vip.clone(),
+            occasion: None,
+            job: None,
+            assignment: AssignmentState::default(),
+            failure: None,
+        }
+    }
+
+    fn is_owned(&self) -> bool {
+        self.occasion == Some(Occasion::Acquired)
+    }
+
     fn configure(&mut self, vip: &Vip) {
+        prepare_executor(vip);
         let former = std::mem::replace(&mut self.vip, vip.clone());
         let have_programs_changed = former.on_acquire != vip.on_acquire || former.verify != vip.verify;
         let has_network_changed = former.addresses != vip.addresses || former.interface != vip.interface;
@@ -234,12 +240,12 @@ impl VipState {
             self.assignment.reset(former.addresses == vip.addresses);
         }
 
-        let is_owned = self.is_owned == Some(true);
+        let is_owned = self.is_owned();
         let retries_by_itself = vip.retry && is_owned;
         let has_failed_hook = self.failure.is_some() && !retries_by_itself;
         if has_failed_hook || (has_other_assignment && is_owned) {
             // Makes the next update run the VIP's program again.
-            self.is_owned = None;
+            self.occasion = None;
         }
     }
 
@@ -278,8 +284,16 @@ impl VipState {
     }
 }
 
+/// Starts the executor if the stop of the daemon can need it.
+fn prepare_executor(vip: &Vip) {
+    let mut programs = vip.on_release.iter().chain(vip.on_fault.program()).chain(vip.on_stop.program());
+    if programs.any(|program| !program.sandbox) {
+        tokio::spawn(executor::activate());
+    }
+}
+
 async fn run(
-    VipProgram { program, timeout }: &VipProgram,
+    VipProgram { program, sandbox, timeout }: &VipProgram,
     environment: &[(String, String)],
 ) -> Result<(), Failure> {
     let program = Program {
@@ -288,20 +302,9 @@ async fn run(
         environment,
         input: &[],
         user: program.user.as_ref(),
+        sandbox: *sandbox,
     };
     let run = child::run(program, *timeout).await;
     let is_elsewhere = matches!(run.end, End::Status(ELSEWHERE));
     run.into_result().map_err(|why| Failure { why: redact_arguments(&why, program.arguments), is_elsewhere })
-}
-
-fn environment(vip: &Vip, is_owned: bool) -> Vec<(String, String)> {
-    let kind = if is_owned { Kind::VipAcquired } else { Kind::VipReleased };
-    let addresses: Vec<String> = vip.addresses.iter().map(ToString::to_string).collect();
-    let variables = [
-        ("LVSD_OCCASION", kind.to_string()),
-        ("LVSD_VIP", vip.name.to_string()),
-        ("LVSD_ADDRESSES", addresses.join(" ")),
-        ("LVSD_INTERFACE", vip.interface.to_string()),
-    ];
-    variables.map(|(name, value)| (name.to_owned(), value)).into()
 }

@@ -110,6 +110,7 @@ impl Recipient {
                     environment: &environment,
                     input: input.as_bytes(),
                     user: program.user.as_ref(),
+                    sandbox: true,
                 };
                 let run = child::run(invocation, ATTEMPT_TIMEOUT).await;
                 let result = run.into_result().map_err(|why| redact_arguments(&why, &program.arguments));

@@ -30,8 +30,8 @@ use crate::tables::service::ports::Marks;
 use crate::tables::service::realservers::Realserver;
 use crate::tables::status_page::StatusPage;
 use crate::tables::sync;
-use crate::tables::vip::Vip;
 use crate::tables::vip::routed::RoutedVip;
+use crate::tables::vip::{Vip, VipHook};
 use witness::checksum;
 
 /// A valid configuration. Lists are in the order of the file.
@@ -179,6 +179,8 @@ fn vip_for_witness(vip: Vip) -> Vip {
         retry: false,
         verify: None,
         on_release: None,
+        on_fault: VipHook::AsRelease,
+        on_stop: VipHook::AsRelease,
         routes: Vec::new(),
         rules: Vec::new(),
         arp_probe: true,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use config::{
     Action, After, Alert, Cluster, Config, Dependency, Fallback, Host, Interface, Name, Program, Realserver,
-    Role, RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VipRoute, VipRule, VirtualService, Webhook,
-    WebhookFormat, port_text,
+    Role, RoutedVip, Snat, StatusPage, Traffic, Vip, VipHook, VipProgram, VipRoute, VipRule, VirtualService,
+    Webhook, WebhookFormat, port_text,
 };
 use healthcheck::{MinServing, OnFailure};
 use ipvs::{Family, Forward, ServiceId};
@@ -145,6 +145,8 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         retry,
         verify,
         on_release,
+        on_fault,
+        on_stop,
         routes,
         rules,
         arp_probe,
@@ -170,14 +172,13 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         .with_some("arp_probe", (!arp_probe).then_some(false));
     let vip_monitors = vip_monitors.iter().map(|entry| {
         let keys = monitor(&entry.monitor).with("required", entry.required);
-        keys.with_some("owner_only", entry.owner_only.then_some(true))
+        keys.with_some("stateless", entry.stateless.then_some(true))
+            .with_some("owner_only", entry.owner_only.then_some(true))
     });
     if !is_cluster {
         return keys.with_some("monitor", list(vip_monitors));
     }
 
-    let hook =
-        |VipProgram { program, timeout }: &VipProgram| self::program(program).with("timeout", *timeout);
     let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
     let keys = match with {
         Some(leader) => keys.with("with", leader.as_str()),
@@ -197,6 +198,20 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
             verify.as_ref().map(|verify| hook(&verify.program).with("interval", verify.interval)),
         )
         .with_some("on_release", on_release.as_ref().map(hook))
+        .with_some("on_fault", optional_hook(on_fault))
+        .with_some("on_stop", optional_hook(on_stop))
+}
+
+fn hook(VipProgram { program, sandbox, timeout }: &VipProgram) -> Keys {
+    self::program(program).with_some("sandbox", (!sandbox).then_some(false)).with("timeout", *timeout)
+}
+
+fn optional_hook(value: &VipHook) -> Option<Value> {
+    match value {
+        VipHook::AsRelease => None,
+        VipHook::Nothing => Some("none".into()),
+        VipHook::Run(program) => Some(hook(program).into()),
+    }
 }
 
 fn route(

@@ -14,6 +14,9 @@ pub struct VipMonitor {
     /// What the monitor checks, such as `process haproxy`.
     pub name: String,
     pub required: bool,
+    /// Whether all directors on which this required monitor passes are equally good.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stateless: bool,
     /// Whether the monitor counts on the owner alone. Other directors are in `fails_on` if it has lately failed while they owned the VIP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub owner_only: bool,
@@ -33,13 +36,19 @@ impl VipMonitor {
     /// A configured monitor without results.
     #[must_use]
     pub fn of(configured: &config::VipMonitor) -> Self {
-        let config::VipMonitor { required, owner_only, .. } = *configured;
-        let monitor = Self { name: configured.name(), required, owner_only, ..Self::default() };
+        let config::VipMonitor { required, stateless, owner_only, .. } = *configured;
+        let monitor = Self { name: configured.name(), required, stateless, owner_only, ..Self::default() };
         match &configured.monitor.check {
             Check::Systemd(unit) => Self { unit: Some(unit.clone()), ..monitor },
             Check::Process(process) => Self { process: Some(process.clone()), ..monitor },
             _ => monitor,
         }
+    }
+
+    /// Whether the monitor keeps the VIP on an owner on which it passes.
+    #[must_use]
+    pub const fn is_stateful(&self) -> bool {
+        self.required && !self.stateless
     }
 
     /// The name of the program, if the monitor watches one by its name.

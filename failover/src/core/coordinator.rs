@@ -242,8 +242,8 @@ impl Coordinator {
         self.reset_since = is_reset.then(|| self.reset_since.unwrap_or(env.now));
         let has_reset_expired =
             self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
-        // The move of a VIP with required monitors happens now or never. Later, it could lead back to a former primary.
-        let is_spent = |vip: &String| committed.declaration.has_required_monitor(vip);
+        // The move of a stateful VIP happens now or never. Later, it could lead back to a former primary.
+        let is_spent = |vip: &String| committed.declaration.is_stateful(vip);
         let has_changes =
             redeclares || !failures.is_empty() || has_reset_expired || committed.moves.keys().any(is_spent);
         if !has_changes {

@@ -1,4 +1,4 @@
-//! How long the DC waits for the owner of a VIP with required monitors, because any other node on which they pass may be a former primary.
+//! How long the DC waits for the owner of a stateful VIP, because any other node on which its monitors pass may be a former primary.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl GracePeriods {
         constraints: &mut Constraints,
     ) {
         let former_ends = std::mem::take(&mut self.0);
-        for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
+        for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.is_stateful()) {
             vip.awaits = None;
             vip.kept_by = None;
             vip.has_unchecked_owner = false;

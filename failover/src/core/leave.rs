@@ -16,7 +16,7 @@ impl Core {
     pub fn stays(&self, vip: VipId) -> bool {
         self.is_unmanaged(vip)
             || self.leaving == Some(Shutdown::Restart)
-                && self.depends_on_required_monitor(vip)
+                && self.is_stateful(vip)
                 && self.leases.end(vip, self.quorum()) > Some(self.env.now)
     }
 
@@ -25,7 +25,7 @@ impl Core {
         match self.leaving {
             None => false,
             Some(_) if self.leases.is_sole(vip) => false,
-            Some(Shutdown::Unknown) if self.depends_on_required_monitor(vip) => true,
+            Some(Shutdown::Unknown) if self.is_stateful(vip) => true,
             Some(_) => self.leadership().leader.is_none() && !self.stays(vip),
         }
     }
@@ -57,9 +57,7 @@ impl Core {
         self.leaving.is_some() && self.leases.requests().into_iter().all(|vip| self.stays(vip))
     }
 
-    pub(super) fn depends_on_required_monitor(&self, vip: VipId) -> bool {
-        self.constraints
-            .vip(vip)
-            .is_some_and(|vip| self.constraints.leader_of(vip).declared.has_required_monitor())
+    pub(super) fn is_stateful(&self, vip: VipId) -> bool {
+        self.constraints.vip(vip).is_some_and(|vip| self.constraints.leader_of(vip).declared.is_stateful())
     }
 }

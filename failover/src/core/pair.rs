@@ -254,7 +254,7 @@ impl Core {
 
     /// This node's interest in a VIP.
     fn stake(&self, vip: VipId) -> Stake {
-        let is_kept = self.depends_on_required_monitor(vip);
+        let is_kept = self.is_stateful(vip);
         // A node that receives nothing must not keep its partner waiting.
         let is_reached =
             self.pair.claims.reached_since(&self.env).is_some() || !self.env.guards(Guard::DeafClaim);

@@ -85,7 +85,7 @@ impl Core {
     fn has_better_claim(&self, vip: VipId, partner: NodeId, heartbeat: &Heartbeat) -> bool {
         // A required monitor can pass on both directors, and the earlier owner is then the former primary of a database. With the gateway
         // as the witness, there is no later owner of such a VIP.
-        if self.depends_on_required_monitor(vip) {
+        if self.is_stateful(vip) {
             return self.gateway_partner().is_some();
         }
         // After an interruption, a network counts as reached only once it has answered for two seconds.

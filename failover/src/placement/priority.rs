@@ -219,12 +219,13 @@ impl Constraints {
             } else {
                 Standing::of(facts.attempts().has_stalled(vip), is_owner)
             };
+            let is_stateful = verdicts.required != 0 && !vip.declared.is_stateless();
             let fitness = Fitness {
                 takeover,
                 works: readiness > Readiness::Ipvs,
                 faulty_followers: Reverse(faulty.count()),
-                keeps: verdicts.required != 0 && (is_working_owner || vip.is_moving_to(node)),
-                receives: verdicts.required != 0 && vip.is_moving_to(node),
+                keeps: is_stateful && (is_working_owner || vip.is_moving_to(node)),
+                receives: is_stateful && vip.is_moving_to(node),
             };
 
             Priority {

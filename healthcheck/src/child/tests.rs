@@ -10,7 +10,7 @@ use super::{MAX_OUTPUT, Program, Run, run};
 use crate::User;
 
 /// The timeout of a program that ends before it.
-const LONG: Duration = Duration::from_secs(60);
+pub(super) const LONG: Duration = Duration::from_secs(60);
 
 async fn shell(script: &str, input: &[u8], within: Duration) -> Run {
     shell_as(None, script, input, within).await
@@ -19,13 +19,19 @@ async fn shell(script: &str, input: &[u8], within: Duration) -> Run {
 async fn shell_as(user: Option<&User>, script: &str, input: &[u8], within: Duration) -> Run {
     let arguments = ["-c".to_owned(), script.to_owned()];
     let environment = [("NAME".to_owned(), "value".to_owned())];
-    let program =
-        Program { path: "/bin/sh".as_ref(), arguments: &arguments, environment: &environment, input, user };
+    let program = Program {
+        path: "/bin/sh".as_ref(),
+        arguments: &arguments,
+        environment: &environment,
+        input,
+        user,
+        sandbox: true,
+    };
     run(program, within).await
 }
 
 /// Waits until a process has ended. It may still be a zombie.
-async fn is_gone(process: i32) -> bool {
+pub(super) async fn is_gone(process: i32) -> bool {
     for _ in 0..600 {
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
         let zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" Z"));
@@ -93,7 +99,14 @@ async fn an_error_says_why_a_program_cannot_be_started() {
             [("absent", "No such file or directory"), ("not-executable", "Permission denied")]
         {
             let path = programs.join(name);
-            let program = Program { path: &path, arguments: &[], environment: &[], input: &[], user: None };
+            let program = Program {
+                path: &path,
+                arguments: &[],
+                environment: &[],
+                input: &[],
+                user: None,
+                sandbox: true,
+            };
             let run = run(program, LONG).await;
             let end = format!("could not be started: failed to execute {}: {reason}", path.display());
             assert_eq!((run.end.to_string(), run.output), (end, vec![]), "{score}");
@@ -123,6 +136,7 @@ async fn variables_of_the_dynamic_loader_affect_only_the_program() {
         environment: &environment,
         input: &[],
         user: None,
+        sandbox: true,
     };
     for score in ["0", "-900"] {
         // Only privileged users can set the second one.

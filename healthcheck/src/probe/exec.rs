@@ -139,6 +139,7 @@ impl Programs {
             environment: &environment.collect::<Vec<_>>(),
             input: &[],
             user: exec.user.as_ref(),
+            sandbox: exec.sandbox,
         };
         run(program, attempt.timeout).await
     }
@@ -206,6 +207,7 @@ mod tests {
             hosts,
             environment: vec![("MON_SERVICE".to_owned(), "http".into())],
             user: None,
+            sandbox: true,
             weight: None,
         };
         // Long where the answer does not depend on it.

@@ -41,6 +41,7 @@ impl Units {
             hosts: Hosts::None,
             environment: Vec::new(),
             user: None,
+            sandbox: true,
             weight: None,
         };
         let hosts = BTreeSet::new();

@@ -28,6 +28,7 @@ const HARMLESS: &str = "\
     send_redirects service services slow_start snat sni source source_nat status stickiness sync tie_break \
     conntrack ftp keep_source login_only min_replicas notrack source_addresses synced_only verify_name \
     conn_reuse_mode expire_after expire_nodest_conn expire_quiesced_after prepare_realserver tcp_fin_timeout tcp_timeout udp_timeout \
+    on_fault on_stop sandbox stateless \
     arp_probe from metric onlink owner_only priority redundancy_timeout retry routes rules start_with_stored_version table tcx via \
     timeout tls to tunnel type unit up_after upper_threshold verify version vip warntime weight with withdraw_delay within";
 

@@ -431,8 +431,8 @@ impl ExpectedEffect {
                     LeaseState::None => vip.owner != me,
                     LeaseState::Requested | LeaseState::Releasing => false,
                 };
-                // The DC deletes the move of a VIP with required monitors at once.
-                let is_move_deleted = view.document.cib().declaration.has_required_monitor(name);
+                // The DC deletes the move of a stateful VIP at once.
+                let is_move_deleted = view.document.cib().declaration.is_stateful(name);
                 let is_move_applied = vip.moved_to == *to || is_move_deleted;
                 let has_arrived = to.is_none() || vip.owner == *to;
                 lease_matches_owner && is_move_applied && has_arrived
@@ -445,9 +445,7 @@ impl ExpectedEffect {
             Self::CleanUp { .. } => RESET.to_owned(),
             Self::Standby { standby: false, .. } => "is online again".to_owned(),
             Self::Standby { standby: true, node } => standby_result(view, names, *node),
-            Self::Move { vip, to: Some(node) }
-                if view.document.cib().declaration.has_required_monitor(vip) =>
-            {
+            Self::Move { vip, to: Some(node) } if view.document.cib().declaration.is_stateful(vip) => {
                 format!("moved to {}", names.node(*node))
             }
             Self::Move { vip, to: Some(node) } => {

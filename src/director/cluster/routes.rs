@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use failover::cib::Digest;
-use failover::core::LeaseState;
-use failover::{NodeId, NodeState, NotReady, VipId};
+use failover::core::{LeaseState, View};
+use failover::{NodeId, NodeState, NotReady, VipFault, VipId};
 
 use crate::cluster::ClusterReport;
 
@@ -17,6 +17,8 @@ pub(in crate::director) struct ClusterRoutes {
     pub(in crate::director) owned: Vec<VipId>,
     /// The failover VIPs whose lease this director holds. A VIP leaves this list before its addresses are gone.
     pub(in crate::director) leased: Vec<VipId>,
+    /// The failover VIPs that this director cannot own, because an interface or a required monitor of their group fails here.
+    pub(in crate::director) faulty: Vec<VipId>,
     /// The VIPs whose failures on this director an operator has just reset.
     pub(in crate::director) cleaned: Vec<VipId>,
     /// Whether this director is in standby, or is being removed.
@@ -59,6 +61,7 @@ impl ClusterRoutes {
         let mut routes = Self {
             owned,
             leased: leased.map(|vip| vip.id).collect(),
+            faulty: faulty_vips(&report.view, me),
             cleaned,
             isolated: !report.view.quorate,
             has_silent_link: has_silent_link(report, me),
@@ -82,6 +85,23 @@ impl ClusterRoutes {
         }
         routes
     }
+}
+
+fn faulty_vips(view: &View, me: Option<NodeId>) -> Vec<VipId> {
+    let Some(node) = me.and_then(|me| view.node(me)) else { return Vec::new() };
+    let faults = node.status.faults.iter();
+    let unlinked = faults.filter(|(_, fault)| matches!(fault, VipFault::LinkDown | VipFault::NoInterface));
+    let barred = node.status.verdicts.iter().filter(|verdicts| verdicts.failing & verdicts.required != 0);
+    let mut faulty: BTreeSet<_> =
+        unlinked.map(|(vip, _)| *vip).chain(barred.map(|verdicts| verdicts.vip)).collect();
+
+    let declaration = &view.document.cib().declaration;
+    for vip in &declaration.vips {
+        if faulty.contains(&VipId::of(&vip.name)) {
+            faulty.extend(declaration.group_of(&vip.name).map(VipId::of));
+        }
+    }
+    faulty.into_iter().collect()
 }
 
 fn has_silent_link(report: &ClusterReport, me: Option<NodeId>) -> bool {

@@ -3,8 +3,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::*;
-use crate::config::Config;
-use crate::support::events::Events;
+use crate::config::{Config, VipHook};
+use crate::support::events::{Events, Kind};
 
 /// Both programs write a line. The one for the release fails.
 fn vips(results: &Path) -> Vec<Vip> {
@@ -29,7 +29,8 @@ fn vips(results: &Path) -> Vec<Vip> {
 /// What the programs of a VIP get.
 pub(crate) fn facts() -> impl Iterator<Item = String> {
     let vips = vips(Path::new("/results"));
-    let variables = [true, false].map(|is_owned| environment(&vips[0], is_owned));
+    let variables = [Occasion::Acquired, Occasion::Released, Occasion::Fault, Occasion::Stop]
+        .map(|occasion| occasion.environment(&vips[0]));
     variables.into_iter().flatten().map(|(name, value)| format!("vip program \"{name}={value}\""))
 }
 
@@ -43,16 +44,17 @@ async fn programs_follow_the_owner_of_a_vip() {
         || fs::read_to_string(&results).unwrap_or_default().lines().map(str::to_owned).collect::<Vec<_>>();
     let vips = vips(&results);
     let web = [VipId::of("web")];
+    let owning = Situation { owned: &web, ..Situation::default() };
     let events = Events::default();
     let mut programs = VipPrograms::new(Faults::new(events.clone()));
 
-    programs.update(&vips, &web);
+    programs.update(&vips, owning);
     // The VIP is lost while the first program runs.
-    programs.update(&vips, &[]);
+    programs.update(&vips, Situation::default());
     programs.next_end().await;
     assert_eq!(lines(), ["vip_acquired web 192.0.2.80/24 192.0.2.81/24"]);
     assert_eq!(programs.faults.all(), []);
-    programs.update(&vips, &[]);
+    programs.update(&vips, Situation::default());
     programs.next_end().await;
     assert_eq!(lines()[1..], ["vip_released web 192.0.2.80/24 192.0.2.81/24"]);
     let problem = programs.faults.all().remove(0);
@@ -63,16 +65,48 @@ async fn programs_follow_the_owner_of_a_vip() {
     assert_eq!(events.latest(1)[0].kind, Kind::VipProgramFailed);
 
     // Nothing has changed.
-    programs.update(&vips, &[]);
+    programs.update(&vips, Situation::default());
     assert!(programs.is_idle());
 
     // A VIP that leaves the file is released.
-    programs.update(&vips, &web);
+    programs.update(&vips, owning);
     programs.next_end().await;
-    programs.update(&[], &[]);
+    programs.update(&[], Situation::default());
     programs.next_end().await;
     assert_eq!(lines().len(), 4);
     assert!(lines()[3].starts_with("vip_released"));
-    programs.update(&[], &[]);
+    programs.update(&[], Situation::default());
     assert!(programs.is_idle() && programs.vips.is_empty());
+}
+
+#[tokio::test]
+async fn a_fault_and_a_stop_are_releases_unless_the_file_has_their_keys() {
+    let web = [VipId::of("web")];
+    let backup = Situation::default();
+    let owner = Situation { owned: &web, ..backup };
+    let faulty = Situation { faulty: &web, ..backup };
+    let stopped = Situation { stopped: &web, ..faulty };
+    let mut vips = vips(Path::new("/dev/null"));
+    let program = VipHook::Run(vips[0].on_acquire.clone().unwrap());
+    let table = [
+        (VipHook::AsRelease, "on_acquire on_release - on_acquire on_release"),
+        (VipHook::Nothing, "on_acquire - on_release on_acquire -"),
+        (program, "on_acquire on_fault on_release on_acquire on_stop"),
+    ];
+    for (hook, expected) in table {
+        vips[0].on_fault = hook.clone();
+        vips[0].on_stop = hook;
+        let mut programs = VipPrograms::new(Faults::new(Events::default()));
+        let mut keys = Vec::new();
+        for situation in [owner, faulty, backup, owner, stopped] {
+            programs.update(&vips, situation);
+            let Some(Job::Hook(key)) = programs.vips[&vips[0].name].job else {
+                keys.push("-");
+                continue;
+            };
+            keys.push(key);
+            programs.next_end().await;
+        }
+        assert_eq!(keys.join(" "), expected);
+    }
 }

@@ -495,7 +495,7 @@ impl Checks {
                     || ready.is_none()
                     || is_commanded
                     || monitors::is_held_by_follower(view, vip)
-                    || monitors::is_required(view, vip),
+                    || monitors::is_stateful(view, vip),
                 "I15",
                 "{id} grants {vip:?} to {owner} ({:?}): {:?}, and {ready:?} is ready",
                 grant.reason,

@@ -13,10 +13,11 @@ const LEADER: &str = "v1";
 const FOLLOWER: &str = "v2";
 
 /// Adds the monitor to a new cluster. It passes on all nodes.
-pub(crate) fn set_up(world: &mut World) {
+pub(crate) fn set_up(world: &mut World, seed: u64) {
     let verdicts =
         Verdicts { vip: VipId::of(LEADER), required: world.random.pick(&[0, 1]), failing: 0, unknown: 0 };
     world.nodes.iter_mut().for_each(|node| node.local_status.verdicts = vec![verdicts]);
+    world.has_stateless_monitor = seed.is_multiple_of(3);
     declare(world);
 }
 
@@ -28,8 +29,9 @@ pub(crate) fn declare(world: &mut World) {
     for vip in &mut world.config.declaration.vips {
         match vip.name.as_str() {
             LEADER => {
-                vip.monitors =
-                    vec![DeclaredMonitor { name: "program".into(), required: verdicts.required != 0 }]
+                let required = verdicts.required != 0;
+                let stateless = required && world.has_stateless_monitor;
+                vip.monitors = vec![DeclaredMonitor { name: "program".into(), required, stateless }]
             }
             FOLLOWER => {
                 (vip.with, vip.prefer, vip.stickiness) = (Some(LEADER.into()), [].into(), Score::default())
@@ -103,10 +105,10 @@ pub(crate) fn are_met(vip: &Resource, verdicts: &[Verdicts]) -> bool {
     vip.with.is_none() && (vip.monitors.is_empty() || verdicts.iter().any(|it| it.failing | it.unknown == 0))
 }
 
-/// Whether a VIP has a required monitor in the committed document.
-pub(crate) fn is_required(view: &View, vip: VipId) -> bool {
+/// Whether a VIP is stateful in the committed document.
+pub(crate) fn is_stateful(view: &View, vip: VipId) -> bool {
     let mut vips = view.document.cib().declaration.vips.iter();
-    vips.any(|it| it.has_required_monitor() && VipId::of(&it.name) == vip)
+    vips.any(|it| it.is_stateful() && VipId::of(&it.name) == vip)
 }
 
 /// Whether a VIP has to go to the node for which its follower is reserved.
@@ -118,7 +120,7 @@ pub(crate) fn is_held_by_follower(view: &View, vip: VipId) -> bool {
 /// Whether a VIP may stay on a stopping node with these verdicts. A node that stops for good reports no required monitor.
 pub(crate) fn may_stay(view: &View, vip: VipId, verdicts: &[Verdicts]) -> bool {
     [LEADER, FOLLOWER].map(VipId::of).contains(&vip)
-        && is_required(view, VipId::of(LEADER))
+        && is_stateful(view, VipId::of(LEADER))
         && verdicts.iter().any(|it| it.required != 0)
 }
 
@@ -159,10 +161,10 @@ pub(crate) fn check_group(view: &View, placements: &Placements) -> Result<(), Vi
     Ok(())
 }
 
-/// Checks I21 for a VIP that leaves a working owner: it has no required monitor.
+/// Checks I21 for a VIP that leaves a working owner: it is not stateful.
 pub(crate) fn check_move(view: &View, vip: VipId, reason: PlacementReason) -> Result<(), Violation> {
     ensure!(
-        !is_required(view, vip),
+        !is_stateful(view, vip),
         "I21",
         "{vip:?} leaves an owner whose required monitor passes: {reason:?}"
     );

@@ -382,7 +382,7 @@ fn check_services(world: &World, settled: &Settled) -> Result<(), Violation> {
     let dc = world.node(settled.leader);
     let Some(view) = dc.process.as_ref().map(|it| it.core.view(dc.now(world.now))) else { return Ok(()) };
     for vip in
-        view.vips.iter().filter(|vip| vip.moved_to != vip.owner && !monitors::is_required(&view, vip.id))
+        view.vips.iter().filter(|vip| vip.moved_to != vip.owner && !monitors::is_stateful(&view, vip.id))
     {
         let Some(owner) = vip.owner else { continue };
         for other in world.ids().filter(|it| is_ready(&view, settled.leader, *it, vip.id)) {

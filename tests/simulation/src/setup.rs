@@ -62,7 +62,7 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
         || changes_members && seed % 7 == 6
         || is_pair && seed % 5 == 4
     {
-        monitors::set_up(&mut world);
+        monitors::set_up(&mut world, seed);
     }
     if is_pair {
         world.segment = Some(Segment::new(world.config.keepalive / 16));

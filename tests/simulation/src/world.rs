@@ -134,6 +134,8 @@ pub(crate) struct World {
     pub(crate) maintained: BTreeSet<String>,
     /// All faults have ended.
     pub(crate) faults_ended: bool,
+    /// Whether the monitor of the first VIP, if it is required, has `stateless`.
+    pub(crate) has_stateless_monitor: bool,
     /// A digest of all datagrams and of the times of all outputs.
     pub(crate) digest: DefaultHasher,
     keys: KeyRing,
@@ -169,6 +171,7 @@ impl World {
             most_members: usize::MAX,
             maintained: BTreeSet::new(),
             faults_ended: false,
+            has_stateless_monitor: false,
             digest: DefaultHasher::new(),
             keys: KeyRing::parse("auth 1\n1 sha256 a secret that all of them share").expect("a valid key"),
             queue: BinaryHeap::new(),

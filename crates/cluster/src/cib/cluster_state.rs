@@ -108,7 +108,7 @@ impl ClusterState {
 
     pub(super) fn constraints(&self, cib: &Cib) -> Constraints {
         let mut constraints = self.view().constraints(cib);
-        for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
+        for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.is_stateful()) {
             if let Some(placement) = self.view().vip(vip.id)
                 && placement.owner.is_none()
                 && let Some(PlacementReason::Left(node)) = placement.reason

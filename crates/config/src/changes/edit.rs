@@ -91,7 +91,15 @@ pub fn start_with_stored_version(bytes: &[u8]) -> Option<bool> {
 /// The keys of a file that version 0.4.0 refuses.
 #[must_use]
 pub fn keys_after_0_4(bytes: &[u8]) -> BTreeSet<&'static str> {
-    const KEYS: [&str; 3] = ["owner_only", "start_with_stored_version", "synced_only"];
+    const KEYS: [&str; 7] = [
+        "on_fault",
+        "on_stop",
+        "owner_only",
+        "sandbox",
+        "start_with_stored_version",
+        "stateless",
+        "synced_only",
+    ];
     let text = text::decode(bytes);
     let Ok(file) = DeTable::parse(&text) else { return BTreeSet::new() };
     let file = DeValue::Table(file.into_inner());

@@ -59,9 +59,11 @@ fn allowed_keys(name: &str, table: &InlineTable) -> Vec<String> {
         "prefer" => return table.iter().map(|(node, _)| node.to_owned()).collect(),
         // The cluster's document names a monitor by these keys.
         "monitor" if table.get("type").and_then(Value::as_str) == Some("link") => {
-            &["type", "interface", "required", "owner_only"]
+            &["type", "interface", "required", "stateless", "owner_only"]
         }
-        "monitor" => &["type", "address", "port", "name", "unit", "command", "required", "owner_only"],
+        "monitor" => {
+            &["type", "address", "port", "name", "unit", "command", "required", "stateless", "owner_only"]
+        }
         // The password and the private key are always in separate files. A witness offers no actions, and needs no `token_file`.
         "status" => &["listen", "names", "certificate", "key", "user", "password_file"],
         _ => &[],

@@ -33,6 +33,14 @@ pub(crate) struct FileContent {
     pub(super) bytes: Arc<[u8]>,
 }
 
+/// A program as the file names it.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct ProgramKey {
+    pub(crate) path: String,
+    pub(crate) user: Option<User>,
+    pub(crate) sandbox: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Entries {
     /// Secrets and certificates, with the permissions of their files.
@@ -42,8 +50,8 @@ pub(crate) struct Entries {
     /// The cluster's signing keys, cached by file path and by whether a director reads them.
     pub(crate) keys: Cache<(PathBuf, bool), KeyRing>,
     pub(crate) users: Cache<String, User>,
-    /// Validated programs, keyed by the path as written and the configured `user`. Thousands of monitors can name the same program.
-    pub(crate) programs: Cache<(String, Option<User>), Runnable>,
+    /// Validated programs. Thousands of monitors can name the same program.
+    pub(crate) programs: Cache<ProgramKey, Runnable>,
     /// The values of variables such as `LD_PRELOAD` that are safe for root.
     pub(crate) libraries: Cache<String, ()>,
     /// The warnings about the status page, its certificate and its tokens. The page reads these files itself, and follows their changes.

@@ -8,7 +8,7 @@ use healthcheck::pem::Pem;
 use nix::unistd::geteuid;
 use rustls::RootCertStore;
 
-use super::cache::{Entries, FileContent};
+use super::cache::{Entries, FileContent, ProgramKey};
 use super::certificate::skipped_certificate;
 use super::program::{Runnable, check_libraries};
 use super::{MAX_BYTES, absolute, mode, read_limited};
@@ -109,15 +109,18 @@ impl Directory<'_> {
         self,
         written_path: &str,
         user: Option<&User>,
+        sandbox: bool,
         help: &'static str,
     ) -> Result<Runnable, Fault> {
         if self.is_witness {
             return Ok(Runnable { path: self.path(written_path), user: None, warning: None, defect: None });
         }
-        let key = (written_path.to_owned(), user.cloned());
-        self.cache
-            .programs
-            .get_or_read(key, || Runnable::validate(self.path(written_path), written_path, user, help))
+        let key = ProgramKey { path: written_path.to_owned(), user: user.cloned(), sandbox };
+        let path = self.path(written_path);
+        self.cache.programs.get_or_read(key, || match user {
+            Some(user) if !sandbox => Runnable::validate_unsandboxed(path, written_path, user, help),
+            _ => Runnable::validate(path, written_path, user, help),
+        })
     }
 
     /// If root runs the program, checks that other users cannot change the files named by a loader variable such as `LD_LIBRARY_PATH`.

@@ -11,9 +11,10 @@ pub(crate) mod format;
 pub(crate) mod users;
 
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use healthcheck::User;
-use healthcheck::child::{LAUNCHERS, can_change_user};
+use healthcheck::child::{LAUNCHERS, can_change_user, executor};
 use nix::unistd::geteuid;
 
 use super::{absolute, mode};
@@ -22,6 +23,9 @@ use crate::text::operand;
 
 use access::{Access, Obstacle};
 use format::Defect;
+
+/// The directories that `ProtectHome=` and `PrivateTmp=` of the systemd unit hide.
+pub const HIDDEN_BY_UNIT: [&str; 4] = ["/tmp/", "/var/tmp/", "/home/", "/root/"];
 
 /// The users that run programs without a `user` key, in order of preference. The Debian package creates `_lvsd`.
 const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
@@ -66,6 +70,27 @@ impl Runnable {
             capability_warning(&format!("the user {} cannot run {name}", user.name))
         };
         Ok(Self::examine(path, Some(user.clone()), warning))
+    }
+
+    /// Like [`Self::validate`], for a program with `sandbox = false`.
+    pub(super) fn validate_unsandboxed(
+        path: PathBuf,
+        text: &str,
+        user: &User,
+        help: &'static str,
+    ) -> Result<Self, Fault> {
+        let has_executor = executor::socket().is_some();
+        // The daemon cannot see such a file. The executor applies the same rules before each run.
+        if has_executor && HIDDEN_BY_UNIT.iter().any(|hidden| path.starts_with(hidden)) {
+            return Ok(Self { path, user: Some(user.clone()), warning: None, defect: None });
+        }
+        let mut runnable = Self::validate(path, text, Some(user), help)?;
+        if !has_executor && is_in_sandbox() {
+            let what =
+                format!("{} stays in the sandbox, because the unit of lvsd names no executor", quoted(text));
+            runnable.warning = Some(Fault::new(what, "install the systemd units of this version"));
+        }
+        Ok(runnable)
     }
 
     /// Selects the default user, or root if only root can run the program.
@@ -147,6 +172,12 @@ fn is_unprivileged_root() -> bool {
     geteuid().is_root() && !can_change_user()
 }
 
+/// Whether this process runs in a systemd unit with `NoNewPrivileges=`.
+fn is_in_sandbox() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    env::var_os("INVOCATION_ID").is_some() && status.lines().any(|line| line == "NoNewPrivs:\t1")
+}
+
 /// Warns about a `consequence` if this process is root but cannot run programs as another user.
 fn capability_warning(consequence: &str) -> Option<Fault> {
     let what = format!("{consequence}, because lvsd has no CAP_SETUID or no CAP_SETGID");
@@ -166,10 +197,15 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
             Some(account.ok_or_else(|| format!("there is no user {name}"))?)
         }
     };
+    admit_program(path, user.as_ref())
+}
+
+/// Checks that `user` can run a program, and that no other user can replace it.
+pub fn admit_program(path: &Path, user: Option<&User>) -> Result<(), String> {
     let text = path.to_string_lossy();
     let path = absolute(PathBuf::from(&*text));
     let access = executable(&path, &text, "").map_err(|fault| fault.what)?;
-    check_access(&quoted(&text), &access, user.as_ref()).map_err(|fault| fault.what)
+    check_access(&quoted(&text), &access, user).map_err(|fault| fault.what)
 }
 
 /// Checks that only root can change the files in the value of a loader variable.

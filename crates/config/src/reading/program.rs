@@ -22,14 +22,14 @@ pub struct Program {
 }
 
 /// Reads an external program from the keys `run`, `args` and `user`.
-pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
+pub(crate) fn program(section: &Section<'_>, sandbox: bool) -> Result<Program, Reported> {
     const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
                         this file is, and arguments stand in `args`";
     let arguments = section.each("args", "write args = [\"--to\", \"oncall\"]", value::argument);
     let configured_user = named_user(section);
     let valid_user = configured_user.as_ref().ok().and_then(Option::as_ref);
     let run = section.required_at("run", HELP, |value| {
-        section.directory.program(value::text(value, HELP)?, valid_user, HELP)
+        section.directory.program(value::text(value, HELP)?, valid_user, sandbox, HELP)
     });
 
     let run = run?;
@@ -41,6 +41,18 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
         section.problems.note_secret(section.key_or_table_span("args"));
     }
     Ok(Program { path, arguments, user })
+}
+
+/// Reads the `sandbox` key, which only the programs and monitors of a VIP have.
+pub(crate) fn sandbox(section: &Section<'_>) -> Result<bool, Reported> {
+    let sandbox = section.optional("sandbox", value::boolean)?.unwrap_or(true);
+    if !sandbox && section.get("user").is_none() {
+        let what =
+            "a program outside the sandbox has all rights of its user, so the file must name that user";
+        let help = "add user = \"root\", or another user";
+        return Err(section.problems.add(section.key_or_table_span("sandbox"), what, help));
+    }
+    Ok(sandbox)
 }
 
 /// Reads the `user` key, which names the account that runs a program.

@@ -340,7 +340,10 @@ fn action(section: &Section<'_>) -> Result<Action, Reported> {
 
     let details_check = check_details(section, method);
     let action = match method {
-        "run" => program(section).map(Action::Program),
+        "run" => {
+            let sandbox = true;
+            program(section, sandbox).map(Action::Program)
+        }
         "webhook" => webhook::webhook(section).map(Action::Webhook),
         _ => mail::mail(section).map(Action::Mail),
     };

@@ -21,6 +21,8 @@ pub struct VipMonitor {
     pub monitor: Arc<Monitor>,
     /// Whether a director on which the monitor fails must not own the VIP.
     pub required: bool,
+    /// Whether all directors on which this required monitor passes are equally good.
+    pub stateless: bool,
     /// Whether the monitor watches a program that runs only on the owner of the VIP.
     pub owner_only: bool,
 }
@@ -39,7 +41,7 @@ impl VipMonitor {
     }
 
     pub(crate) fn declared(&self) -> DeclaredMonitor {
-        DeclaredMonitor { name: self.name(), required: self.required }
+        DeclaredMonitor { name: self.name(), required: self.required, stateless: self.stateless }
     }
 }
 
@@ -76,7 +78,7 @@ pub(crate) fn of_vip(
         return Err(section.problems.add(spec.span, what, "take some out, or combine them in one program"));
     }
     collect_all(specs.into_iter().map(|spec| {
-        let MonitorSpec { ref monitor, span, required, owner_only, .. } = spec;
+        let MonitorSpec { ref monitor, span, required, stateless, owner_only, .. } = spec;
         let has_vip_address = addresses.iter().any(|net| monitor.address == Some(net.addr()));
         // A program that runs only on the owner often listens only at the VIP.
         if monitor.origin.via == Some(Via::Vip) || (has_vip_address && !owner_only) {
@@ -99,6 +101,10 @@ pub(crate) fn of_vip(
             );
             return Err(section.problems.add(span, what, "use type = \"tcp\", or take `required` out"));
         }
+        if stateless && !required {
+            let what = "only a required monitor keeps the vip on its owner, so `stateless` has no use here";
+            return Err(section.problems.add(span, what, "add required = true, or take `stateless` out"));
+        }
         if owner_only && !cluster.has_cluster()? {
             let what = "without a [cluster], this director always owns the vip, so `owner_only` has no use";
             return Err(section.problems.add(span, what, "take it out, and add it after `lvsd cluster init`"));
@@ -107,7 +113,7 @@ pub(crate) fn of_vip(
             let what = "a required monitor must pass before a director gets the vip, so it cannot count on the owner alone";
             return Err(section.problems.add(span, what, "take `required` or `owner_only` out"));
         }
-        Ok(VipMonitor { monitor: complete(section, spec, context)?, required, owner_only })
+        Ok(VipMonitor { monitor: complete(section, spec, context)?, required, stateless, owner_only })
     }))
 }
 

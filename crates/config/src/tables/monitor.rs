@@ -86,7 +86,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 49] = [
+const KEYS: [(&str, &[Kind]); 51] = [
     ("type", Kind::VARIANTS),
     ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
@@ -109,6 +109,7 @@ const KEYS: [(&str, &[Kind]); 49] = [
     ),
     ("fall", CHECKS),
     ("required", CHECKS),
+    ("stateless", CHECKS),
     ("owner_only", CHECKS),
     ("path", WITH_HTTP),
     ("method", WITH_HTTP),
@@ -145,6 +146,7 @@ const KEYS: [(&str, &[Kind]); 49] = [
     ("append_host", &[Exec]),
     ("environment", &[Exec]),
     ("weight", &[Exec]),
+    ("sandbox", &[Exec]),
 ];
 
 #[expect(clippy::indexing_slicing, reason = "the compiler would report it")]
@@ -194,8 +196,10 @@ impl MonitorContext {
 }
 
 /// The keys that only the monitors of a VIP have, each with the error for other monitors.
-const VIP_KEYS: [(&str, &str); 2] = [
+const VIP_KEYS: [(&str, &str); 4] = [
     ("required", "only a monitor of a [[vip]] can be required"),
+    ("stateless", "only a monitor of a [[vip]] can be stateless"),
+    ("sandbox", "only a monitor of a [[vip]] can run outside the sandbox"),
     ("owner_only", "only a monitor of a [[vip]] can count on its owner alone"),
 ];
 
@@ -208,6 +212,7 @@ pub(crate) struct MonitorSpec {
     pub(crate) addresses: Vec<At<IpAddr>>,
     /// Only the monitors of a VIP can be required, or count on its owner alone.
     pub(crate) required: bool,
+    pub(crate) stateless: bool,
     pub(crate) owner_only: bool,
 }
 
@@ -309,6 +314,7 @@ fn spec(
     let via = section.optional("via", value::word(&WAYS));
     let timeout = section.optional("timeout", value::duration_between("10ms", "60s"));
     let required = section.optional("required", value::boolean);
+    let stateless = section.optional("stateless", value::boolean);
     let owner_only = section.optional("owner_only", value::boolean);
     let pace = pace(section, kind);
     let check = check(section, kind, context);
@@ -346,8 +352,9 @@ fn spec(
     warn_of_unfinished_logins(section.problems, section.span, &monitor, []);
     let addresses = [address, source].into_iter().flatten().collect();
     let required = required?.unwrap_or_default();
+    let stateless = stateless?.unwrap_or_default();
     let owner_only = owner_only?.unwrap_or_default();
-    Ok(Some(MonitorSpec { monitor, span: section.span, addresses, required, owner_only }))
+    Ok(Some(MonitorSpec { monitor, span: section.span, addresses, required, stateless, owner_only }))
 }
 
 /// Records a monitor's inline passwords as secrets in the file, and warns about passwords sent without TLS.

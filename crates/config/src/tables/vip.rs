@@ -26,7 +26,7 @@ use routed::{RoutedVip, routed_vip};
 
 use programs::Programs;
 
-pub use programs::{Verification, VipProgram};
+pub use programs::{Verification, VipHook, VipProgram};
 pub use routes::{VipRoute, VipRule, all_addresses};
 
 const VIP: Schema = Schema {
@@ -46,6 +46,8 @@ const VIP: Schema = Schema {
         "snat",
         "on_acquire",
         "on_release",
+        "on_fault",
+        "on_stop",
         "routed",
         "withdraw_delay",
         "routes",
@@ -100,6 +102,10 @@ pub struct Vip {
     pub verify: Option<Verification>,
     /// The program to run when this director has released the VIP.
     pub on_release: Option<VipProgram>,
+    /// What to run when this director cannot own the VIP.
+    pub on_fault: VipHook,
+    /// What to run when the daemon stops.
+    pub on_stop: VipHook,
     pub routes: Vec<VipRoute>,
     pub rules: Vec<VipRule>,
     /// Whether an answer by ARP or neighbour discovery means that another host has an address of the VIP.
@@ -311,7 +317,7 @@ fn vip(
     let failure_timeout = section.optional("failure_timeout", value::duration_between("1s", MAX_DURATION));
     let preempt_delay = section.optional("preempt_delay", value::duration);
 
-    let Programs { on_acquire, retry, verify, on_release } = programs?;
+    let Programs { on_acquire, retry, verify, on_release, on_fault, on_stop } = programs?;
     Ok(Vip {
         name: name?,
         addresses: addresses?,
@@ -329,6 +335,8 @@ fn vip(
         retry,
         verify,
         on_release,
+        on_fault,
+        on_stop,
         routes: routes?,
         rules: rules?,
         arp_probe: arp_probe?.unwrap_or(true),

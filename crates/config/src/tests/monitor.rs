@@ -210,6 +210,7 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
         hosts: Hosts::Own,
         environment: variables(&[]),
         user: default_user(),
+        sandbox: true,
     };
     assert_eq!(exec(2), bare);
     let arguments = vec!["-p".to_owned(), "25".to_owned()];
@@ -217,7 +218,15 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
     let user = crate::files::program::users::find("root").unwrap();
     assert_eq!(
         exec(3),
-        Exec { program: program(), arguments, hosts: Hosts::None, environment, user, weight: None }
+        Exec {
+            program: program(),
+            arguments,
+            hosts: Hosts::None,
+            environment,
+            user,
+            sandbox: true,
+            weight: None
+        }
     );
 
     // The pool is the group.

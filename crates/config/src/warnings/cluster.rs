@@ -54,9 +54,10 @@ impl Config {
                      have two owners"
                 ));
             }
-            if vip.monitors.iter().any(|monitor| monitor.required) {
+            if vip.monitors.iter().any(|monitor| monitor.required && !monitor.stateless) {
                 warn(
-                    "it has a required monitor, so a director acquires it only while the other director runs"
+                    "it has a required monitor, so a director acquires it only while the other director runs, \
+                     unless that monitor has stateless = true"
                         .to_owned(),
                 );
             }

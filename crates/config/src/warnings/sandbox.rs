@@ -10,10 +10,8 @@ use nix::unistd::geteuid;
 
 use crate::config::Config;
 use crate::diagnostic::{Diagnostic, Place};
+use crate::files::program::HIDDEN_BY_UNIT;
 use crate::tables::service::discovered::Source;
-
-/// The directories that `ProtectHome=` and `PrivateTmp=` of the systemd unit hide.
-pub const HIDDEN_BY_UNIT: [&str; 4] = ["/tmp/", "/var/tmp/", "/home/", "/root/"];
 
 impl Config {
     /// Warns about each secret, certificate, file of tokens, list and program that the systemd unit of a director cannot read.
@@ -28,8 +26,8 @@ impl Config {
         }
         paths.extend(self.discovered.keys().filter_map(Source::file).map(Path::to_owned));
         let base = self.path.parent().unwrap_or_else(|| Path::new(""));
-        let programs: BTreeSet<_> =
-            self.files.entries.programs.keys().into_iter().map(|(path, _)| base.join(path)).collect();
+        let sandboxed = self.files.entries.programs.keys().into_iter().filter(|key| key.sandbox);
+        let programs: BTreeSet<_> = sandboxed.map(|key| base.join(key.path)).collect();
         let program_warnings = programs.iter().filter_map(|path| program_warning(path, &self.path));
         paths.iter().filter_map(|path| warning(path, &self.path)).chain(program_warnings).collect()
     }

@@ -144,7 +144,7 @@ fn tls(keys: Keys, Tls { server_name, trust }: &Tls) -> Keys {
     }
 }
 
-fn exec(keys: Keys, Exec { program, arguments, hosts, environment, user, weight }: &Exec) -> Keys {
+fn exec(keys: Keys, Exec { program, arguments, hosts, environment, user, sandbox, weight }: &Exec) -> Keys {
     let command = std::iter::once(Value::from(program.as_path()))
         .chain(arguments.iter().map(|argument| argument.as_str().into()));
     let append_host = match hosts {
@@ -156,6 +156,7 @@ fn exec(keys: Keys, Exec { program, arguments, hosts, environment, user, weight 
         .with("append_host", append_host)
         .with_some("environment", table(environment))
         .with_some("user", user.as_ref().map(|user| user.name.as_str()))
+        .with_some("sandbox", (!sandbox).then_some(false))
         .with_some(
             "weight",
             weight.map(|source| if source == WeightSource::Output { "output" } else { "exit_status" }),

@@ -53,7 +53,7 @@ impl ProblemList<'_> {
         }
 
         let waiting = vips.iter().filter(|vip| vip.lease == LeaseState::Requested && !is_partner_heard);
-        for vip in waiting.filter(|vip| vip.monitors.iter().any(|monitor| monitor.required)) {
+        for vip in waiting.filter(|vip| vip.monitors.iter().any(crate::VipMonitor::is_stateful)) {
             let what = format!(
                 "has a required monitor, and so is not acquired without {partner}; start lvsd there, or if that machine is gone for good, \
                  run `lvsd cluster recover`"

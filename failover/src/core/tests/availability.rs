@@ -338,7 +338,7 @@ fn nobody_waits_for_copies_from_a_thread_that_hangs() {
 fn a_director_whose_file_lacks_an_optional_monitor_is_the_last_choice() {
     let mut settings = with_witness();
     settings.declaration.vips[0].monitors =
-        vec![DeclaredMonitor { name: "process haproxy".into(), required: false }];
+        vec![DeclaredMonitor { name: "process haproxy".into(), required: false, stateless: false }];
     let mut net = Net::new(&settings);
     net.reload(1, with_witness(), 2);
     let failing = Verdicts { vip: VIP, required: 0, failing: 1, unknown: 0 };

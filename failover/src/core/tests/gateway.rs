@@ -75,7 +75,8 @@ fn a_pair_with_heartbeats_needs_no_gateway_but_reports_what_it_lacks() {
 #[test]
 fn a_vip_with_a_required_monitor_stays_by_the_gateway_but_is_not_acquired() {
     let mut settings = settings();
-    settings.declaration.vips[0].monitors = vec![DeclaredMonitor { name: "primary".into(), required: true }];
+    settings.declaration.vips[0].monitors =
+        vec![DeclaredMonitor { name: "primary".into(), required: true, stateless: false }];
     let mut net = Net::new(&settings);
     net.plugged = [0, 1].into();
     for id in 0..2 {

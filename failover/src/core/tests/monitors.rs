@@ -21,7 +21,11 @@ fn settings(monitor: Verdicts) -> Settings {
         prefer: [].into(),
         ..vips[0].clone()
     });
-    vips[0].monitors = vec![DeclaredMonitor { name: "process db".into(), required: monitor.required != 0 }];
+    vips[0].monitors = vec![DeclaredMonitor {
+        name: "process db".into(),
+        required: monitor.required != 0,
+        stateless: false,
+    }];
     settings
 }
 

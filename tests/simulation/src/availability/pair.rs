@@ -14,8 +14,7 @@ use crate::world::World;
 /// The directors that must be able to serve a VIP without their partner.
 pub(super) fn lone_directors(world: &World, vip: VipId) -> NodeSet {
     let declaration = &world.config.declaration;
-    let needs_partner =
-        declaration.vips.iter().any(|it| VipId::of(&it.name) == vip && it.has_required_monitor());
+    let needs_partner = declaration.vips.iter().any(|it| VipId::of(&it.name) == vip && it.is_stateful());
     if world.config.tie_break != Some(TieBreak::Gateway) || needs_partner {
         return NodeSet::default();
     }

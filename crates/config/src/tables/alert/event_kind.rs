@@ -97,7 +97,7 @@ pub enum Kind {
     VipFault,
     /// Another host uses an address of a VIP.
     VipConflict,
-    /// `on_acquire` or `on_release` failed.
+    /// A program of a VIP, such as `on_acquire`, failed.
     VipProgramFailed,
     /// A monitor of a VIP began to fail on this director.
     VipMonitorFailed,

@@ -8,7 +8,7 @@ use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
 use super::payload::payload;
-use crate::reading::program::{Program, named_user, warn_of_program};
+use crate::reading::program::{Program, named_user, sandbox, warn_of_program};
 use crate::reading::secret::secret;
 use crate::reading::section::{At, Section, one_or_many, read, read_all};
 use crate::reading::value;
@@ -130,7 +130,9 @@ const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command =
 
 pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
     let configured_user = named_user(section);
-    let command = command(section, configured_user.as_ref().ok().and_then(Option::as_ref));
+    let sandbox = sandbox(section);
+    let valid_user = configured_user.as_ref().ok().and_then(Option::as_ref);
+    let command = command(section, valid_user, sandbox.unwrap_or(true));
     let append_host = section.optional("append_host", hosts);
     let environment = section.pairs("environment", ENVIRONMENT_HELP, |name, value| {
         let read_secret = secret(section.directory, ENVIRONMENT_HELP, |text| variable(name, text));
@@ -160,7 +162,15 @@ pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
     }
     let environment = environment?;
     let Program { path, arguments, user } = command?;
-    Ok(Exec { program: path, arguments, hosts, environment, user, weight: weight.map(|at| at.value) })
+    Ok(Exec {
+        program: path,
+        arguments,
+        hosts,
+        environment,
+        user,
+        sandbox: sandbox?,
+        weight: weight.map(|at| at.value),
+    })
 }
 
 fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
@@ -174,7 +184,7 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
 }
 
 /// Reads a program and its arguments.
-fn command(section: &Section<'_>, user: Option<&User>) -> Result<Program, Reported> {
+fn command(section: &Section<'_>, user: Option<&User>, sandbox: bool) -> Result<Program, Reported> {
     let problems = section.problems;
     let Some(value) = section.get("command") else {
         return Err(section.missing("command", COMMAND_HELP));
@@ -184,7 +194,7 @@ fn command(section: &Section<'_>, user: Option<&User>) -> Result<Program, Report
         return Err(problems.add(value.span().into(), "no program is named", COMMAND_HELP));
     };
     let program = read(problems, program, |value| {
-        section.directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
+        section.directory.program(value::text(value, COMMAND_HELP)?, user, sandbox, COMMAND_HELP)
     });
     let arguments = read_all(problems, arguments, value::argument);
 

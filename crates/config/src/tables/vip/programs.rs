@@ -1,8 +1,8 @@
-//! `on_acquire`, `on_release` and `verify` of a `[[vip]]`.
+//! `on_acquire`, `on_release`, `on_fault`, `on_stop` and `verify` of a `[[vip]]`.
 
 use std::time::Duration;
 
-use crate::reading::program::{Program, program};
+use crate::reading::program::{Program, program, sandbox};
 use crate::reading::section::{Schema, Section};
 use crate::reading::value;
 use crate::report::Reported;
@@ -11,19 +11,31 @@ use crate::tables::node::ClusterContext;
 const ON_ACQUIRE: Schema = Schema {
     title: "on_acquire",
     help: "write on_acquire = { run = \"/usr/local/lib/lvsd/start\" }",
-    keys: &["run", "args", "user", "timeout", "retry"],
+    keys: &["run", "args", "user", "sandbox", "timeout", "retry"],
 };
 
 const ON_RELEASE: Schema = Schema {
     title: "on_release",
     help: "write on_release = { run = \"/usr/local/lib/lvsd/stop\" }",
-    keys: &["run", "args", "user", "timeout"],
+    keys: &["run", "args", "user", "sandbox", "timeout"],
+};
+
+const ON_FAULT: Schema = Schema {
+    title: "on_fault",
+    help: "write on_fault = { run = \"/usr/local/lib/lvsd/fault\" }, or on_fault = \"none\"",
+    keys: ON_RELEASE.keys,
+};
+
+const ON_STOP: Schema = Schema {
+    title: "on_stop",
+    help: "write on_stop = { run = \"/usr/local/lib/lvsd/stop\" }, or on_stop = \"none\"",
+    keys: ON_RELEASE.keys,
 };
 
 const VERIFY: Schema = Schema {
     title: "verify",
     help: "write verify = { run = \"/usr/local/lib/lvsd/is-assigned\" }",
-    keys: &["run", "args", "user", "timeout", "interval"],
+    keys: &["run", "args", "user", "sandbox", "timeout", "interval"],
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +49,28 @@ const DEFAULT_VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VipProgram {
     pub program: Program,
+    /// Whether the program has the restrictions of the daemon.
+    pub sandbox: bool,
     pub timeout: Duration,
+}
+
+/// The value of `on_fault` or `on_stop`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VipHook {
+    /// The key is absent, so its occasion is an ordinary release.
+    AsRelease,
+    Nothing,
+    Run(VipProgram),
+}
+
+impl VipHook {
+    #[must_use]
+    pub const fn program(&self) -> Option<&VipProgram> {
+        match self {
+            Self::Run(program) => Some(program),
+            Self::AsRelease | Self::Nothing => None,
+        }
+    }
 }
 
 /// The program that asks a provider whether it sends the VIP's packets to this director.
@@ -52,11 +85,15 @@ pub(super) struct Programs {
     pub(super) retry: bool,
     pub(super) verify: Option<Verification>,
     pub(super) on_release: Option<VipProgram>,
+    pub(super) on_fault: VipHook,
+    pub(super) on_stop: VipHook,
 }
 
 pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Result<Programs, Reported> {
     let on_acquire = on_acquire(section, cluster);
     let on_release = on_release(section, cluster);
+    let on_fault = hook(section, &ON_FAULT, cluster);
+    let on_stop = hook(section, &ON_STOP, cluster);
     let verify = verification(section, cluster);
 
     let OnAcquire { program: on_acquire, retry } = on_acquire?;
@@ -66,7 +103,14 @@ pub(super) fn programs(section: &Section<'_>, cluster: &ClusterContext) -> Resul
         let help = "add retry = true to `on_acquire`, or take `verify` out";
         return Err(section.problems.add(section.key_or_table_span("verify"), what, help));
     }
-    Ok(Programs { on_acquire, retry, verify, on_release: on_release? })
+    Ok(Programs {
+        on_acquire,
+        retry,
+        verify,
+        on_release: on_release?,
+        on_fault: on_fault?,
+        on_stop: on_stop?,
+    })
 }
 
 struct OnAcquire {
@@ -92,6 +136,19 @@ fn on_release(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<
     with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT).map(Some)
 }
 
+fn hook(
+    section: &Section<'_>,
+    schema: &'static Schema,
+    cluster: &ClusterContext,
+) -> Result<VipHook, Reported> {
+    let key = schema.title;
+    if section.raw_text(key) == Some("none") {
+        return Ok(VipHook::Nothing);
+    }
+    let Some(table) = table(section, key, schema, cluster)? else { return Ok(VipHook::AsRelease) };
+    with_timeout(&table, DEFAULT_TIMEOUT, MAX_TIMEOUT).map(VipHook::Run)
+}
+
 fn table<'a>(
     section: &Section<'a>,
     key: &'static str,
@@ -108,9 +165,10 @@ fn table<'a>(
 }
 
 fn with_timeout(table: &Section<'_>, default: Duration, max: &'static str) -> Result<VipProgram, Reported> {
-    let program = program(table);
+    let sandbox = sandbox(table);
+    let program = program(table, sandbox.unwrap_or(true));
     let timeout = table.optional("timeout", value::duration_between("1s", max));
-    Ok(VipProgram { program: program?, timeout: timeout?.unwrap_or(default) })
+    Ok(VipProgram { program: program?, sandbox: sandbox?, timeout: timeout?.unwrap_or(default) })
 }
 
 fn verification(section: &Section<'_>, cluster: &ClusterContext) -> Result<Option<Verification>, Reported> {
